@@ -1,5 +1,6 @@
 /** `server.yaml`: settings of the server itself. Older releases and 0.6.12 do not read it. */
 import { dirname } from "node:path";
+import { domainToASCII } from "node:url";
 import { DEFAULT_SETTINGS, type ServerSettings } from "../../kernel/config.ts";
 import type { SecurityMode } from "../../kernel/security.ts";
 import { isZone } from "../../kernel/zone.ts";
@@ -25,17 +26,20 @@ export const SERVER_OPTIONS = [
   "tls-certificate",
   "tls-key",
   "tls-authority",
+  "page-names",
   ...IMAGE_OPTIONS,
   "directories",
 ] as const;
 const CERTIFICATE_OPTIONS = ["tls-certificate", "tls-key", "tls-authority"] as const;
 const KNOWN = spellingsOf(SERVER_OPTIONS);
 
-/** What the operator wants of TLS, besides the key of the cluster. */
+/** What the operator wants of TLS and of pages, besides the key of the cluster. */
 export type SecurityOptions = {
   /** Null: what follows from the key, and from what the server was before. */
   readonly mode: WantedMode | null;
   readonly certificate: CertificateFiles | null;
+  /** Of proxies and aliases, under which pages answer, too. */
+  readonly pageNames: readonly string[];
 };
 /** Paths as they are written: relative ones begin at the configuration folder. */
 export type CertificateFiles = {
@@ -44,7 +48,7 @@ export type CertificateFiles = {
   readonly authority: string | null;
 };
 export type WantedMode = Exclude<SecurityMode, "open">;
-export const NO_SECURITY: SecurityOptions = { mode: null, certificate: null };
+export const NO_SECURITY: SecurityOptions = { mode: null, certificate: null, pageNames: [] };
 
 export type ServerFile =
   | { readonly ok: true; readonly settings: ServerSettings; readonly security: SecurityOptions }
@@ -73,7 +77,8 @@ export function parseServerFile(file: string, bytes: Uint8Array): ServerFile {
 type Option = (typeof SERVER_OPTIONS)[number];
 type Reader = ReturnType<typeof readersOf<Option>>;
 
-function readSecurity(values: Values<Option>, { textAt }: Reader, report: Report): SecurityOptions {
+function readSecurity(values: Values<Option>, { textAt, names }: Reader, report: Report): SecurityOptions {
+  const pageNames = names("page-names").map(({ text, offset }) => pageNameOf(text, offset, report));
   const mode = textAt("mode");
   const wanted = mode?.text === "mixed" || mode?.text === "closed" ? mode.text : null;
   if (mode !== null && wanted === null) {
@@ -85,7 +90,17 @@ function readSecurity(values: Values<Option>, { textAt }: Reader, report: Report
   for (const option of ["tls-certificate", "tls-key"] as const)
     if (first !== undefined && !values.has(option))
       report(values.get(first)?.keyOffset ?? 0, `${first} without ${option}`, `add ${option}: FILE`);
-  if (!certificate || !key) return { mode: wanted, certificate: null };
+  if (!certificate || !key) return { mode: wanted, certificate: null, pageNames };
   const files = { certificate: certificate.text, key: key.text, authority: authority?.text ?? null };
-  return { mode: wanted, certificate: files };
+  return { mode: wanted, certificate: files, pageNames };
+}
+
+/** As the header `Host` has it: in lower case, and other letters than those of ASCII as punycode. */
+function pageNameOf(text: string, offset: number, report: Report): string {
+  const name = /[/\\?#%]/.test(text) ? "" : domainToASCII(text).replace(/\.$/, "");
+  if (name.length > 253 || !/^[\w-]+(\.[\w-]+)*$/.test(name)) {
+    const mend = "write a DNS name such as ciruela.example.org, without scheme, port, path or *";
+    report(offset, `page-names has ${shown(text)}`, mend);
+  }
+  return name;
 }

@@ -48,6 +48,8 @@ export type DaemonSettings = {
   readonly warnings: readonly string[];
   /** Follows the files. */
   readonly keyring: Keyring;
+  /** Of `server.yaml`, as it was loaded last. */
+  readonly pageNames: () => readonly string[];
   readonly files: LiveFolder;
   readonly onHangup: OnHangup;
   /** A file for a recording of the whole run. */
@@ -101,7 +103,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       host: settings.host,
       port: config.port,
       wall,
-      names: [config.hostname, hostname()],
+      names: () => [config.hostname, hostname(), ...settings.pageNames()],
       cantal: settings.cantal,
       acceptUnlisted: config.acceptUnlisted,
       connectionsMax: settings.connectionsMax,

@@ -85,6 +85,7 @@ async function start(options: ServerOptions, version: string): Promise<number> {
   const { createLiveSecurity } = await import("./live-security.ts");
   const { runDaemon } = await import("./daemon.ts");
   const keyring = createKeyring(trustedOf(security));
+  const live = createLiveSecurity({ ...sources, db: options.dbDir, keyring, wall });
   const files = filesMax();
   const connectionsMax = connectionsFor(options.maxConnections, files);
   const fewer =
@@ -121,12 +122,13 @@ async function start(options: ServerOptions, version: string): Promise<number> {
     wall,
     warnings: [...warnings.map(printProblem), ...fewer],
     keyring,
+    pageNames: () => live.options().pageNames,
     files: createLiveFolder({
       path,
       db: options.dbDir,
       start: folder,
       host: options.cantal ? null : options.host,
-      security: createLiveSecurity({ ...sources, db: options.dbDir, keyring, wall }),
+      security: live,
     }),
     onHangup,
     recordFile: options.record === undefined ? null : resolve(options.record),

@@ -34,6 +34,7 @@ import type { SavedHistory } from "../page/history-file.ts";
 import { createPeoplePages, withPeoplePages, type PeoplePagesOptions } from "../page/pages.ts";
 import { createLongPages, LONG_PAGE_BYTES_MAX } from "../page/long-pages.ts";
 import { createRelay, PAGE_BYTES_MAX } from "../page/relay.ts";
+import { keepCertificate } from "../trust/kept-certificate.ts";
 import { createKeyring, type Keyring } from "../trust/keyring.ts";
 import { createPeerDialler } from "../trust/peer-dialler.ts";
 import { createVerifier } from "../verifier.ts";
@@ -43,6 +44,7 @@ import { createFileWatch } from "./file-watch.ts";
 import { createMemoryRelease } from "./memory-release.ts";
 import type { LiveFolder, Look } from "./live-folder.ts";
 import { metricsPage, processMetrics } from "./process-metrics.ts";
+import { securityMetrics } from "./security-metrics.ts";
 import type { TellManager } from "./service-manager.ts";
 import { createSpaceWatch } from "./space-watch.ts";
 import { createPeerWatch } from "./peer-watch.ts";
@@ -56,8 +58,8 @@ export type ServeOptions = {
   readonly port: number;
   /** Milliseconds since 1970. */
   readonly wall: () => number;
-  /** Of this server, besides those in the peer list. */
-  readonly names: readonly string[];
+  /** Under which pages are asked for, besides those in the peer list; a reload may change them. */
+  readonly names: () => readonly string[];
   /** Peers come from the cantal of this machine instead of the peer list. */
   readonly cantal: boolean;
   /** Datagrams of addresses outside of the peer list are believed. */
@@ -218,7 +220,9 @@ export async function serve(options: ServeOptions): Promise<Server> {
   });
   let files = createFileWatch(options.files.watched(), look);
   let reloadAsked = false;
-  let ownNames: ReadonlySet<string> = new Set(options.names.map(lowerCase));
+  let listedNames: readonly string[] = [];
+  let ownNames: ReadonlySet<string> = new Set();
+  const certificate = keepCertificate(options.db, options.wall);
 
   function feed(event: Event): void {
     if (state !== "ending") driver.feed(event); // afterwards the ports are closed
@@ -230,9 +234,11 @@ export async function serve(options: ServeOptions): Promise<Server> {
 
   function tell({ events, peers: entries }: Look): void {
     for (const event of events) feed(event);
-    if (entries === null) return;
-    peers?.replace(entries);
-    ownNames = new Set([...options.names, ...entries.map(({ host: listed }) => listed)].map(lowerCase));
+    if (entries !== null) {
+      peers?.replace(entries);
+      listedNames = entries.map(({ host: name }) => name);
+    }
+    ownNames = new Set([...options.names(), ...listedNames].map(lowerCase));
   }
 
   function listed(news: PeerNews): void {
@@ -269,6 +275,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
         pageFailed: (path, error) => log.trace("page_failed", { path, error: String(error) }),
         upgrade: (request, socket, head, heard, proof) => links.upgrade(request, socket, head, heard, proof),
         access: { keyring, verifier, ...options.access },
+        certificate,
       });
       if (state === "ending" || isStopping) {
         await opened.close();
@@ -287,7 +294,10 @@ export async function serve(options: ServeOptions): Promise<Server> {
   }
 
   function pageWithStats(path: string): unknown {
-    if (path === "/metrics") return metricsPage([...options.metrics(), ...processMetrics(options.version)]);
+    if (path === "/metrics") {
+      const ofTls = securityMetrics(keyring.now(), certificate.shown());
+      return metricsPage([...options.metrics(), ...ofTls, ...processMetrics(options.version)]);
+    }
     const page = options.page(path);
     if (path === "/") return withPeoplePages(page);
     if (path !== "/status/" || typeof page !== "object" || page === null) return page;

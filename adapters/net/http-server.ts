@@ -16,6 +16,7 @@ import { descriptorOf } from "./descriptor.ts";
 import { isOwnHost } from "./host-header.ts";
 import type { Health } from "../../kernel/status.ts";
 import type { Proof } from "../../kernel/security.ts";
+import { type KeptCertificate, keepCertificate } from "../trust/kept-certificate.ts";
 import { createKeyring } from "../trust/keyring.ts";
 import { createTlsServer } from "../trust/tls-server.ts";
 import { createVerifier } from "../verifier.ts";
@@ -74,6 +75,8 @@ export type HttpOptions = {
   ) => void;
   /** Without it all is in plain, and open. */
   readonly access?: AccessOptions;
+  /** Without it the certificate of the cluster key is another one after each start. */
+  readonly certificate?: KeptCertificate;
 };
 
 /** Listens, or rejects with the system's error (EADDRINUSE, EACCES, ...). */
@@ -119,7 +122,8 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
   };
   /** Connections that have said nothing yet, or make a session. */
   const unknown = new Set<Socket>();
-  const tls = createTlsServer(keyring, (session) => {
+  const certificate = options.certificate ?? keepCertificate(null, Date.now);
+  const tls = createTlsServer(keyring, certificate, (session) => {
     const raw = rawOf(session);
     const guest = raw === null ? undefined : guests.get(raw);
     if (raw !== null) unknown.delete(raw);
@@ -199,7 +203,7 @@ function keepShort(socket: Socket): void {
 }
 
 const FOREIGN_HOST =
-  "Not a name of this server: ask by its address, or list the name in peers.txt or as --override-hostname\n";
+  "Not a name of this server: ask by its address, or add the name to page-names in server.yaml and reload the server\n";
 
 /** Peers read pages of each other, and wait for no stranger's. */
 type Desks = { readonly peers: PageDesk; readonly strangers: PageDesk };
@@ -247,14 +251,20 @@ function answer(
   if (!url.startsWith("/")) return end(response, 400, "Bad Request");
   const document = options.document?.(url, request.headers.accept) ?? null;
   if (isForeign(request) && (document === null || !isVisit(request))) return end(response, 403, "Forbidden");
-  if (!isOwnHost(host, options.ownNames())) return end(response, 421, FOREIGN_HOST);
+  // Load balancers probe under the name of their site, and the answer tells nothing of the cluster.
+  const health = options.health?.(url) ?? null;
+  if (health === null && !isOwnHost(host, options.ownNames())) return end(response, 421, FOREIGN_HOST);
   if (method !== "GET" && method !== "HEAD") {
     response.setHeader("Allow", "GET, HEAD");
     return end(response, 405, "Method Not Allowed");
   }
   // Not at a desk: a probe that waited for long pages of others would have the server restarted.
-  const health = options.health?.(url) ?? null;
   if (health !== null) return endHealth(response, health);
+  if (url === "/") {
+    // A cache in front would give JSON to a browser (RFC 9110, section 12.5.5).
+    response.setHeader("Vary", "Accept");
+    response.setHeader("Cache-Control", "no-cache");
+  }
   if (document !== null) return endDocument(response, document);
   const isPeer = options.isPeer?.(plainHost(request.socket.remoteAddress ?? "")) === true;
   const desk = desks[isPeer ? "peers" : "strangers"];
@@ -282,7 +292,8 @@ function lead(desk: PageDesk, url: string, response: ServerResponse): void {
   if (!/^\/[a-z][a-z/-]*[a-z]$/.test(url)) return end(response, 404, NO_PAGE);
   desk.ask(`${url}/`, response, (page) => {
     if (page === null || page === "failed") return end(response, 404, NO_PAGE);
-    response.setHeader("Location", `${url}/`);
+    // Relative, so that it keeps the prefix of a proxy.
+    response.setHeader("Location", `${url.slice(url.lastIndexOf("/") + 1)}/`);
     end(response, 302, `See ${url}/`);
   });
 }
@@ -322,8 +333,6 @@ function endDocument(response: ServerResponse, document: Buffer): void {
     "Content-Security-Policy": "frame-ancestors 'none'",
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
-    "Cache-Control": "no-cache",
-    Vary: "Accept",
   });
   response.end(document);
 }

@@ -1,12 +1,13 @@
 /**
  * The accepting side of TLS sessions. A program that asks for the name of a cluster key gets the certificate of that key; others,
- * such as browsers, get the one of the operator. Changed keys count for the next session.
+ * such as browsers, get the one of the operator, or else that of the first key. Changed keys count for the next session.
  */
 import type { Socket } from "node:net";
 import { createSecureContext, createServer, type Server, type TLSSocket } from "node:tls";
 import { rawOf } from "../net/raw-socket.ts";
 import { type Certificate, certificateOf } from "./certificate.ts";
 import { NO_AUTHORITIES, TLS_CIPHERS, TLS_VERSION } from "./connect-tls.ts";
+import type { KeptCertificate } from "./kept-certificate.ts";
 import type { Keyring, Trusted } from "./keyring.ts";
 import { isKeyName, serverNameOf } from "./server-name.ts";
 
@@ -17,28 +18,42 @@ export type TlsServer = {
   accept(raw: Socket): void;
 };
 
-export function createTlsServer(keyring: Keyring, opened: (session: TLSSocket) => void): TlsServer {
-  let server = serverOf(keyring.now(), opened);
-  keyring.changed(() => {
-    server = serverOf(keyring.now(), opened);
-  });
+export function createTlsServer(
+  keyring: Keyring,
+  kept: KeptCertificate,
+  opened: (session: TLSSocket) => void,
+): TlsServer {
+  let last: { trusted: Trusted; first: Certificate; server: Promise<Server> } | null = null;
+
+  /** Null without a key. */
+  async function current(): Promise<Server | null> {
+    const trusted = keyring.now();
+    const [key] = trusted.keys;
+    if (key === undefined) return null;
+    const first = await kept.of(key);
+    if (last?.trusted !== trusted || last.first !== first)
+      last = { trusted, first, server: serverOf(trusted, first, opened) };
+    return await last.server;
+  }
+
+  void current();
+  keyring.changed(() => void current());
   return {
     async accept(raw) {
-      const made = await server;
+      const made = await current();
       if (made === null) raw.destroy();
       else if (!raw.destroyed) made.emit("connection", raw);
     },
   };
 }
 
-/** Null without a key. */
+/** @param first  of the first key */
 async function serverOf(
   { keys, certificate }: Trusted,
+  first: Certificate,
   opened: (session: TLSSocket) => void,
-): Promise<Server | null> {
-  const certificates = await Promise.all(keys.map((key) => certificateOf(key)));
-  const [first] = certificates;
-  if (first === undefined) return null;
+): Promise<Server> {
+  const certificates = [first, ...(await Promise.all(keys.slice(1).map((key) => certificateOf(key))))];
   const contexts = new Map(
     keys.map(({ id }, at) => [serverNameOf(id), createSecureContext(settingsOf(certificates[at] ?? first))]),
   );

@@ -85,7 +85,7 @@ async function start(
     host: HOST,
     wall: Date.now,
     port,
-    names: ["Toy.example.org"],
+    names: () => ["Toy.example.org"],
     cantal: false,
     acceptUnlisted: false,
     connectionsMax: 10,

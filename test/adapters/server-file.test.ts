@@ -149,3 +149,20 @@ test.each([
 ])("%j of images is refused with its place", (text, line, what) => {
   expect(parse(text)).toMatchObject({ ok: false, problems: [{ line, what }] });
 });
+
+test("page-names are read as browsers send them", () => {
+  const pageNames = ["ciruela.example.org", "xn--bcher-kva.example"];
+  expect(parse("page-names: [Ciruela.Example.org., bücher.example]\n")).toMatchObject({
+    security: { pageNames },
+  });
+});
+
+test.each(["https://a.example", "a.example:443", "a.example/ciruela", "*.example", "a b", "a..example", ""])(
+  "%j is no name of a page",
+  (name) => {
+    expect(parse(`zone: a\npage-names: ["${name}"]\n`)).toMatchObject({
+      ok: false,
+      problems: [{ line: 2, mend: expect.stringContaining("without scheme, port, path or *") }],
+    });
+  },
+);

@@ -3,12 +3,19 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { processMetrics } from "../../adapters/daemon/process-metrics.ts";
+import { securityMetrics } from "../../adapters/daemon/security-metrics.ts";
+import { certificateOf } from "../../adapters/trust/certificate.ts";
 import { type Metric, metricsOf } from "../../kernel/status.ts";
 import { createRig } from "../kernel/rig.ts";
 import { codeIn, tableBelow } from "../reference.ts";
+import { CLUSTER } from "../rig/closed.ts";
 import { alertRules, dashboardExpressions } from "./expressions.ts";
 
-const METRICS: readonly Metric[] = [...metricsOf(createRig().node), ...processMetrics("1")];
+const METRICS: readonly Metric[] = [
+  ...metricsOf(createRig().node),
+  ...securityMetrics({ mode: "closed", keys: [CLUSTER], certificate: await certificateOf(CLUSTER) }, null),
+  ...processMetrics("1"),
+];
 /** Prometheus makes it for each server that it reads. */
 const OWN = ["up"];
 /** Words of the query language, and labels behind `by` or `on`, are no metrics. */

@@ -1,0 +1,36 @@
+/** Figures of TLS for `/metrics`: which scheme links to this server need, and when the certificate of the operator ends. */
+import { X509Certificate } from "node:crypto";
+import type { Metric } from "../../kernel/status.ts";
+import { chainOf } from "../config/certificate-chain.ts";
+import { rememberLast } from "../config/last-result.ts";
+import type { Trusted } from "../trust/keyring.ts";
+
+const remember = rememberLast<number | null>();
+
+/** @param made  PEM of the certificate that the server has made from the cluster key; null without one */
+export function securityMetrics({ mode, certificate }: Trusted, made: string | null): readonly Metric[] {
+  const chain = certificate?.chain ?? (mode === "open" ? null : made);
+  const end = chain === null ? null : remember(chain, () => endOf(chain));
+  const source = certificate === null ? "cluster_key" : "tls_certificate";
+  return [
+    {
+      name: "ciruela_closed",
+      type: "gauge",
+      help: "Whether the server answers only over TLS: 1 or 0.",
+      samples: [{ labels: {}, value: mode === "closed" ? 1 : 0 }],
+    },
+    {
+      name: "ciruela_certificate_expiry_timestamp_seconds",
+      type: "gauge",
+      help: "When the certificate that browsers get ends, or an issuer of it.",
+      samples: end === null ? [] : [{ labels: { source }, value: end / 1_000 }],
+    },
+  ];
+}
+
+function endOf(chain: string): number | null {
+  const blocks = chain.split(/(?=-----BEGIN )/);
+  const [own, ...issuers] = blocks.map((block) => new X509Certificate(block));
+  if (own === undefined) return null;
+  return Math.min(...chainOf(own, issuers).way.map(({ validTo }) => Date.parse(validTo)));
+}

@@ -1,0 +1,53 @@
+/** A real server as a reverse proxy and a load balancer meet it. */
+import { writeFileSync } from "node:fs";
+import { get, type IncomingMessage } from "node:http";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { build } from "../adapters/built.ts";
+import { until } from "../rig/process.ts";
+import { Rig } from "../rig/rig.ts";
+
+let rig: Rig;
+const nameIt = (names: string): void =>
+  writeFileSync(rig.path("server-1/config/server.yaml"), `page-names: [${names}]\n`);
+
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.121");
+  rig.configure(1, []);
+  nameIt("Ciruela.example.org.");
+  await rig.start(1);
+});
+afterAll(() => rig.close());
+
+function ask(path: string, host: string, accept = "*/*"): Promise<IncomingMessage> {
+  return new Promise((done, failed) => {
+    const options = { host: rig.addressOf(1), port: rig.port, path, headers: { host, accept }, agent: false };
+    get(options, (response) => done(response.resume())).on("error", failed);
+  });
+}
+const statusOf = async (path: string, host: string) => (await ask(path, host)).statusCode;
+
+test("pages answer under the names of page-names, which a reload replaces, and probes under any name", async () => {
+  expect(await statusOf("/metrics", "ciruela.example.org:443")).toBe(200);
+  const paths = ["/status/", "/metrics", "/readyz", "/livez"];
+  const statuses = await Promise.all(paths.map((path) => statusOf(path, "alias.example.org")));
+  expect(statuses).toEqual([421, 421, 200, 200]);
+  nameIt("alias.example.org");
+  process.kill(rig.pidOf(1), "SIGHUP");
+  await until("the new name counts", async () => (await statusOf("/", "alias.example.org")) === 200);
+  expect(await statusOf("/", "ciruela.example.org")).toBe(421);
+});
+
+test.each(["text/html", "application/json"])(
+  "a cache learns that / as %s is one of two answers",
+  async (type) => {
+    const { headers } = await ask("/", "n1", type);
+    expect(headers["content-type"]).toContain(type);
+    expect(headers).toMatchObject({ vary: "Accept", "cache-control": "no-cache" });
+  },
+);
+
+test("the way to a page with its final slash keeps the prefix of a proxy", async () => {
+  const { location = "" } = (await ask("/cluster/dirs", "n1")).headers;
+  expect(new URL(location, "http://proxy/ciruela/cluster/dirs").pathname).toBe("/ciruela/cluster/dirs/");
+});
