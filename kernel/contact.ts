@@ -47,6 +47,15 @@ export function isContact(value: unknown): value is Contact {
  */
 export function contactWords(contact: Contact, address: string | null, heard = ""): string {
   const { what, remedy } = WORDS[contact];
-  const port = address === null ? "port" : `port ${address.slice(address.lastIndexOf(":") + 1)}`;
-  return `${what}${heard === "" ? "" : ` (${heard})`}: ${remedy(port)}`;
+  return `${what}${heard === "" ? "" : ` (${heard})`}: ${remedy(portOf(address))}`;
+}
+
+/** Of a server that misses the datagrams of all others, which hear each other. */
+export function wordsOfDeaf(name: string, address: string): string {
+  const remedy = `open ${portOf(address)} of ${name} for UDP in both directions, and check that the other servers list it in their peers.txt`;
+  return `${name} hears no other server: ${remedy}`;
+}
+
+function portOf(address: string | null): string {
+  return address === null ? "port" : `port ${address.slice(address.lastIndexOf(":") + 1)}`;
 }

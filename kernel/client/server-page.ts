@@ -36,6 +36,8 @@ export type Silence = {
   readonly contact: Contact;
   /** One that does not hear it, while it answers us. */
   readonly by: string | null;
+  /** Why that one does not hear it, and what to do, where the port of the silent server is not the cause. */
+  readonly cause?: string;
   /** No server has heard it for a day. */
   readonly isGone: boolean;
 };
@@ -53,6 +55,8 @@ export type ServerPage = {
   readonly problems: readonly Problem[];
   /** Null: this server does not say it, as all before 1.0 do not. */
   readonly silent: readonly SilentPeer[] | null;
+  /** It has heard no other server since its start. */
+  readonly knowsNone: boolean;
   readonly copies: readonly CopiedPeer[];
   /** Names of what it speaks beyond 0.6.12, also those that are not known here. */
   readonly features: readonly string[];
@@ -70,7 +74,7 @@ export function hostnameIn(text: string | null): string | null {
 export function serverPage(page: Page): ServerPage {
   const { problems, features } = page;
   const [peers, process] = [page["peers"], page["process"]].map((each) => (isPage(each) ? each : {}));
-  const { silent, copies } = peers ?? {};
+  const { silent, copies, known } = peers ?? {};
   const [startedAt, at] = [process?.["start_time"], process?.["timestamp"]].map((each) =>
     typeof each === "number" ? each : null,
   );
@@ -93,6 +97,7 @@ export function serverPage(page: Page): ServerPage {
             : [{ addr, name: textIn(row, "name") ?? addr, since: textIn(row, "since") }];
         })
       : null,
+    knowsNone: known === 0,
     copies: rowsOf(copies).flatMap((row) => {
       const addr = textIn(row, "addr");
       if (addr === null) return [];

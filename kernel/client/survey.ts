@@ -242,7 +242,7 @@ function heard(state: SurveyState, by: Server, addr: string, said: Said): void {
   state.heard.set(addr, isNewer ? { ...said, hearers, by, isSpeaking } : { ...before, hearers, isSpeaking });
 }
 
-function notHeard(state: SurveyState, { address }: Server, page: ServerPage, peer: SilentPeer): void {
+function notHeard(state: SurveyState, by: Server, page: ServerPage, peer: SilentPeer): void {
   const { name, since } = peer;
   const before = state.silent.get(peer.addr);
   const from = parseRfc3339(since ?? "") ?? page.startedAt ?? state.wall;
@@ -252,7 +252,7 @@ function notHeard(state: SurveyState, { address }: Server, page: ServerPage, pee
     name: newest.name,
     since: newest.since,
     from: Math.min(from, before?.from ?? from),
-    by: [...(before?.by ?? []), ...(isNew ? [] : [page.hostname ?? address])],
+    by: [...(before?.by ?? []), ...(isNew ? [] : [by])],
   });
 }
 

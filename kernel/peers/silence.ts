@@ -8,6 +8,9 @@
  *
  *   heard -> does not answer over TCP -> asked for its status page -> three times no answer, and packets come: TCP is closed
  *
+ * One cause is one problem. If the same is wrong with all servers, this one is cut off (`network`), and a server whose datagrams are
+ * dropped for their key has `key of ADDRESS` alone.
+ *
  * An IPv4 and an IPv6 address of one name are one server, which is heard at one of them.
  */
 import type { About } from "../about.ts";
@@ -36,10 +39,12 @@ const LATER_MS = 60_000;
 const GREETINGS_MAX = 2;
 /** Addresses that are looked at in a round; of more each has its turn in another one. */
 const LOOKS_MAX = 500;
+/** So many servers with the same fault, and none without it, point to this one. */
+const WITNESSES = 2;
 
 /** Once a round. */
 export function lookForSilence(node: NodeState, now: Now, out: Effect[]): void {
-  const { listed, lastHeardAt } = node.gossip.view;
+  const { listed } = node.gossip.view;
   const rounds = Math.ceil(listed.size / LOOKS_MAX);
   if (rounds > 1 && node.gossip.rounds.turn % rounds !== 0) return;
   for (const [address, { until }] of node.links.failures)
@@ -49,7 +54,6 @@ export function lookForSilence(node: NodeState, now: Now, out: Effect[]): void {
     .filter((place) => place.silence !== null || !isHeard(node, place, now.mono))
     .toSorted((a, b) => compareText(a.address, b.address));
   let greetings = GREETINGS_MAX * Math.max(1, rounds);
-  let told = 0;
   let passedOver: string | null = null;
   const servers: ReadonlySet<ListedAddress> = quiet.length === 0 ? new Set() : addressesOfServers(node);
   const unmet = new Set([...servers].flatMap((each) => (serverAt(node, each) === null ? [each.name] : [])));
@@ -74,15 +78,65 @@ export function lookForSilence(node: NodeState, now: Now, out: Effect[]): void {
     }
     const silence = (place.silence ??= newSilence("udp", now.mono, FIRST_MS));
     tell(node, place, silence, servers.has(place));
-    if (silence.told !== null && of === "udp") told += 1;
     if (now.mono >= silence.askAt && !silence.isAsked) ask(node, place, silence, now, out);
   }
   node.peers.silentFrom = passedOver ?? "";
-  const hearsNobody =
-    servers.size > 0 &&
-    told === servers.size &&
-    !isRecent(node, lastHeardAt ?? node.life.startedAt, now.mono);
-  problem(node, "network", hearsNobody ? wordsOfNobody(node, lastHeardAt) : null);
+  tellCauses(node, quiet, now.mono);
+}
+
+function tellCauses(node: NodeState, quiet: readonly ListedAddress[], now: MonoMs): void {
+  const { peers, problems } = node;
+  // A server that was excused for its key says nothing of the network.
+  const isOfKey = (address: Address): boolean => peers.excused.has(address) && !problems.list.has("network");
+  const silences = quiet.flatMap(({ address, silence }) =>
+    silence === null || isOfKey(address) ? [] : [silence],
+  );
+  const own = ownFault(node, silences, now);
+  const before = new Set(peers.excused);
+  peers.excused.clear();
+  for (const place of quiet) {
+    const { address, silence } = place;
+    if (silence === null || silence.told === null) continue;
+    const about = aboutPeer(address);
+    if (silence.told === own?.explains || problems.list.has(`key of ${address}`)) {
+      peers.excused.add(address);
+      problem(node, about, null);
+    } else if (before.has(address)) {
+      // The answers so far have shown a cause that is over.
+      Object.assign(silence, { unanswered: 0, answered: 0, found: null, told: null, askAt: now });
+    } else if (!place.isLeft && !problems.list.has(about))
+      problem(node, about, wordsOf(node, place, silence.told));
+  }
+  problem(node, "network", own?.what ?? null);
+}
+
+/** `explains`: servers with this finding are not to blame. Null where a single other server may be the cause as well. */
+type OwnFault = { readonly what: string; readonly explains: Contact | null };
+
+function ownFault(node: NodeState, silences: readonly Silence[], now: MonoMs): OwnFault | null {
+  const { lastHeardAt } = node.gossip.view;
+  const heardAt = lastHeardAt ?? node.life.startedAt;
+  // In a large cluster some server has always been silent for a minute: its questions begin as soon as the port is closed.
+  const isDeaf = silences.some(
+    ({ told, since }) => told !== null && (since > heardAt || !isRecent(node, heardAt, now)),
+  );
+  if (isDeaf) {
+    if (node.trust.doubted.size > 0) return null; // datagrams that are dropped for their key have passed the firewall
+    const running = silences.filter(({ answered }) => answered > 0);
+    return {
+      what: wordsOfNobody(node, lastHeardAt),
+      explains: running.length < WITNESSES ? null : "tcp_only",
+    };
+  }
+  const closed = silences.filter(
+    ({ of, unanswered, since }) => of === "tcp" && unanswered > 0 && since > node.peers.pageAt,
+  );
+  if (closed.length < WITNESSES || closed.every(({ told }) => told === null)) return null;
+  const remedy = `open port ${node.config.port} for TCP in both directions, first in the firewall of this server`;
+  return {
+    what: `other servers are heard over UDP, and none answers over TCP: ${remedy}`,
+    explains: "udp_only",
+  };
 }
 
 /** What tells the server at an address from others; null: none was ever met there. */
@@ -104,11 +158,27 @@ function addressesOfServers(node: NodeState): ReadonlySet<ListedAddress> {
   return new Set([...met.values(), ...unmet].filter((place) => !isOwnPlace(node, place)));
 }
 
-/** A listed address did not answer over TCP. When its datagrams come, that is asked again until it is certain. */
+/**
+ * A listed address did not answer over TCP. When its datagrams come, that is asked again until it is certain. A few other servers
+ * are asked too: their answers show on which side the port is closed.
+ */
 export function answerLacks(node: NodeState, address: Address, now: Now): void {
+  const { listed } = node.gossip.view;
+  const isSound = (each: ListedAddress): boolean =>
+    each.occupant !== null && each.silence === null && isHeard(node, each, now.mono);
+  const place = listed.get(address);
+  if (place === undefined || !isSound(place)) return;
+  const others = [...listed.values()]
+    .filter((each) => each !== place && isSound(each))
+    .toSorted((a, b) => compareText(a.address, b.address));
+  for (const each of [place, ...others.slice(0, WITNESSES)])
+    each.silence = newSilence("tcp", now.mono, AGAIN_MS);
+}
+
+/** A listed address has answered over TCP. */
+export function pageCame(node: NodeState, address: Address, now: Now): void {
   const place = node.gossip.view.listed.get(address);
-  if (place === undefined || place.occupant === null || place.silence !== null) return;
-  if (isHeard(node, place, now.mono)) place.silence = newSilence("tcp", now.mono, AGAIN_MS);
+  if (place !== undefined && !isOwnPlace(node, place)) node.peers.pageAt = now.mono;
 }
 
 function newSilence(of: Silence["of"], now: MonoMs, wait: number): Silence {
@@ -147,7 +217,7 @@ function tell(node: NodeState, place: ListedAddress, silence: Silence, isServer:
   const what = isServer ? (isSure ? silence.found : silence.told) : null;
   if (what === silence.told) return;
   silence.told = what;
-  if (!place.isLeft) problem(node, aboutPeer(place.address), what && wordsOf(node, place, what));
+  problem(node, aboutPeer(place.address), null); // the end of the round tells the new finding
 }
 
 function ask(node: NodeState, place: ListedAddress, silence: Silence, now: Now, out: Effect[]): void {

@@ -16,6 +16,10 @@ export type PeersState = {
   /** Questions to silent servers that have no answer yet, and the address from which on known ones are greeted next. */
   silentAsks: number;
   silentFrom: string;
+  /** Silent servers whose cause another problem tells. */
+  readonly excused: Set<Address>;
+  /** When a page of another server has come last. */
+  pageAt: MonoMs;
 };
 
 /** A start of a server, by the random text on its status page, and from when to when that was read there. */
@@ -71,5 +75,7 @@ export function createPeers(now: Now, run: string): PeersState {
     configNews: new Map(),
     silentAsks: 0,
     silentFrom: "",
+    excused: new Set(),
+    pageAt: now.mono,
   };
 }

@@ -38,7 +38,7 @@ export function lookForStandstill(node: NodeState, now: Now, out: Effect[]): voi
   if (disk !== null) found.set(`frozen disk ${disk}`, `it has not answered for minutes: ${FROZEN}`);
   for (const address of standstill.lines.keys()) {
     const fault = faultOf(node, address, now.mono);
-    const isTold = node.problems.list.has(`peer ${address}`); // that it does not answer at all
+    const isTold = node.problems.list.has(`peer ${address}`) || node.peers.excused.has(address); // that it does not answer at all
     if (fault !== null && !isTold) found.set(`connections of ${address}`, wordsOfLine(node, address, fault));
   }
   for (const path of standstill.paths.keys()) {
@@ -98,8 +98,10 @@ function wordsOf(cause: Cause, node: NodeState): string {
   switch (cause.kind) {
     case "disk":
       return `the disk of ${cause.disk ?? "this server"} does not answer: ${FROZEN}`;
-    case "line":
-      return wordsOfLine(node, cause.address, cause.fault);
+    case "line": {
+      const own = node.peers.excused.has(cause.address) ? node.problems.list.get("network") : undefined;
+      return own ?? wordsOfLine(node, cause.address, cause.fault);
+    }
     case "gone":
       return "no server and no client has the rest: repeat the upload";
     case "unknown":

@@ -33,8 +33,11 @@ type Known = {
 
 const TOLD_WITHIN = 120 * SECOND;
 const HEARD = 45 * SECOND; // a minute, for clocks that run fast and what is on its way
+const ASKED = 8 * SECOND; // three questions, five seconds apart
 const PAUSE = 5 * SECOND; // a server that stood still could ask no peer
 const ABOUT = "peer ";
+/** A server that hears no other one says that once. */
+const NETWORK = "network";
 /** Of a server whose packets come, and no answers over TCP. */
 const CLOSED = "heard over UDP";
 
@@ -99,7 +102,7 @@ export function createSilence(): Silence {
       if (time - known.lastStep > PAUSE)
         for (const address of known.since.keys()) known.since.set(address, time);
       known.lastStep = time;
-      if (doubt) return;
+      if (doubt || known.told.has(NETWORK)) return;
       for (const [address, since] of known.since) {
         if (time - since < TOLD_WITHIN || known.told.has(address) || known.changed.has(address)) continue;
         if (!known.machineAt.has(address)) continue; // its own one, or one whose datagrams never reach it
@@ -109,8 +112,15 @@ export function createSilence(): Silence {
     },
     said(host, mark, fields, time, doubt) {
       const [about, what] = [String(fields["about"] ?? ""), String(fields["what"] ?? "")];
-      if (!about.startsWith(ABOUT)) return;
       const known = knownOf(host);
+      if (about === NETWORK && mark === "problem" && !what.includes(CLOSED)) {
+        known.told.add(NETWORK);
+        const others = [...known.since.keys()].filter((each) => !known.changed.has(each));
+        if (!doubt && others.some((each) => time - heardAt(known, each) < ASKED))
+          throw new Violation("silence_untold", `${host} takes all servers for silent, and hears one`);
+      } else if (about === NETWORK && known.told.delete(NETWORK))
+        for (const address of known.since.keys()) known.since.set(address, time); // each is asked anew
+      if (!about.startsWith(ABOUT)) return;
       const address = about.slice(ABOUT.length);
       if (mark === "problem_over") known.told.delete(address);
       if (mark !== "problem") return;

@@ -32,7 +32,10 @@ function runOf(fault: string): {
 }
 
 /** Five seconds here are five minutes elsewhere, in which the second problem takes the place of the first. */
-const EACH = ["n1", "n2", "n3"].flatMap((host) => [`${host} connections of`, `${host} peer`]);
+const EACH = ["n1", "n2", "n3"].flatMap((host) => [
+  `${host} connections of`,
+  `${host} ${host === "n3" ? "network" : "peer"}`,
+]);
 
 test.each([
   ["cut n3 * only=connections", EACH],

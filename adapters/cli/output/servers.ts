@@ -66,7 +66,8 @@ export function silenceSentence({
   silence,
 }: Pick<ServerName, "address"> & Pick<Surveyed, "silence">): string | null {
   if (silence === null) return null;
-  const { since, name, contact, by, isGone } = silence;
+  const { since, name, contact, by, cause, isGone } = silence;
+  if (cause !== undefined) return printable(cause);
   const heard =
     by !== null
       ? `${printable(by)} does not hear it`

@@ -3,6 +3,7 @@
  * the peer lists of the others.
  */
 import { arrivingIn } from "../arriving.ts";
+import { wordsOfDeaf } from "../../contact.ts";
 import { type Address, joinVPath, keyOf, parseImageId, type VPath } from "../../ids.ts";
 import { isPage, type Page, textIn } from "../../page.ts";
 import { parseRfc3339, rfc3339 } from "../../rfc3339.ts";
@@ -131,7 +132,9 @@ function silenceOf(state: SurveyState, server: Server): Silence | null {
   const [unheard] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
   const before = heardOf(state, server);
   const answered = server.phase === "done";
-  const [by = null] = unheard?.by ?? [];
+  const causes = (unheard?.by ?? []).map((each) => ({ each, cause: causeAt(each, server, before) }));
+  // A server that has no reason of its own speaks first.
+  const { each: by = null, cause = null } = causes.find((one) => one.cause === null) ?? causes[0] ?? {};
   if (answered ? by === null : unheard === undefined && before === undefined) return null;
   const times = [unheard?.since ?? "", before?.lastHeard ?? ""];
   const since = times.reduce((a, b) => (a > b ? a : b));
@@ -146,11 +149,28 @@ function silenceOf(state: SurveyState, server: Server): Silence | null {
         : before?.isSpeaking === true
           ? "udp_only"
           : "unreachable",
-    by: answered ? by : null,
+    by: answered && by !== null ? nameOf(by) : null,
+    ...(answered && cause !== null ? { cause } : {}),
     isGone:
       since < rfc3339(dayAgo) &&
       Math.min(unheard?.from ?? state.wall, parseRfc3339(since) ?? state.wall) < dayAgo,
   };
+}
+
+/** Why `by` does not hear a server, as far as its own page tells. */
+function causeAt(by: Server, { names }: Server, heard: Heard | undefined): string | null {
+  const problems = by.page?.problems ?? [];
+  const ofKey = problems.find(
+    ({ about }) => about.startsWith(KEY_OF) && names.has(about.slice(KEY_OF.length)),
+  );
+  if (ofKey !== undefined) return `${nameOf(by)} says: ${ofKey.what}`;
+  const isDeaf = by.page?.knowsNone === true || problems.some(({ about }) => about === "network");
+  return isDeaf && (heard?.hearers ?? 0) > 0 ? wordsOfDeaf(nameOf(by), by.address) : null;
+}
+const KEY_OF = "key of ";
+
+function nameOf({ page, address }: Server): string {
+  return page?.hostname ?? address;
 }
 
 function isMostlyHeard(state: SurveyState, server: Server): boolean {

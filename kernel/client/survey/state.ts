@@ -103,8 +103,8 @@ export type Unheard = {
   readonly since: string | null;
   /** Since when one of them has not heard it, in milliseconds since 1970. */
   readonly from: number;
-  /** Their names, but for those that have just started. */
-  readonly by: readonly string[];
+  /** These servers, but for those that have just started. */
+  readonly by: readonly Server[];
 };
 
 export type Asked =

@@ -162,6 +162,25 @@ test("what is wrong with the way to a server is known by who hears it, and by wh
   expect(found.slice(0, 3).map(({ isHeard }) => isHeard)).toEqual([true, false, false]);
 });
 
+test("a server that hears no other one, or lacks their key, is the cause itself", () => {
+  const now = "2023-11-14T22:13:20.000Z";
+  const silenceOfOne = (peers: object, problems: readonly object[], heard = heardAt(1, ONE, now)) => {
+    const status = { hostname: "n3", peers: { ...peers, silent: [silentAt(ONE), silentAt(TWO)] }, problems };
+    const three = server(3, [], { "/status/": { machine_id: idOf(3), ...status } });
+    const found = look({ [THREE]: three, [ONE]: server(1), [TWO]: server(2, [], { "/peers/": heard }) });
+    return found.find(({ address }) => address === ONE)?.silence;
+  };
+  const OWN = /^n3 hears no other server: open port 5 of n3 for UDP/;
+  expect(silenceOfOne({ known: 0 }, [])?.cause).toMatch(OWN);
+  expect(silenceOfOne({ known: 2 }, [{ about: "network", what: "" }])?.cause).toMatch(OWN);
+  expect(silenceOfOne({ known: 0 }, [{ about: `key of ${ONE}`, what: "no key" }])?.cause).toBe(
+    "n3 says: no key",
+  );
+  expect(silenceOfOne({ known: 1 }, [])).not.toHaveProperty("cause");
+  // No server hears the first one either: its port may be the closed one.
+  expect(silenceOfOne({ known: 0 }, [], {})).not.toHaveProperty("cause");
+});
+
 test("a server that is not configured for the path is told from one that lacks the image", () => {
   const configs = { [idOf(3)]: { hash: "", configs: ["/other"] }, [idOf(4)]: { hash: null, configs: [] } };
   const peers = { ...heardAt(2, TWO), ...heardAt(3, THREE), ...heardAt(4, FOUR) };

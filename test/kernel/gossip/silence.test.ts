@@ -6,6 +6,7 @@ import { statusPage } from "../../../kernel/status.ts";
 import { oldStatus } from "../../rig/old-pages.ts";
 import { encodePacket } from "../../../kernel/wire/packet.ts";
 import { addressOf, createRig, machineOf, NOTHING, type Rig, SELF } from "../rig.ts";
+import { peerOf, serverIn } from "../trust/peer.ts";
 
 const packetOf = (machine: MachineId) => encodePacket({ machine, yourConfig: null, message: NOTHING });
 const page = (value: object) => new TextEncoder().encode(JSON.stringify(value));
@@ -208,4 +209,79 @@ test("in a cluster where each is heard seldom nobody is a problem as long as gre
     }
   expect(problemsOf(rig)).toEqual({});
   expect(greeted.size).toBe(peers);
+});
+
+const answering = (address: Address) => own(numberAt(address));
+
+test.each([
+  ["from its start", 0],
+  ["later", 10],
+])("a server whose own port is closed for UDP %s blames no other one, also when that ends", (_, before) => {
+  const rig = createRig({ peers: 3 });
+  rig.start();
+  pass(rig, before, [1, 2, 3]);
+  pass(rig, 80, [], answering);
+  expect(problemsOf(rig)).toEqual({ network: expect.stringContaining("UDP port 24783 of this server") });
+  expect(silentOf(rig)).toHaveLength(3);
+  pass(rig, 3, [1], answering);
+  pass(rig, 3, [1, 2, 3]);
+  expect([problemsOf(rig), toldOf(rig).length]).toEqual([{}, 1]);
+});
+
+test("a server that hears no other one still names the one that is down, and later the one that it does not hear", () => {
+  const rig = createRig({ peers: 3 });
+  rig.start();
+  pass(rig, 80, [], (address) => (address === addressOf(3) ? null : answering(address)));
+  expect(Object.keys(problemsOf(rig))).toEqual([`peer ${addressOf(3)}`, "network"]);
+  pass(rig, 30, [1, 3], answering);
+  expect(problemsOf(rig)).toEqual({ [`peer ${addressOf(2)}`]: expect.stringContaining("not over UDP") });
+});
+
+test("in a large cluster `network` does not wait until each server was asked", () => {
+  const rig = createRig({ peers: 200 });
+  rig.start();
+  for (let at = 1; at <= 200; at++) rig.gossip(at, NOTHING);
+  pass(rig, 58, [1]);
+  pass(rig, 25, [], answering);
+  expect([Object.keys(problemsOf(rig)), toldOf(rig).length]).toEqual([["network"], 1]);
+});
+
+test("a server that reaches no other one over TCP blames its own firewall, until one of them answers", () => {
+  const rig = createRig({ peers: 3 });
+  rig.start();
+  pass(rig, 60, [1, 2, 3], () => null);
+  expect(problemsOf(rig)).toEqual({ network: expect.stringContaining("firewall of this server") });
+  expect(toldOf(rig)).toHaveLength(1);
+  pass(rig, 90, [1, 2, 3], (address) => (address === addressOf(3) ? null : answering(address)));
+  expect(problemsOf(rig)).toEqual({
+    [`peer ${addressOf(3)}`]: expect.stringContaining("not answer over TCP"),
+  });
+});
+
+test("two closed ports of five are problems of these two", () => {
+  const rig = createRig({ peers: 5 });
+  rig.start();
+  pass(rig, 200, [1, 2, 3, 4, 5], (address) => (numberAt(address) < 3 ? null : answering(address)));
+  expect(Object.keys(problemsOf(rig)).toSorted()).toEqual([1, 2].map((each) => `peer ${addressOf(each)}`));
+  expect(toldOf(rig)).toHaveLength(2);
+});
+
+test("a server that has gone back to a program without the key has that one problem, which a reload ends", () => {
+  const rig = serverIn("mixed", { peers: 1 });
+  peerOf(rig, 1).prove();
+  pass(rig, 400, [1], () => null); // 0.6.12 speaks no TLS
+  expect(problemsOf(rig)).toEqual({ [`key of ${addressOf(1)}`]: expect.stringContaining("SIGHUP") });
+  rig.feed({ kind: "config_changed", directories: rig.node.config.directories });
+  pass(rig, 2, [], answering);
+  pass(rig, 30, [1]);
+  expect([problemsOf(rig), toldOf(rig).length]).toEqual([{}, 1]);
+});
+
+test("a server with a foreign key is not called silent", () => {
+  const rig = serverIn("closed", { peers: 1 });
+  for (let round = 0; round < 40; round++) {
+    rig.feed({ kind: "datagram_unopened", from: addressOf(1) });
+    pass(rig, 5, []);
+  }
+  expect(Object.keys(problemsOf(rig))).toEqual([`key of ${addressOf(1)}`]);
 });
