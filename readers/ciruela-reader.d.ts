@@ -6,6 +6,11 @@ export type Version = {
   readonly id: string;
 };
 
+export type WatchOptions = {
+  /** Gets the error of a version that could not be loaded. Without it the error goes to stderr. */
+  readonly onError?: (error: unknown) => void;
+};
+
 export type Watching = {
   close(): void;
 };
@@ -28,6 +33,11 @@ export declare function readVersion<T>(path: string, use: (version: Version) => 
  * Gives `tell` the present version before it returns, and then each new one that stays. A version that comes while `tell` works is
  * told when its promise has ended. While there is no version nothing is told. Keeps the process alive until it is closed.
  *
- * Throws what the first call of `tell` throws; what later calls throw is uncaught.
+ * Throws what `tell` throws at the start, when the program has no good value yet. A promise that fails at the start goes to
+ * `onError`, and is an unhandled rejection without that. Errors of later calls go to `onError`, and the next version is tried.
  */
-export declare function watchVersions(path: string, tell: (version: Version) => unknown): Watching;
+export declare function watchVersions(
+  path: string,
+  tell: (version: Version) => unknown,
+  options?: WatchOptions,
+): Watching;

@@ -15,6 +15,7 @@ const CHECK_MS = 1_000;
 const DESCRIPTORS = "/proc/self/fd";
 /** What a program gets for a file of a version that is being deleted. */
 const MISSING = ["ENOENT", "ENOTDIR", "ESTALE"];
+const NOT_LOADED = "this version was not loaded, and the next one will be tried";
 
 export class VersionGoneError extends Error {
   /** @override */
@@ -28,7 +29,7 @@ export function readVersion(path, use) {
 }
 
 /** @type {typeof import("./ciruela-reader.js").watchVersions} */
-export function watchVersions(path, tell) {
+export function watchVersions(path, tell, { onError } = {}) {
   const place = resolve(path); // the program may change its working directory
   const folder = createFolderWatch(place, () => check(false));
   /** @type {string | null} */
@@ -51,20 +52,30 @@ export function watchVersions(path, tell) {
     if (opened.version.id === told) return closeSync(opened.fd);
     told = opened.version.id;
     isTelling = true;
+    /** @type {unknown} */
+    let result;
     try {
-      const result = useVersion(place, opened, tell);
-      if (isPromise(result)) result.then(() => ended(null), ended);
-      else ended(null);
+      result = useVersion(place, opened, tell);
     } catch (error) {
-      ended(error);
+      return failed(error, isFirst);
     }
+    if (isPromise(result)) result.then(ended, (error) => failed(error, isFirst && onError === undefined));
+    else ended();
   }
 
-  /** @param {unknown} error */
-  function ended(error) {
+  function ended() {
     isTelling = false;
-    if (error !== null && !(error instanceof VersionGoneError)) throw error;
     check(false); // for a version that came meanwhile
+  }
+
+  /** @type {(error: unknown, isThrown: boolean) => void} */
+  function failed(error, isThrown) {
+    isTelling = false; // also when this throws
+    if (error instanceof VersionGoneError) return ended();
+    if (isThrown) throw error;
+    if (onError === undefined) console.error("%s: %s:", place, NOT_LOADED, error);
+    else onError(error);
+    ended();
   }
 
   const timer = setInterval(check, CHECK_MS, false);

@@ -6,8 +6,13 @@
         with version.open("a.json") as a, version.open("b.json") as b:
             answer = json.load(a), json.load(b)
 
+    prices = ciruela_reader.latest("/srv/ciruela/site/current", load)  # prices() is the last good value of load(version)
+
     for version in ciruela_reader.versions("/srv/ciruela/site/current"):
-        ...  # once for the present version, and once for each new one
+        try:
+            load(version)  # once for the present version, and once for each new one
+        except Exception:
+            logging.exception("this version was not loaded")
 
 It needs Linux, Python 3.8 and nothing else: copy this file where no package has it.
 """
@@ -16,12 +21,15 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
 import time
-from typing import IO, Any, Iterator
+import traceback
+from typing import IO, Any, Callable, Iterator, TypeVar
 
-__all__ = ["Version", "VersionGone", "open_version", "versions"]
+__all__ = ["Version", "VersionGone", "latest", "open_version", "versions"]
 
 MISSING = (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
+T = TypeVar("T")
 
 
 class VersionGone(OSError):
@@ -78,11 +86,48 @@ def open_version(path: str | os.PathLike[str]) -> Version:
     return Version(os.path.abspath(path))
 
 
+def latest(
+    path: str | os.PathLike[str], load: Callable[[Version], T], on_error: Callable[[Exception], object] | None = None
+) -> Callable[[], T]:
+    """A function that returns what `load` has made of the last good version. Each call looks at the path, and loads a new version.
+
+    The present version is loaded at once. Until there is a good value errors are raised, by the function also FileNotFoundError.
+    Later the error of a version goes to `on_error`, else to stderr, and the value stays until the next version.
+    It has no thread and no lock, which a fork would break: threads that meet a new version at the same time each load it.
+    """
+    place = os.path.abspath(path)
+    last: tuple[str | None, T] | None = None  # the version that was tried, and the good value: threads change both at once
+
+    def value() -> T:
+        nonlocal last
+        present, known = _present(place), last
+        if known is not None and present in (None, known[0]):
+            return known[1]
+        try:
+            with Version(place) as version:
+                last = known = version.id, load(version)
+        except Exception as error:
+            if last is None:
+                raise
+            last = known = present, last[1]
+            if on_error is None:
+                print(f"{place}: this version was not loaded, and the next one will be tried:", file=sys.stderr)
+                traceback.print_exc()
+            else:
+                on_error(error)
+        return known[1]
+
+    if _present(place) is not None:
+        value()
+    return value
+
+
 def versions(path: str | os.PathLike[str], interval: float = 0.1) -> Iterator[Version]:
     """Gives the present version, and then waits for each new one that stays, without an end.
 
     A version that comes while the body of the loop runs is given after it. The version is closed when the loop goes on. A body
     that takes longer than `--keep-replaced` of the server may get `VersionGone`, and can go on with the next version.
+    An error that the body does not catch ends the loop. A thread that runs it does not survive a fork: see `latest`.
     `interval`: seconds between two looks at the path, which cost some microseconds each.
     """
     place = os.path.abspath(path)

@@ -3,6 +3,7 @@
 import errno
 import os
 import sys
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../readers"))
@@ -29,6 +30,19 @@ def request(version):
             say(file.read())
 
 
+def load(version):
+    with version.open("a") as file:
+        say(int(file.read()))
+
+
+if what == "load":
+    value = ciruela_reader.latest(path, load, on_error=lambda _: say("error"))
+    while True:
+        try:
+            value()
+        except FileNotFoundError:
+            pass  # there is no version yet
+        time.sleep(0.01)
 if what == "watch":
     for version in ciruela_reader.versions(path):
         with version.open("a") as file:

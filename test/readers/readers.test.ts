@@ -1,10 +1,11 @@
 /** The readers for applications, in both languages, while a directory is replaced and removed under them. */
-import { execFileSync, spawn } from "node:child_process";
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { spawn, spawnSync } from "node:child_process";
+import { mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { expect, test } from "vitest";
 import { placeAt, plant, realWorld, seal, upload, type World } from "../storage/world.ts";
+import { exampleIn } from "./examples.ts";
 
 const LANGUAGES = [
   ["Node", [process.execPath, join(import.meta.dirname, "driver.mjs")]],
@@ -27,7 +28,7 @@ type Place = {
 /** @param mode  of the driver */
 async function withApplication(
   command: readonly string[],
-  mode: "read" | "watch",
+  mode: "read" | "watch" | "load",
   use: (application: Application, place: Place) => Promise<void>,
 ): Promise<void> {
   const world = await realWorld();
@@ -156,27 +157,112 @@ test.each(LANGUAGES)("%s is told of versions in another folder of the same name"
   }),
 );
 
-const FILES = { "index.html": "page", "style.css": "style", "prices.json": "[1]" };
+test.each(LANGUAGES)("%s gives the error of a wrong version to its function, and goes on", (_, command) =>
+  withApplication(command, "load", async ({ next }, { put }) => {
+    put("1");
+    expect(await next()).toBe("1");
+    put("wrong");
+    expect(await next()).toBe("error");
+    put("3");
+    expect(await next()).toBe("3");
+  }),
+);
 
-/** An example of the manual, with another directory. */
-function exampleIn(language: string, path: string): string {
-  const blocks = readFileSync("docs/applications.md", "utf8").split("```");
-  const found = blocks.find((each) => each.startsWith(`${language}\n`));
-  return (found ?? "").slice(language.length).replace("/srv/ciruela/site/current", path);
-}
-
-test("the examples of the manual run as they are", async () => {
+/** Runs a program beside the directory `current`, and `wrong` and `mended`, which it may put in that place. */
+async function runBeside(prices: string | null, language: "js" | "python", text: (site: string) => string) {
   const world = await realWorld();
   try {
-    plant(world, world.roots.source, FILES);
     const { source } = world.roots;
-    const node = `${exampleIn("js", source)}\nconsole.log(page + style, prices); process.exit();`;
-    const shown = execFileSync(process.execPath, ["--input-type=module", "-e", node], { encoding: "utf8" });
-    expect(shown).toBe("pagestyle [ 1 ]\n");
-    const python = `${exampleIn("python", source)}    break\nprint(answer, prices)`;
+    const site = join(source, "current");
+    plant(world, source, {
+      ...(prices === null
+        ? {}
+        : { "current/index.html": "page", "current/style.css": "style", "current/prices.json": prices }),
+      "wrong/prices.json": "[2,]",
+      "mended/prices.json": "[3]",
+    });
+    const [program, ...words] =
+      language === "js" ? [process.execPath, "--input-type=module", "-e"] : ["python3", "-c"];
     const env = { ...process.env, PYTHONPATH: "readers", PYTHONDONTWRITEBYTECODE: "1" };
-    expect(execFileSync("python3", ["-c", python], { encoding: "utf8", env })).toBe("pagestyle [1]\n");
+    return spawnSync(program ?? "", [...words, text(site)], { encoding: "utf8", env, timeout: 30_000 });
   } finally {
     world.end();
   }
+}
+
+const NODE_STEPS = `
+import { existsSync, renameSync } from "node:fs";
+import { setTimeout } from "node:timers/promises";
+function put(name) {
+  if (existsSync(site)) renameSync(site, site + name);
+  renameSync(site.replace(/current$/, name), site);
+}
+let said = 0;
+const { error } = console;
+console.error = (...words) => (said++, error(...words));
+put("wrong");
+while (said === 0) await setTimeout(10);
+console.log(prices);
+put("mended");
+while (prices?.[0] !== 3) await setTimeout(10);
+console.log(prices);
+process.exit();`;
+
+test("the example for Node keeps its prices through a wrong file, and takes the next ones", async () => {
+  const text = (site: string) => `${exampleIn("js", site)}console.log(page + style);${NODE_STEPS}`;
+  const ended = await runBeside("[1]", "js", text);
+  expect(ended).toMatchObject({ status: 0, stdout: "pagestyle\n[ 1 ]\n[ 3 ]\n" });
+  expect(ended.stderr).toMatch(/\/current: this version was not loaded.*SyntaxError/);
+});
+
+/** @param tell  a function in JavaScript, which may call `load` */
+function watching(tell: string): (site: string) => string {
+  return (site) => `
+import { readFileSync } from "node:fs";
+import { watchVersions } from "ciruela/reader";
+const site = ${JSON.stringify(site)};
+let prices;
+const load = ({ path }) => (prices = JSON.parse(readFileSync(path + "/prices.json", "utf8")));
+watchVersions(site, ${tell});${NODE_STEPS}`;
+}
+
+test.each([
+  ["a promise that fails", "[1]", "async (version) => load(version)", "[ 1 ]"],
+  ["a thrown null", "[1]", "(version) => { try { load(version); } catch { throw null; } }", "[ 1 ]"],
+  ["a first version that comes after the start", null, "load", "undefined"],
+])("Node goes on after %s", async (_, prices, tell, kept) => {
+  expect(await runBeside(prices, "js", watching(tell))).toMatchObject({
+    status: 0,
+    stdout: `${kept}\n[ 3 ]\n`,
+  });
+});
+
+test.each([
+  ["Node", "js", (site: string) => exampleIn("js", site), "SyntaxError"],
+  ["Node with a promise", "js", watching("async (version) => load(version)"), "SyntaxError"],
+  ["Python", "python", (site: string) => exampleIn("python", site), "JSONDecodeError"],
+] as const)("%s does not start with a wrong file: it has no good value", async (_, language, text, error) => {
+  expect(await runBeside("[1,]", language, text)).toMatchObject({
+    status: 1,
+    stdout: "",
+    stderr: expect.stringContaining(error),
+  });
+});
+
+const PYTHON_STEPS = `
+import os
+if os.fork() != 0:
+    os._exit(os.waitstatus_to_exitcode(os.wait()[1]))
+print(answer, prices())
+for name in "wrong", "mended":
+    os.rename(site, site + name)
+    print(prices(), end=" ")
+    os.rename(os.path.join(os.path.dirname(site), name), site)
+    print(prices(), prices())`;
+
+test("the example for Python keeps its prices through a wrong file and a removal, also after a fork", async () => {
+  const ended = await runBeside("[1]", "python", (site) => `${exampleIn("python", site)}${PYTHON_STEPS}`);
+  expect(ended).toMatchObject({ status: 0, stdout: "pagestyle [1]\n[1] [1] [1]\n[1] [3] [3]\n" });
+  expect(ended.stderr.match(/\/current: this version was not loaded/g)).toHaveLength(1);
+  expect(ended.stderr).toContain("JSONDecodeError");
 });

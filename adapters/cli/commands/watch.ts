@@ -6,7 +6,7 @@ import { type Stats, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import type { VPath } from "../../../kernel/ids.ts";
-import { watchVersions } from "../../../readers/ciruela-reader.js";
+import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
 import { errnoOf } from "../../config/text-file.ts";
 import { SYSEXIT } from "../exit.ts";
 import { jsonObject, type Members } from "../output/objects.ts";
@@ -91,7 +91,7 @@ function watchDirectory(
       watching.close();
       dealing.then(() => done(status), fail);
     };
-    const watching = watchVersions(directory, async (version) => {
+    const arrived = async (version: Version): Promise<void> => {
       isThere = true;
       if (isStart && onlyNew) return;
       const modified = statSync(version.path).mtime.toISOString();
@@ -103,7 +103,12 @@ function watchDirectory(
       });
       const status = await dealing;
       if (status !== null) end(status);
-    });
+    };
+    const onError = (bug: unknown): void => {
+      watching.close();
+      fail(bug);
+    };
+    const watching = watchVersions(directory, arrived, { onError });
     isStart = false;
     if (!isThere) tellWaiting(quoted(directory), tell);
     stop.addEventListener("abort", () => end(SYSEXIT.ok), { once: true });

@@ -1,0 +1,12 @@
+/** The examples of `docs/applications.md`, for tests that run them. */
+import { readFileSync } from "node:fs";
+import { pageOf } from "../docs/markdown.ts";
+
+const PAGE = "docs/applications.md";
+
+/** The example in a language, for another directory. */
+export function exampleIn(language: string, path: string): string {
+  const found = pageOf(PAGE, readFileSync(PAGE, "utf8")).code.find((each) => each.language === language);
+  if (found === undefined) throw new Error(`${PAGE} has no example in ${language}`);
+  return `${found.text.replace("/srv/ciruela/site/current", path)}\n`;
+}

@@ -1,0 +1,61 @@
+/** The examples for Go and PHP of the manual read while their directory is exchanged. Needs Go 1.25, and Debian's `php-cli`. */
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import koffi from "koffi";
+import { afterAll, expect, test } from "vitest";
+import { exampleIn } from "../readers/examples.ts";
+import { pause, start } from "../rig/process.ts";
+import { plant } from "../rig/rig.ts";
+
+const [HERE, EXCHANGE] = [-100, 2];
+const VERSIONS = 300;
+const rename = koffi.load("libc.so.6").func("int renameat2(int, const char *, int, const char *, int)");
+const folder = mkdtempSync(join(tmpdir(), "ciruela-examples-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+/** Each program prints both files whenever they differ from those before, and ends at the last version. */
+function go(site: string): readonly string[] {
+  const text = `package main
+import ("errors"; "fmt"; "os")
+var seen string
+func request() error {
+${exampleIn("go", site)}
+  if both := string(page) + " " + string(style); both != seen { seen = both; fmt.Println(both) }
+  return errors.Join(pageErr, styleErr)
+}
+func main() {
+  for seen != "${VERSIONS} ${VERSIONS}" { if err := request(); err != nil { panic(err) } }
+}`;
+  writeFileSync(join(folder, "main.go"), text);
+  execFileSync("go", ["build", "-o", "example", "main.go"], { cwd: folder });
+  return [join(folder, "example")];
+}
+
+function php(site: string): readonly string[] {
+  const text = `for ($seen = ""; $seen !== "${VERSIONS} ${VERSIONS}"; ) {
+${exampleIn("php", site)}
+  if ("$page $style" !== $seen) echo $seen = "$page $style", "\\n";
+}`;
+  return ["php", "-r", text];
+}
+
+test.each([
+  ["Go", go],
+  ["PHP", php],
+])("the example for %s never reads files of two versions", { timeout: 300_000 }, async (name, commandFor) => {
+  const version = (number: number): string =>
+    plant(join(folder, `${name}-${number}`), { "index.html": `${number}`, "style.css": `${number}` });
+  const site = version(0);
+  const program = start(commandFor(site));
+  for (let number = 1; number <= VERSIONS; number++) {
+    await pause(5);
+    expect(rename(HERE, version(number), HERE, site, EXCHANGE)).toBe(0);
+  }
+  const { status, stdout, stderr } = await program.ended;
+  expect({ status, stderr }).toEqual({ status: 0, stderr: "" });
+  const lines = stdout.trimEnd().split("\n");
+  expect(lines.filter((line) => !/^(\d+) \1$/.test(line))).toEqual([]);
+  expect(lines.length).toBeGreaterThan(VERSIONS / 10);
+});
