@@ -16,6 +16,7 @@ import { createClientDialler, type TrustNews } from "../trust/client-dialler.ts"
 import type { Dialler } from "../trust/dialler.ts";
 import { knownClustersFile, parseFingerprints, readKnownClusters } from "../trust/known-clusters.ts";
 import { quoted } from "./output/text.ts";
+import { noteRefusal } from "./output/unreachable.ts";
 
 export type Access = {
   readonly dialler: Dialler;
@@ -113,6 +114,8 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
       },
       tell(news) {
         isKeyRefused ||= news.kind === "key_not_allowed";
+        noteRefusal(news.host, news);
+        for (const [address, host] of hosts) if (host === news.host) noteRefusal(address, news);
         options.tell(news, file);
       },
       failed: (error) => failed(error),

@@ -184,6 +184,13 @@ test("a server with another key than before is refused, and so is one without TL
   expect(resultOf(await ls(rig.addressOf(4)))).toMatchObject({ status: 66 }); // open, and without an image
   writeFileSync(file, `${rig.addressOf(4)}:${rig.port} ${CLUSTER.id}\n`);
   expect(resultOf(await ls(rig.addressOf(4)))).toMatchObject({ status: 69, reason: "no_tls" });
+  const upload = ["sync", "--replace", `${rig.path("source")}:/site/a`];
+  const others = ["ls", "history"].map((command) => [command, "-d", "/site/a"]);
+  for (const words of [upload, [...upload, "--dry-run"], ...others]) {
+    const { stderr } = await rig.client([...words, "-i", team.file, rig.addressOf(4)], { HOME: home });
+    expect(stderr, words.join(" ")).toContain("server runs, but does not speak TLS");
+    expect(stderr).not.toContain("ciruela-server runs there");
+  }
 }, 30_000);
 
 test("uploads go on while the key of the cluster is replaced, also by a client that has not heard of it", async () => {

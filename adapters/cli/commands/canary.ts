@@ -8,6 +8,7 @@ import type { SyncCommand } from "../words/command-line.ts";
 import { nameOf } from "../output/sentences.ts";
 import { nameOfServer } from "../output/servers.ts";
 import { quoted } from "../output/text.ts";
+import { adviceOnRefusal } from "../output/unreachable.ts";
 import type { View } from "../output/view.ts";
 import { survey } from "./read.ts";
 
@@ -43,7 +44,10 @@ export async function withCanaries(
     const servers = (await survey(job.path, from)).filter(({ isConfigured }) => isConfigured !== false);
     const answering = servers.filter(({ answered }) => answered);
     if (answering.length === 0)
-      return refused("unreachable", `${about}: no server answered: check the hosts and the port`);
+      return refused(
+        "unreachable",
+        `${about}: no server answered: ${adviceOnRefusal() ?? "check the hosts and the port"}`,
+      );
     const unable = answering.filter((server) => !server.features.includes("canary"));
     if (unable.length > 0)
       return refused(

@@ -12,6 +12,7 @@ import { nameOfServer } from "../output/servers.ts";
 import { nameOf } from "../output/sentences.ts";
 import type { Teller } from "../output/teller.ts";
 import { formatBytes, quoted } from "../output/text.ts";
+import { adviceOnRefusal } from "../output/unreachable.ts";
 import type { View } from "../output/view.ts";
 
 const READ_MS = 30_000;
@@ -33,7 +34,10 @@ export async function dryRun(command: SyncCommand, tell: Teller, view: View): Pr
     for (const cluster of command.clusters) {
       if (await tellUpload(command, job, cluster, own, tell)) continue;
       const about = nameOf({ cluster: cluster.name, path: job.path });
-      view.trouble("unreachable", `${about}: no server answered: check the hosts and the port`);
+      view.trouble(
+        "unreachable",
+        `${about}: no server answered: ${adviceOnRefusal() ?? "check the hosts and the port"}`,
+      );
       status = EXIT.upload;
     }
   }

@@ -6,7 +6,8 @@ import { printPublicKey } from "../../keys/public.ts";
 import { SYSEXIT } from "../exit.ts";
 import type { HistoryCommand } from "../words/history-line.ts";
 import { jsonObject } from "../output/objects.ts";
-import { COMMAND_REASONS, READING_REASONS, sentenceOf } from "../output/reasons.ts";
+import { COMMAND_REASONS, sentenceOf } from "../output/reasons.ts";
+import { wordsOfReading } from "../output/unreachable.ts";
 import { namesOf } from "../output/servers.ts";
 import type { Teller } from "../output/teller.ts";
 import { formatBytes, printable, textOfPath } from "../output/text.ts";
@@ -61,7 +62,7 @@ type Refusal = { readonly code: keyof typeof EXIT_OF; readonly detail: string };
 
 export function versionsSentence(path: string, { code, detail }: Refusal): string {
   const words =
-    code === "unreachable" || code === "not_signed" ? READING_REASONS[code] : COMMAND_REASONS[code];
+    code === "unreachable" || code === "not_signed" ? wordsOfReading(code) : COMMAND_REASONS[code];
   const more = detail === path ? "" : ` (${printable(detail)})`;
   return `${printable(path)}: ${code}: ${sentenceOf(words)}${more}`;
 }

@@ -33,7 +33,8 @@ import { newerElsewhere } from "./newer-elsewhere.ts";
 import { drive } from "./drive.ts";
 import type { ClusterOptions } from "../words/cluster-options.ts";
 import type { ReadOptions } from "../words/look-line.ts";
-import { READING_REASONS, sentenceOf } from "../output/reasons.ts";
+import { sentenceOf } from "../output/reasons.ts";
+import { wordsOfReading } from "../output/unreachable.ts";
 import { createSourceStorage } from "./source-storage.ts";
 import { printable, quoted } from "../output/text.ts";
 
@@ -215,5 +216,5 @@ const DETAILED: readonly ReadingCode[] = [
 
 /** @param where  the path, and the file in it */
 export function readingSentence(where: string, { code, detail }: Extract<Reading, { ok: false }>): string {
-  return `${where}: ${code}: ${sentenceOf(READING_REASONS[code])}${DETAILED.includes(code) ? ` (${printable(detail)})` : ""}`;
+  return `${where}: ${code}: ${sentenceOf(wordsOfReading(code))}${DETAILED.includes(code) ? ` (${printable(detail)})` : ""}`;
 }

@@ -10,6 +10,7 @@ import type { Facts, UploadFacts } from "./facts.ts";
 import { WHY_WORDS, wordsOf, wordsOfSource } from "./reasons.ts";
 import { missingSentence, nameOfServer } from "./servers.ts";
 import { formatBytes, formatClock, formatElapsed, printable, quoted } from "./text.ts";
+import { adviceOnRefusal } from "./unreachable.ts";
 
 const NAMES_MAX = 3;
 /** An --append-weak waits until the other upload has ended. */
@@ -176,7 +177,8 @@ export function expectedOf({ missing, waitingFor }: UploadFacts): readonly strin
 }
 
 export function unreachableSentence(report: Extract<Report, { type: "unreachable" }>): string {
-  const remedy = "check the host and the port, and that ciruela-server runs there";
+  const remedy =
+    adviceOnRefusal(report.host) ?? "check the host and the port, and that ciruela-server runs there";
   return `${printable(labelOf(report.cluster))}: cannot connect to ${printable(report.host)}: ${printable(report.reason)}; ${remedy}`;
 }
 
