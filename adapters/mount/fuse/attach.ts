@@ -11,6 +11,7 @@ import koffi from "koffi";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import { startProgram } from "../../program.ts";
+import { adviceOnHelper, adviceWithoutHelper, CONTAINER, thisMachine } from "./advice.ts";
 
 export type Attached = {
   /** The open `/dev/fuse`. */
@@ -37,7 +38,6 @@ const [UNIX, STREAM, CLOSE_ON_EXEC] = [1, 1, 0o2000000];
 const RECEIVE_CLOSE_ON_EXEC = 0x40000000;
 const DESCRIPTOR_AT = 16; // behind length, level and type of a control message
 const { EPERM, EACCES } = constants.errno;
-const CONTAINER = "in a container start it with `--device /dev/fuse --cap-add SYS_ADMIN`";
 
 const libc = koffi.load("libc.so.6");
 const mountC = libc.func(
@@ -73,7 +73,7 @@ export async function attach(
     if (errno !== EPERM && errno !== EACCES)
       return refused("local_disk", `the system refuses the mount (${nameOf(errno)})`);
   } else if (device.ok) closeSync(device.value);
-  return attachAsUser(options, isRoot);
+  return attachAsUser(options);
 }
 
 function nameOf(errno: number): string {
@@ -147,10 +147,11 @@ function mountDevice(fd: number, { directory, isReadOnly, isShared }: AttachOpti
   return mountC("ciruela", directory, "fuse.ciruela", flags, data.join()) === 0 ? 0 : koffi.errno();
 }
 
-async function attachAsUser(
-  { directory, isReadOnly, isShared }: AttachOptions,
-  isRoot: boolean,
-): Promise<Result<Attached, "local_disk">> {
+async function attachAsUser({
+  directory,
+  isReadOnly,
+  isShared,
+}: AttachOptions): Promise<Result<Attached, "local_disk">> {
   const pair = [0, 0];
   if (socketpair(UNIX, STREAM | CLOSE_ON_EXEC, 0, pair) !== 0)
     return refused("local_disk", `no socket for ${HELPER} (${nameOf(koffi.errno())})`);
@@ -167,17 +168,10 @@ async function attachAsUser(
   const fd = said === "" ? receiveDescriptor(own) : null;
   closeSync(own);
   if (fd !== null) return accepted(await guarded(fd, directory, false));
-  if (started.ok || isInstalled(HELPER)) {
-    const advice = said.includes("not permitted") ? `; ${CONTAINER}` : "";
-    return refused(
-      "local_disk",
-      `${HELPER} ${started.ok ? "refuses the mount: " : ""}${said.trim()}${advice}`,
-    );
-  }
-  const missing = isRoot
-    ? `the system allows this process no mount: ${CONTAINER}`
-    : `only root can mount without ${HELPER}: install the package fuse3, or run the command under \`unshare -Urm\``;
-  return refused("local_disk", missing);
+  if (!started.ok && !isInstalled(HELPER)) return refused("local_disk", adviceWithoutHelper(thisMachine()));
+  const what = `${HELPER} ${started.ok ? "refuses the mount: " : ""}${said.trim()}`;
+  const advice = adviceOnHelper(said, thisMachine());
+  return refused("local_disk", advice === null ? what : `${what}; ${advice}`);
 }
 
 /** Empty when it has ended well; else what it has said. */
