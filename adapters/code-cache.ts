@@ -84,7 +84,7 @@ function placesOf(program: string, user: number, environment: Environment): read
     mode: 0o700,
   });
   if (service) return [beside, own(service)]; // of systemd
-  if (caches) return [beside, own(caches, "ciruela")];
+  if (caches?.startsWith("/")) return [beside, own(caches, "ciruela")]; // XDG ignores a relative path
   return home ? [beside, own(home, ".cache", "ciruela")] : [beside];
 }
 

@@ -106,6 +106,15 @@ test("code counts only where no other user can write", () => {
   expect([isCached(run), isCached(run)]).toEqual([false, true]);
 });
 
+test("a relative XDG_CACHE_HOME is ignored", () => {
+  mkdirSync(cache);
+  chmodSync(cache, 0o777);
+  mkdirSync(join(folder, "relative"));
+  isCached({ env: { XDG_CACHE_HOME: join(folder, "relative").slice(1) } }); // the program runs in /
+  expect(readdirSync(join(folder, "relative"))).toEqual([]);
+  only(join(folder, "home/.cache/ciruela/code"));
+});
+
 test("a module of Node that is loaded late has all its members", () => {
   const text = `const late = require("node:child_process"), all = Object.getOwnPropertyNames(late);
     console.log("answer", all.includes("spawn") && typeof late.spawn === "function" ? 42 : 0);`;
