@@ -6,6 +6,7 @@
  * https://prometheus.io/docs/instrumenting/exposition_formats/ (text format 0.0.4).
  */
 import { countByKind } from "./about.ts";
+import { pathsBehind } from "./behind.ts";
 import type { Catalog } from "./catalog/catalog.ts";
 import { countOf } from "./fetch/slots.ts";
 import { countServers } from "./gossip/view.ts";
@@ -75,6 +76,10 @@ export function metricsOf(node: NodeState): readonly Metric[] {
       ),
       samples: lastChanges(node),
     },
+    {
+      ...gauge("ciruela_paths_behind", "Paths of which this server knows a newer version than it shows.", 0),
+      samples: behind(node),
+    },
   ];
 }
 
@@ -92,6 +97,15 @@ function lastChanges({ config, catalog }: NodeState): readonly Sample[] {
   return config.directories.map(({ key }) => ({
     labels: { directory: `/${key}` },
     value: (newest.get(key) ?? 0) / 1_000,
+  }));
+}
+
+function behind(node: NodeState): readonly Sample[] {
+  const counts = new Map<string, number>();
+  for (const path of pathsBehind(node)) counts.set(keyOf(path), (counts.get(keyOf(path)) ?? 0) + 1);
+  return node.config.directories.map(({ key }) => ({
+    labels: { directory: `/${key}` },
+    value: counts.get(key) ?? 0,
   }));
 }
 

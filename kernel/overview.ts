@@ -2,14 +2,16 @@
  * What the page for people shows of a server. These answers are short, since they are asked for every few seconds; the members
  * have the names that `/status/` and `/downloading/` give them.
  */
+import { refusedAt } from "./behind.ts";
 import { basesOf, entriesOf, getEntry } from "./catalog/catalog.ts";
 import { rareAt } from "./catalog/rare.ts";
 import type { Contact } from "./contact.ts";
-import { countServers } from "./gossip/view.ts";
+import { causesFirst } from "./echoes.ts";
+import { countServers, heardThere } from "./gossip/view.ts";
 import { type Address, compareVPath, joinVPath, nameOf, parentOf, parseVPath } from "./ids.ts";
 import type { NodeState } from "./node/state.ts";
 import { rfc3339 } from "./rfc3339.ts";
-import { holdOf, type Json, progressOf } from "./status.ts";
+import { holdOf, type Json, problemRows, progressOf } from "./status.ts";
 import { compareText } from "./text.ts";
 
 const RUNNING_MAX = 20;
@@ -20,7 +22,7 @@ export const PATHS_MAX = 10_000;
 
 /** @param paths  virtual paths; the answer has the version at each, and null for any other text */
 export function overviewOf(node: NodeState, paths: readonly string[]): { readonly [key: string]: Json } {
-  const { config, catalog, gossip, life, peers, problems } = node;
+  const { config, catalog, gossip, life, peers } = node;
   const downloads = node.downloads.running;
   const running = [...downloads.values()].toSorted((a, b) => compareVPath(a.path, b.path));
   return {
@@ -38,12 +40,26 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
     },
     directories: config.directories.slice(0, DIRECTORIES_MAX).map(({ key }) => key),
     running: running.slice(0, RUNNING_MAX).map((each) => {
-      const progress = progressOf(node, each);
+      const progress = { ...progressOf(node, each), timestamp: rfc3339(each.promised.timestamp) };
       return { path: each.path, ...progress, has_source: each.aloneSince === null, ...holdOf(node, each) };
     }),
-    problems: [...problems.list].slice(0, PROBLEMS_MAX).map(([about, what]) => ({ about, what })),
+    problems: causesFirst(problemRows(node)).slice(0, PROBLEMS_MAX),
     paths: Object.fromEntries(paths.map((path) => [path, versionAt(node, path)])),
+    refused: Object.fromEntries(paths.flatMap((path) => refusalsAt(node, path))),
   };
+}
+
+/** When the last packet of the server at a listed address came, in milliseconds since 1970; null: none since the start. */
+export function lastHeard({ gossip: { view }, life: { clock } }: NodeState, address: Address): number | null {
+  const place = view.listed.get(address);
+  const at = place === undefined ? null : heardThere(view, place);
+  return at === null ? null : Math.round(clock.wall - (clock.mono - at));
+}
+
+function refusalsAt(node: NodeState, text: string): readonly (readonly [string, Json])[] {
+  const path = parseVPath(text);
+  const refused = path === null ? null : refusedAt(node, path);
+  return refused === null ? [] : [[text, { image: refused.image, timestamp: rfc3339(refused.timestamp) }]];
 }
 
 /** By address what is wrong with the way to a listed server. */

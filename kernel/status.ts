@@ -107,8 +107,17 @@ function status(node: NodeState): Json {
       [...node.reconcile.conflicts].map(([path, { ours, theirs }]) => [path, { ours, theirs }]),
     ),
     security: securityPage(node),
-    problems: [...node.problems.list].map(([about, what]) => ({ about, what })),
+    problems: problemRows(node),
   };
+}
+
+type ProblemRow = { readonly about: string; readonly what: string; readonly since: string };
+
+/** `since`: when the log told of it first; a start finds each problem anew. */
+export function problemRows({ problems: { list, telling }, life }: NodeState): readonly ProblemRow[] {
+  return Array.from(list, ([about, what]) => {
+    return { about, what, since: rfc3339((telling.told.get(about)?.since ?? life.clock).wall) };
+  });
 }
 
 /** Silent addresses of the peer list: a program that counts servers has to count these. */

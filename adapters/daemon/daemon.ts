@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { setFlagsFromString } from "node:v8";
 import type { Config } from "../../kernel/config.ts";
 import { createNode, mayOpen, pageFor, speaksTls, step, wakeAt } from "../../kernel/node.ts";
-import { overviewOf, pathsAfter } from "../../kernel/overview.ts";
+import { lastHeard, overviewOf, pathsAfter } from "../../kernel/overview.ts";
 import { withVersionKeys } from "./version-keys.ts";
 import { healthOf, healthWords, metricsOf, statusPage } from "../../kernel/status.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -124,6 +124,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
         overview: (paths) => overviewOf(node, paths),
         paths: (after) => pathsAfter(node, after),
         run: node.peers.run,
+        lastHeard: (address) => lastHeard(node, address),
       },
       history: openHistory(settings.db, wall),
       tell,

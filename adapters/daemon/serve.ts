@@ -33,7 +33,7 @@ import { openUdp } from "../net/udp.ts";
 import type { SavedHistory } from "../page/history-file.ts";
 import { createPeoplePages, withPeoplePages, type PeoplePagesOptions } from "../page/pages.ts";
 import { createLongPages, LONG_PAGE_BYTES_MAX } from "../page/long-pages.ts";
-import { createRelay, PAGE_BYTES_MAX } from "../page/relay.ts";
+import { createRelay, PAGE_BYTES_MAX, type RelayOptions } from "../page/relay.ts";
 import { keepCertificate } from "../trust/kept-certificate.ts";
 import { createKeyring, type Keyring } from "../trust/keyring.ts";
 import { createPeerDialler } from "../trust/peer-dialler.ts";
@@ -76,7 +76,7 @@ export type ServeOptions = {
   /** What a probe at a path is told, or null. */
   readonly health: (path: string) => Health | null;
   /** What the page for people shows of this server. */
-  readonly people: Pick<PeoplePagesOptions, "overview" | "paths"> & { readonly run: string };
+  readonly people: Pick<PeoplePagesOptions, "overview" | "paths"> & Pick<RelayOptions, "run" | "lastHeard">;
   readonly history: SavedHistory;
   /** Of the service manager. */
   readonly tell: TellManager;
@@ -184,6 +184,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     wall: options.wall,
     mono: () => performance.now(),
     run: options.people.run,
+    lastHeard: options.people.lastHeard,
   });
   const longPages = createLongPages({
     pages: securely(createPages({ localHost: host, bytesMax: LONG_PAGE_BYTES_MAX, dialler })),

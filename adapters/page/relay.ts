@@ -5,8 +5,8 @@
  *   unasked -> answers <-> silent (two questions in a row without an answer)
  *                 `-> self: this server, at an address of the list
  *
- * What that costs has a bound whatever the number of browsers: a question every `SPACE_MS`, and browsers are told how soon to
- * come back.
+ * What that costs has a bound whatever the number of browsers: a question every `SPACE_MS`, a few more when a browser shows
+ * other paths, and browsers are told how soon to come back.
  */
 import type { Address } from "../../kernel/ids.ts";
 import type { Pages } from "../port.ts";
@@ -15,6 +15,9 @@ import type { Pages } from "../port.ts";
 const SPACE_MS = 250;
 /** While some server was never asked: a thousand take half a minute. */
 const FIRST_SPACE_MS = 30;
+/** Servers that are asked as quickly when a browser shows other paths; each `SPARE_MS` allows one more. */
+const SPARE_MAX = 30;
+const SPARE_MS = 1_000;
 /** Between two questions to one server. */
 const AGAIN_MS = 2_000;
 /** Servers that no browser has on its screen have their turn so much later, when there are many. */
@@ -27,6 +30,8 @@ const FAILURES_MAX = 2;
 const VIEWERS_MAX = 200;
 const VIEWER_MS = 100;
 const VIEWER_MS_MIN = 1_000;
+/** While a small cluster is asked for what a browser has just begun to show. */
+const VIEWER_MS_SOON = 200;
 /** How long a browser that does not come back counts, in times of what it was told. */
 const PATIENCE = 4;
 /** Of an answer. */
@@ -49,6 +54,7 @@ const MEMBERS = [
   "running",
   "problems",
   "paths",
+  "refused",
   "last_change",
 ] as const;
 
@@ -63,6 +69,8 @@ type Asked = {
   /** Of the last answer, by the clock of this server. */
   heard: number | null;
   askedAt: number;
+  /** The paths of the last question, as its query. */
+  query: string;
   isAsked: boolean;
   failures: number;
   /** Of its last answer: a start of that server. */
@@ -105,23 +113,58 @@ export type RelayOptions = {
   readonly mono: () => number;
   /** Of this start: by it the server knows its own answer. */
   readonly run: string;
+  /** When gossip has last heard the server at an address, by `wall`: it goes on while no browser follows. */
+  readonly lastHeard: (address: Address) => number | null;
 };
 
-export function createRelay({ pages, wall, mono, run }: RelayOptions): Relay {
+export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions): Relay {
   let servers = new Map<string, Asked>();
   const viewers = new Map<string, Viewer>();
   let lists = 0;
   let changes = 0;
   let asking = 0;
   let timer: NodeJS.Timeout | null = null;
+  /** When the next ordinary question is due. */
+  let dueAt = Number.NEGATIVE_INFINITY;
+  /** Quick questions are paid with the time since then. */
+  let spareFrom = Number.NEGATIVE_INFINITY;
 
   function turn(): void {
     const now = mono();
     for (const [name, { until }] of viewers) if (until < now) viewers.delete(name);
-    const next = asking < ASKING_MAX ? mostUrgent(now) : null;
-    const isFirst = next?.state === "unasked" && next.failures === 0;
-    if (next !== null) ask(next, now);
-    timer = viewers.size > 0 ? setTimeout(turn, isFirst ? FIRST_SPACE_MS : SPACE_MS).unref() : null;
+    const query = wantedPaths();
+    const isFree = asking < ASKING_MAX;
+    const quick = isFree ? outdated(query, now) : null;
+    if (quick !== null) {
+      spareFrom = Math.max(spareFrom, now - SPARE_MAX * SPARE_MS) + SPARE_MS;
+      ask(quick, query, now);
+    } else if (now >= dueAt) {
+      const next = isFree ? mostUrgent(now) : null;
+      dueAt = now + (next?.state === "unasked" && next.failures === 0 ? FIRST_SPACE_MS : SPACE_MS);
+      if (next !== null) ask(next, query, now);
+    }
+    timer = viewers.size > 0 ? setTimeout(turn, quick === null ? dueAt - now : FIRST_SPACE_MS).unref() : null;
+  }
+
+  /** A server that has answered for other paths than those that browsers show now; null also when no quick question is spare. */
+  function outdated(query: string, now: number): Asked | null {
+    if (query === "" || now - spareFrom < SPARE_MS) return null;
+    for (const each of servers.values())
+      if (each.state === "answers" && each.failures === 0 && !each.isAsked && each.query !== query)
+        return each;
+    return null;
+  }
+
+  /** Whether the next moments will tell a browser much more. */
+  function isCatchingUp(now: number): boolean {
+    if (servers.size > SPARE_MAX) return false;
+    const isNew = [...servers.values()].some(({ state, failures }) => state === "unasked" && failures === 0);
+    return isNew || outdated(wantedPaths(), now) !== null;
+  }
+
+  function heardOf({ address, heard }: Asked): number | null {
+    const times = [heard, lastHeard(address)].filter((time) => time !== null);
+    return times.length === 0 ? null : Math.max(...times);
   }
 
   function mostUrgent(now: number): Asked | null {
@@ -139,12 +182,13 @@ export function createRelay({ pages, wall, mono, run }: RelayOptions): Relay {
     return best;
   }
 
-  function ask(server: Asked, now: number): void {
+  function ask(server: Asked, query: string, now: number): void {
     server.askedAt = now;
+    server.query = query;
     server.isAsked = true;
     asking += 1;
     const { asksStatus } = server;
-    pages.get(server.address, asksStatus ? "/status/" : `/overview/${wantedPaths()}`, (body) => {
+    pages.get(server.address, asksStatus ? "/status/" : `/overview/${query}`, (body) => {
       asking -= 1;
       server.isAsked = false;
       const answer = body === null ? null : answerOf(body);
@@ -191,12 +235,16 @@ export function createRelay({ pages, wall, mono, run }: RelayOptions): Relay {
 
   function follow({ viewer, sees, paths }: Question): number {
     const again = Math.max(VIEWER_MS_MIN, viewers.size * VIEWER_MS);
+    const before = viewers.get(viewer);
     viewers.delete(viewer);
     const [oldest] = viewers.keys();
     if (oldest !== undefined && viewers.size >= VIEWERS_MAX) viewers.delete(oldest);
     viewers.set(viewer, { sees: new Set(sees), paths, until: mono() + PATIENCE * again });
-    timer ??= setTimeout(turn, 0).unref();
-    return again;
+    if (timer === null || (before?.paths.join() ?? "") !== paths.join()) {
+      if (timer !== null) clearTimeout(timer);
+      timer = setTimeout(turn, 0).unref();
+    }
+    return isCatchingUp(mono()) ? Math.max(VIEWER_MS_SOON, viewers.size * VIEWER_MS) : again;
   }
 
   return {
@@ -227,19 +275,20 @@ export function createRelay({ pages, wall, mono, run }: RelayOptions): Relay {
         number: changes,
         servers: all
           .filter(({ changed }) => changed > after)
-          .map(({ address, name, state, heard, text }) => {
+          .map((server) => {
+            const { address, name, state, text } = server;
             return {
               address,
               name,
               state,
-              heard,
+              heard: heardOf(server),
               page: text === null ? null : (JSON.parse(text) as unknown),
             };
           }),
         heard: Object.fromEntries(
           question.sees.flatMap((address) => {
             const server = servers.get(address);
-            return server === undefined ? [] : [[address, server.heard]];
+            return server === undefined ? [] : [[address, heardOf(server)]];
           }),
         ),
       };
@@ -252,7 +301,7 @@ export function createRelay({ pages, wall, mono, run }: RelayOptions): Relay {
 }
 
 function newServer(address: Address): Asked {
-  const nothing = { text: null, heard: null, run: null, isAsked: false, failures: 0, changed: 0 };
+  const nothing = { text: null, query: "", heard: null, run: null, isAsked: false, failures: 0, changed: 0 };
   return { address, name: address, state: "unasked", askedAt: -UNASKED_MS, asksStatus: false, ...nothing };
 }
 

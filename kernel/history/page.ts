@@ -1,7 +1,8 @@
 /** The page `/history/PATH/`: the present version of a path and those that are kept, the newest first. */
+import { refusedAt } from "../behind.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
-import { compareVersions, type Version } from "../catalog/version.ts";
+import type { Version } from "../catalog/version.ts";
 import { settingsOf } from "../config.ts";
 import { keyOf, levelOf, parseImageId, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
@@ -41,8 +42,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const directory = node.config.directories.find(({ key }) => path !== undefined && key === keyOf(path));
   if (path === undefined || directory?.numLevels !== levelOf(path)) return null;
   const { committed } = getEntry(node.catalog, path);
-  const refused = node.hooks.marks.get(path)?.refused ?? null;
-  const isNewer = refused !== null && (committed === null || compareVersions(refused, committed) > 0);
+  const refused = refusedAt(node, path);
   const isHere = committed !== null && !rareAt(node.catalog.rare, path).isMissing;
   return {
     path,
@@ -53,7 +53,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
         rowOf(each.version, "kept", each.isTakenBack, each.hasFailed === true),
       ),
     ],
-    refused: isNewer ? { image: refused.image, timestamp: rfc3339(refused.timestamp) } : null,
+    refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
   };
 }
 

@@ -40,6 +40,8 @@ export function wrongOnPages(truth: Truth, page: Pages): string | null {
   const metrics = page("/metrics") as readonly Metric[];
   if (valueIn(metrics, "ciruela_downloads") !== fetched.size)
     return `${host} fetches ${fetched.size} images, and its metrics say ${valueIn(metrics, "ciruela_downloads")}`;
+  const lacking = wrongBehind(downloading, metrics) ?? wrongSince(page("/status/") as Member, overview);
+  if (lacking !== null) return `${host} ${lacking}`;
   const told = [
     /^ciruela_downloads (\d+)$/m.exec(String(page("/metrics as text"))),
     /, fetching (\d+)/.exec(String(page("words for systemd"))) ?? ["", 0],
@@ -75,6 +77,30 @@ export function wrongOnPages(truth: Truth, page: Pages): string | null {
       return `${host} counts ${String(scan["num_subdirs"])} images in ${base}, and lists ${size}`;
   }
   return null;
+}
+
+/** Each download that waits for no other server counts as a path that is behind. */
+function wrongBehind(downloading: ReadonlyMap<string, Member>, metrics: readonly Metric[]): string | null {
+  const due = [...downloading].filter(
+    ([, member]) => (member["waits_for"] as readonly unknown[]).length === 0,
+  );
+  for (const { labels, value } of metrics.find(({ name }) => name === "ciruela_paths_behind")?.samples ??
+    []) {
+    const { length } = due.filter(([path]) => path.startsWith(`${labels["directory"]}/`));
+    if (value < length)
+      return `fetches ${length} images to ${labels["directory"]}, and counts ${value} as behind`;
+  }
+  return null;
+}
+
+/** Each problem has a time, and the page of the cluster has the same one. */
+function wrongSince(status: Member, overview: Member): string | null {
+  const rowsOf = (page: Member): readonly Member[] => page["problems"] as readonly Member[];
+  const times = new Map(rowsOf(status).map((row) => [row["about"], textIn(row, "since")]));
+  const wrong = rowsOf(overview).find(
+    (row) => parseRfc3339(textIn(row, "since") ?? "") === null || times.get(row["about"]) !== row["since"],
+  );
+  return wrong === undefined ? null : `does not say since when it has the problem ${String(wrong["about"])}`;
 }
 
 /** The metrics have the time of the newest signature in each directory. */

@@ -96,7 +96,7 @@ async function start(
     page: (path) => (path === "/status/" ? { hostname: "toy" } : null),
     metrics: () => [],
     health: () => null,
-    people: { overview: () => ({}), paths: () => ({}), run: "toy" },
+    people: { overview: () => ({}), paths: () => ({}), run: "toy", lastHeard: () => null },
     history: openHistory("/nowhere", Date.now),
     tell: () => {},
     db: "/nowhere" as RootName,

@@ -6,6 +6,7 @@ import { build } from "../adapters/built.ts";
 import { endOf, until } from "../rig/process.ts";
 import { Rig } from "../rig/rig.ts";
 import { SERVER } from "../rig/server.ts";
+import { ANY_TIME } from "../rig/since.ts";
 
 let rig: Rig;
 beforeAll(async () => {
@@ -85,7 +86,11 @@ test("a mistake in one file changes nothing, and is said in the log and on the s
   reload(3);
   await until("the mistake was seen", () => rig.logOf(3).includes("configuration_kept"));
   const [problem, ...more] = await problemsOf(3);
-  expect(problem).toEqual({ about: "configuration", what: expect.stringContaining("site.yaml:3:13: ") });
+  expect(problem).toEqual({
+    about: "configuration",
+    since: ANY_TIME,
+    what: expect.stringContaining("site.yaml:3:13: "),
+  });
   expect(more).toEqual([]);
   expect(await keysOf(3)).toEqual(["site"]); // `late` waits, too
   writeFileSync(yaml(3, "site"), sound);

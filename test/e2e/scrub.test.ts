@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
+import { ANY_TIME } from "../rig/since.ts";
 
 type Problem = { readonly about: string; readonly what: string };
 
@@ -87,6 +88,7 @@ test("a bit of an index is told, and the image is whole and served again", { tim
   const [told] = await problemsOf(2);
   expect(told).toMatchObject({
     about: "damage of /site/v2",
+    since: ANY_TIME,
     what: expect.stringContaining("its index is lost"),
   });
   await rig.start(1, ...OFTEN);

@@ -8,11 +8,18 @@ const addressOf = (number: number) =>
   `10.0.${Math.floor(number / 250)}.${(number % 250) + 1}:24783` as Address;
 
 type Answer = Readonly<Record<string, unknown>> | null;
-type Row = { readonly address: string; readonly state: string; readonly page: Answer };
+type Row = {
+  readonly address: string;
+  readonly state: string;
+  readonly heard: number | null;
+  readonly page: Answer;
+};
 type Asked = { readonly address: string; readonly path: string; readonly at: number };
 
 let relay: Relay;
 let asked: Asked[];
+/** When packets came last, by address. */
+let gossip: Map<string, number>;
 /** What servers answer; null: nothing comes. */
 let answers: (address: string, path: string) => Answer;
 const pages: Pages = {
@@ -26,10 +33,17 @@ const pages: Pages = {
 
 beforeEach(() => {
   vi.useFakeTimers();
+  gossip = new Map();
   asked = [];
   answers = (address, path) =>
     path.startsWith("/overview/") ? { run: `run of ${address}`, hostname: address } : null;
-  relay = createRelay({ pages, wall: Date.now, mono: Date.now, run: "own" });
+  relay = createRelay({
+    pages,
+    wall: Date.now,
+    mono: Date.now,
+    run: "own",
+    lastHeard: (address) => gossip.get(address) ?? null,
+  });
 });
 afterEach(() => {
   relay.close();
@@ -170,4 +184,36 @@ test("paths of all browsers are asked for in one question, which fits into the h
   const long = Array.from({ length: 64 }, (_, at) => `/site/${"x".repeat(900)}${at}`);
   follow(3_000, { viewer: "b", paths: long });
   expect(asked.at(-1)?.path.length).toBeLessThan(4_100);
+});
+
+test("a server that has died while no browser followed was last heard when its last packet came", () => {
+  relay.replace(list(2));
+  follow(5_000);
+  vi.advanceTimersByTime(3_600_000);
+  const died = Date.now();
+  gossip.set(addressOf(0), died);
+  answers = () => null;
+  vi.advanceTimersByTime(3_600_000);
+  follow(15_000);
+  const { servers, heard } = look({ sees: [addressOf(0)] });
+  expect(servers[0]).toMatchObject({ state: "silent", heard: died });
+  expect(heard).toEqual({ [addressOf(0)]: died });
+  expect(servers[1]?.heard).toBeLessThan(died - 3_000_000); // its last answer
+});
+
+test("ten servers are asked for a newly shown path within half a second, and paths that change all the time cost little more", () => {
+  relay.replace(list(10));
+  follow(5_000);
+  asked = [];
+  expect(look({ paths: ["/site/a"] }).again_ms).toBeLessThan(500);
+  vi.advanceTimersByTime(500);
+  const told = asked.filter(({ path }) => path.endsWith("%2Fa")).map(({ address }) => address);
+  expect(new Set(told).size).toBe(10);
+  expect(look({ paths: ["/site/a"] }).again_ms).toBe(1_000);
+  asked = [];
+  for (let at = 0; at < 6_000; at++) {
+    look({ paths: [`/site/${at}`] });
+    vi.advanceTimersByTime(10);
+  }
+  expect(asked.length).toBeLessThanOrEqual(60 * 5 + 30);
 });

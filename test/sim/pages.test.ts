@@ -57,8 +57,9 @@ test("a page that hides an image, or shows another one, is found", () => {
   expect(runOf(other, ...UPLOADS).failure).toMatchObject({ code: "wrong_page" });
 });
 
-function metrics(downloads: number, changedAt: number): readonly object[] {
+function metrics(downloads: number, changedAt: number, behind = downloads): readonly object[] {
   return [
+    { name: "ciruela_paths_behind", samples: [{ labels: { directory: "/site" }, value: behind }] },
     { name: "ciruela_downloads", samples: [{ labels: {}, value: downloads }] },
     {
       name: "ciruela_last_change_timestamp_seconds",
@@ -76,14 +77,15 @@ test("downloads, counts and directories are compared with what there is", () => 
     keys: ["site"],
   };
   const pages: Record<string, unknown> = {
-    "/downloading/": { "/site/b": { image_id: "bbbb", committed: null } },
+    "/downloading/": { "/site/b": { image_id: "bbbb", committed: null, waits_for: [] } },
+    "/status/": { problems: [{ about: "clock", since: "2023-11-14T22:13:20Z" }] },
     "/configs/": { site: {} },
     "/base-dirs/": { "/site": { num_subdirs: 1 } },
     "/list-dir/site": { a: { image: "aaaa", signatures: [{ timestamp: "2023-11-14T22:13:20Z" }] } },
     "/metrics": metrics(1, 0),
     "/metrics as text": "# TYPE ciruela_downloads gauge\nciruela_downloads 1\n",
     "words for systemd": "1 image, fetching 1",
-    "/overview/": { downloads: 1, all: {}, paths: {} },
+    "/overview/": { downloads: 1, all: {}, paths: {}, problems: [] },
   };
   const wrongWith = (more: Record<string, unknown>): string | null =>
     wrongOnPages(truth, (path) => ({ ...pages, ...more })[path] ?? null);
@@ -99,13 +101,17 @@ test("downloads, counts and directories are compared with what there is", () => 
   expect(wrongWith({ "words for systemd": "1 image" })).toContain(
     "says 1 and 0 to monitoring and to systemd",
   );
+  expect(wrongWith({ "/metrics": metrics(1, 0, 0) })).toContain("counts 0 as behind");
+  expect(wrongWith({ "/overview/": { downloads: 1, problems: [{ about: "clock" }] } })).toContain(
+    "since when",
+  );
   const atRest = (changedAt: number, all: object = { "/site/a": { image: "aaaa" } }, paths = all) => {
     const own: Record<string, unknown> = {
       "/downloading/": {},
       "/metrics": metrics(0, changedAt),
       "/metrics as text": "ciruela_downloads 0\n",
       "words for systemd": "1 image",
-      "/overview/": { downloads: 0, all, paths },
+      "/overview/": { downloads: 0, all, paths, problems: [] },
     };
     return wrongOnPages({ ...truth, fetched: new Map() }, (path) => own[path] ?? pages[path] ?? null);
   };

@@ -60,6 +60,7 @@ beforeAll(async () => {
     wall: Date.now,
     mono: () => performance.now(),
     run: "own",
+    lastHeard: () => null,
   });
   const addressAt = (at: number) => `127.1.${Math.floor(at / 250)}.${at % 250}:${port}` as Address;
   relay.replace(

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { statusPage } from "../../../kernel/status.ts";
 import { createRig, directoryOf, found, imageOf, pathOf, type Rig, stateOf, WALL } from "../rig.ts";
+import { ANY_TIME } from "../../rig/since.ts";
 
 const NO = { ok: false, code: "io", detail: "unlink: EIO" } as const;
 
@@ -39,6 +40,7 @@ test("a displaced tree that cannot be deleted is tried again, each time later, a
     expect(problems(rig)).toEqual([
       {
         about: "cleanup of /site/a",
+        since: ANY_TIME,
         what: expect.stringMatching(
           /^the disk has failed \(io: unlink: EIO\); check the kernel.s log.* the server retries until/,
         ),

@@ -25,6 +25,7 @@ import {
   stateOf,
   WALL,
 } from "../rig.ts";
+import { ANY_TIME } from "../../rig/since.ts";
 
 const hiddenIn = ({ node }: Rig): readonly VPath[] =>
   [...node.catalog.rare].filter(([, { isHidden }]) => isHidden).map(([path]) => path);
@@ -175,7 +176,11 @@ test("what the disk does not let us serve is a problem, and is tried again when 
   change(rig, OTHER, SITE);
   rig.disk("adopt", { ok: false, code: "exchange_unsupported", detail: "/srv/other: no" });
   expect(problemsOf(rig)).toEqual([
-    { about: "directory other", what: "/srv/other is not served: exchange_unsupported: /srv/other: no" },
+    {
+      about: "directory other",
+      since: ANY_TIME,
+      what: "/srv/other is not served: exchange_unsupported: /srv/other: no",
+    },
   ]);
   rig.wait(1_000);
   expect(open(rig)).toEqual([]);
@@ -281,7 +286,7 @@ test("a name in upload-keys that no key has is a problem as long as that is so, 
   rig.wait(1_000);
   const what =
     "no such file: keys/ci.key, keys/robot.key: add the public key there, or remove its name from upload-keys in configs/site.yaml";
-  expect(problemsOf(rig)).toEqual([{ about: "upload-keys of site", what }]);
+  expect(problemsOf(rig)).toEqual([{ about: "upload-keys of site", since: ANY_TIME, what }]);
   const key = "22".repeat(32) as PublicKey;
   const named = new Map([
     ["ci", [key]],
@@ -296,7 +301,7 @@ test("files that are wrong are a problem until they are sound", () => {
   const rig = createRig();
   rig.start();
   rig.feed({ kind: "files_kept", files: "configuration", why: "a.yaml:1:1: no" });
-  expect(problemsOf(rig)).toEqual([{ about: "configuration", what: "a.yaml:1:1: no" }]);
+  expect(problemsOf(rig)).toEqual([{ about: "configuration", since: ANY_TIME, what: "a.yaml:1:1: no" }]);
   rig.feed({ kind: "files_kept", files: "configuration", why: null });
   expect(problemsOf(rig)).toEqual([]);
 });

@@ -4,6 +4,7 @@ import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { ImageId } from "../../../kernel/ids.ts";
 import { statusPage } from "../../../kernel/status.ts";
 import { createRig, imageOf, indexOf, pathOf, sentFrames, WALL } from "../rig.ts";
+import { ANY_TIME } from "../../rig/since.ts";
 
 const A = imageOf(7);
 const HOUR_MS = 3_600_000;
@@ -34,7 +35,7 @@ test.each([
     { notification: { type: "AbortedImage", path: pathOf("x"), image: A, reason: code } },
   ]);
   const [one] = problems() as { about: string; what: string }[];
-  expect(one).toEqual({ about: "download /site/x", what: expect.stringMatching(todo) });
+  expect(one).toEqual({ about: "download /site/x", since: ANY_TIME, what: expect.stringMatching(todo) });
   expect(one?.what).toContain(`(${code}: ${detail}); `);
   expect(one?.what).toMatch(/; the download is given up, and tried again later$/);
   expect(effects).toContainEqual(expect.objectContaining({ kind: "trace", mark: "problem" }));

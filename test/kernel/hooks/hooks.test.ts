@@ -1,5 +1,6 @@
 /** When commands of the operator run, what is written down of them, and what others hear. */
 import { expect, test } from "vitest";
+import { pathsBehind } from "../../../kernel/behind.ts";
 import { getEntry } from "../../../kernel/catalog/catalog.ts";
 import type { Version } from "../../../kernel/catalog/version.ts";
 import { DEFAULT_SETTINGS, type DirectoryConfig, type DirectorySettings } from "../../../kernel/config.ts";
@@ -10,6 +11,7 @@ import type { HookEnd } from "../../../kernel/hook-report.ts";
 import type { ConnId, Now, OpId } from "../../../kernel/ids.ts";
 import { isRefused } from "../../../kernel/hooks/owed.ts";
 import { happened } from "../../../kernel/node/facts.ts";
+import { overviewOf } from "../../../kernel/overview.ts";
 import type { DiskValue } from "../../../kernel/storage/request.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { type HookMark, NO_MARK } from "../../../kernel/wire/hook-file.ts";
@@ -127,6 +129,11 @@ test("a refused version is written down before it is given up, and only a newer 
   expect(told(rig.done("put_mark"))).toMatchObject([{ type: "AbortedImage", reason: "check_refused" }]);
   expect(rig.node.catalog.promises).toBe(0);
   rig.done("abort");
+  expect([...pathsBehind(rig.node)]).toEqual([PATH]);
+  expect(overviewOf(rig.node, [PATH])).toMatchObject({
+    paths: { [PATH]: null },
+    refused: { [PATH]: { image: A } },
+  });
   arrive(rig, A, WALL + 1);
   rig.done("ready_stage", { kind: "ready", isThere: false });
   rig.done("list_changes", { kind: "bytes", bytes: new Uint8Array() });

@@ -19,6 +19,7 @@ test("an upload is counted while it arrives, and then as an image with the time 
   rig.done("prepare_stage", stageLacking(3, [0, 2]));
   expect(valueOf(rig, "ciruela_downloads")).toBe(1);
   expect(valueOf(rig, "ciruela_missing_blocks")).toBe(2);
+  expect(["/site", "/other"].map((each) => valueOf(rig, "ciruela_paths_behind", each))).toEqual([1, 0]);
   expect(valueOf(rig, "ciruela_images")).toBe(0);
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/site")).toBe(0);
 });
@@ -33,6 +34,7 @@ test("the change of a directory is the time of its newest image, in seconds", ()
   rig.done("prepare_stage", stageLacking(1, []));
   rig.done("commit");
   expect(valueOf(rig, "ciruela_images")).toBe(1);
+  expect(valueOf(rig, "ciruela_paths_behind", "/site")).toBe(0);
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/site")).toBe(WALL / 1_000);
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/other")).toBe(0);
 });

@@ -1,5 +1,7 @@
 import { expect, test } from "vitest";
 import { overviewOf, pathsAfter } from "../../../kernel/overview.ts";
+import { problem } from "../../../kernel/problems/state.ts";
+import { statusPage } from "../../../kernel/status.ts";
 import { createRig, found, imageOf, indexOf, pathOf, stageLacking, stateOf, WALL } from "../rig.ts";
 
 const AT = new Date(WALL).toISOString();
@@ -15,7 +17,7 @@ test("an overview has the versions of the requested paths, and the running downl
   expect(overviewOf(rig.node, ["/site/a", "/site/x", "/site/../a", "<b>"])).toMatchObject({
     images: 1,
     downloads: 1,
-    running: [{ path: "/site/x", image_id: imageOf(2) }],
+    running: [{ path: "/site/x", image_id: imageOf(2), timestamp: AT }],
     paths: {
       "/site/a": { image: imageOf(1), timestamp: AT },
       "/site/x": null,
@@ -34,4 +36,24 @@ test("all paths come in pieces, each once, whatever their directories are called
   for (const [at, path] of all.entries())
     expect(Object.keys(pathsAfter(rig.node, path))).toEqual(all.slice(at + 1));
   expect(pathsAfter(rig.node, "/site/b/c")).toMatchObject({ "/site/ü/a": { timestamp: AT } });
+});
+
+test("a problem says since when it lasts, also after its text has changed", () => {
+  const rig = createRig({ peers: 0 });
+  rig.start();
+  rig.feed({ kind: "files_kept", files: "peers", why: "peers.txt:1: wrong" });
+  rig.wait(60_000);
+  rig.feed({ kind: "files_kept", files: "peers", why: "peers.txt:2: odd" });
+  const problems = [{ about: "peers", what: "peers.txt:2: odd", since: AT }];
+  expect(statusPage(rig.node, "/status/")).toMatchObject({ problems });
+  expect(overviewOf(rig.node, [])).toMatchObject({ problems });
+});
+
+test("a hundred silent peers do not push their cause out of an overview", () => {
+  const rig = createRig();
+  rig.start();
+  for (let at = 0; at < 100; at++) problem(rig.node, `peer 10.0.1.${at}:1`, "does not answer");
+  problem(rig.node, "network", "no other server has been heard");
+  const { problems } = overviewOf(rig.node, []) as { problems: readonly { about: string }[] };
+  expect([problems.length, problems[0]?.about]).toEqual([50, "network"]);
 });

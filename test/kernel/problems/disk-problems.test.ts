@@ -12,6 +12,7 @@ import {
   stateOf,
   WALL,
 } from "../rig.ts";
+import { ANY_TIME } from "../../rig/since.ts";
 
 /** A download of 20 blocks, of which the first has come and is being written. */
 function writing() {
@@ -35,6 +36,7 @@ test("a block that the disk does not take is a problem on the status page", () =
   expect(problems()).toEqual([
     {
       about: "download /site/a",
+      since: ANY_TIME,
       what: expect.stringMatching(/^the disk is full \(no_space: write: ENOSPC\); make room/),
     },
   ]);

@@ -16,6 +16,7 @@ import {
   stateOf,
   WALL,
 } from "../rig.ts";
+import { ANY_TIME } from "../../rig/since.ts";
 
 const SITE = "/site" as VPath;
 const OTHER = "ab".repeat(32) as Digest;
@@ -95,7 +96,7 @@ test.each([
 ] as const)("%s: told once with what to do, and tried again more and more seldom", (code: Refusal, todo) => {
   const { rig, problems, marks, pass, refuse } = offered(["a"], { appendOnly: true });
   refuse(code);
-  const told = [{ about: "download /site/a", what: expect.stringMatching(todo) }];
+  const told = [{ about: "download /site/a", since: ANY_TIME, what: expect.stringMatching(todo) }];
   expect(problems()).toEqual(told);
   pass(HOUR_MS, () => {
     refuse(code);
@@ -163,7 +164,7 @@ test("what no key of this server has signed is one problem of its directory, wha
   deny();
   pass(5_000, deny);
   const what = expect.stringMatching(/made-up-\d+.*no key that was valid here.*same keys and upload-keys/);
-  expect(problems()).toEqual([{ about: "upload-keys of site", what }]);
+  expect(problems()).toEqual([{ about: "upload-keys of site", since: ANY_TIME, what }]);
   pass(TOLD_MS, deny);
   expect([problems(), marks("problem")]).toMatchObject([[{ about: "upload-keys of site" }], 1]);
   for (let ms = 0; ms < TOLD_MS + 3_000; ms += 1_000) rig.wait(1_000);
@@ -208,7 +209,7 @@ test("other keys are another matter", () => {
 test("a peer with another num-levels has images that do not come: told once, until nobody has them", () => {
   const { rig, problems, marks, pass } = offered([], { numLevels: 2 });
   const what = expect.stringMatching(/^10\.0\.0\.1:24783 has images there with num-levels 1; .* 2 here/);
-  const told = [{ about: "num-levels of site", what }];
+  const told = [{ about: "num-levels of site", since: ANY_TIME, what }];
   pass(HOUR_MS, () => expect(problems()).toEqual(told));
   expect(marks("problem")).toBe(1);
   for (let ms = 0; ms < TOLD_MS + 3_000; ms += 1_000) rig.wait(1_000);

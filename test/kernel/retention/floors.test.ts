@@ -15,6 +15,7 @@ import {
   stateOf,
   WALL,
 } from "../rig.ts";
+import { ANY_TIME } from "../../rig/since.ts";
 
 const A = pathOf("a");
 const PUBLISHED = { timestamp: WALL, image: imageOf(5) };
@@ -45,6 +46,7 @@ test("a state that is lost is a problem that says what to do, and an old signatu
   expect(problemsOf(rig)).toEqual([
     {
       about: "start: /site/a",
+      since: ANY_TIME,
       what: expect.stringMatching(
         /^the state of the last published image, 00000000 of 2023-.* is lost: another server .* upload it again/,
       ),

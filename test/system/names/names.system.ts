@@ -17,6 +17,7 @@ import { until } from "../../rig/process.ts";
 import { plant, Rig } from "../../rig/rig.ts";
 import { expectNeeds } from "../rig/needs.ts";
 import { CRYPT_NAME_BYTES_MAX, createMounts, type Mounts } from "./mounts.ts";
+import { ANY_TIME } from "../../rig/since.ts";
 
 const ALL = [1, 2, 3];
 const BOTH = { README: "capital", readme: "small", "d/other": "other" };
@@ -100,6 +101,7 @@ test("BI19 BF10 two names that are one to a file system: refused there and told,
   expect(await problems(3)).toEqual([
     {
       about: "download /site/app",
+      since: ANY_TIME,
       what: expect.stringMatching(
         /^index_conflict: \/README and \/readme are one name; rename one in the source, or keep .*; it is given up/,
       ),
@@ -154,6 +156,7 @@ test("BF10 a name that is too long for a file system: refused there and told; sh
   expect(await problems(3)).toEqual([
     {
       about: "download /site/app",
+      since: ANY_TIME,
       what: expect.stringMatching(
         /^index_name_too_long: no name of 176 bytes, as \/d\/n+; shorten it in the source/,
       ),

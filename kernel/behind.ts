@@ -1,0 +1,32 @@
+/** Paths of which a server knows a newer version than the one that it shows. */
+import { awaited, canaryOf } from "./canary/plans.ts";
+import { getEntry } from "./catalog/catalog.ts";
+import { compareVersions, type Rank } from "./catalog/version.ts";
+import type { VPath } from "./ids.ts";
+import type { NodeState } from "./node/state.ts";
+
+const UNSTORED = "download ";
+
+/** A version that waits for the servers of a canary release is not due yet. */
+export function pathsBehind(node: NodeState): ReadonlySet<VPath> {
+  const paths = new Set<VPath>();
+  for (const { path, promised } of node.downloads.running.values()) {
+    const canary = canaryOf(node, path, promised);
+    if (canary === null || awaited(node, canary).length === 0) paths.add(path);
+  }
+  for (const { path, light } of node.reconcile.backlog) if (!light) paths.add(path);
+  for (const [path, { isMissing }] of node.catalog.rare) if (isMissing) paths.add(path);
+  for (const path of node.hooks.marks.keys()) if (refusedAt(node, path) !== null) paths.add(path);
+  // Between two attempts only the problem remembers an image that the disk refuses.
+  for (const about of node.problems.list.keys())
+    if (about.startsWith(UNSTORED)) paths.add(about.slice(UNSTORED.length) as VPath);
+  return paths;
+}
+
+/** The newer version that the check of this server keeps out. */
+export function refusedAt({ hooks, catalog }: NodeState, path: VPath): Rank | null {
+  const refused = hooks.marks.get(path)?.refused ?? null;
+  if (refused === null) return null;
+  const { committed } = getEntry(catalog, path);
+  return committed === null || compareVersions(refused, committed) > 0 ? refused : null;
+}
