@@ -76,12 +76,16 @@ export function decodeText(file: string, bytes: Uint8Array): string | Problem {
 
 /** A file whose bytes are no letters at all: what is left for one that may have comments in any encoding. */
 export function foreignEncoding(file: string, bytes: Uint8Array): Problem | null {
+  const wide = wideEncoding(file, bytes);
+  if (wide !== null || !bytes.includes(0)) return wide;
+  return wholeFile(file, "a binary file, with zero bytes", "replace it with a text file");
+}
+
+/** The problem of a file that was saved as UTF-16. */
+export function wideEncoding(file: string, bytes: Uint8Array): Problem | null {
   const [first = 1, second = 1] = bytes;
   const mark = first * 256 + second;
-  const zero = bytes.indexOf(0);
-  if (mark !== 0xfffe && mark !== 0xfeff && zero < 0) return null;
-  const isWide = mark === 0xfffe || mark === 0xfeff || hasZerosBetween(bytes);
-  if (!isWide) return wholeFile(file, "a binary file, with zero bytes", "replace it with a text file");
+  if (mark !== 0xfffe && mark !== 0xfeff && !(bytes.includes(0) && hasZerosBetween(bytes))) return null;
   const mend = "save it as UTF-8 (in PowerShell: Out-File -Encoding utf8)";
   return wholeFile(file, "not UTF-8 but UTF-16, which Windows calls Unicode", mend);
 }

@@ -123,6 +123,14 @@ describe("nothing is changed", () => {
     expect(digests()).toEqual(before);
   });
 
+  test.each([
+    ["put LOCAL:/app.js  # new release\n", 64, /line 1: .* may have a note in it/],
+    ["remove /no # old\n", 66, /no_such_entry.*the path in line 1 may have a note in it/],
+  ])("by the line %j", async (line, status, says) => {
+    const ended = await patch(1, "--changes", file("noted", line.replace("LOCAL", file("app", "app"))));
+    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
+  });
+
   test("without a server, a directory, or a key that may write", async () => {
     const run = (key: string, ...more: readonly string[]) =>
       rig.client(["patch", "-i", key, "--remove", "/index", "-t", "5s", "-d", ...more]);

@@ -26,6 +26,7 @@ import { CHANGE_WORDS } from "./changes.ts";
 import { indexOfDirectory, sealTree } from "./local-index.ts";
 import { EXIT_OF_READING } from "./look.ts";
 import { expand, type Expanded, stagePuts, stageRequested } from "./patch-files.ts";
+import { noteAdvice, noteInSources, noteInTargets } from "./patch-notes.ts";
 import { type Change, type PatchCommand, parseChanges } from "../words/patch-line.ts";
 import { jsonObject } from "../output/objects.ts";
 import { awaitedSentence, newestOf } from "../output/origin.ts";
@@ -79,10 +80,14 @@ export async function patch(
         `${path}: unsupported: ${sentenceOf(READING_REASONS.unsupported)}`,
         SYSEXIT.data,
       );
+    const note = noteInTargets(changes, reading.index);
+    if (note !== null)
+      return fail("usage", `--changes ${quoted(command.changesFile ?? "")}: ${note}`, SYSEXIT.usage);
     const edited = applyEdits(reading.index, expanded.value.edits);
     if (!edited.ok) {
       const change = changes[expanded.value.changeOf[Number(edited.detail)] ?? 0];
-      const message = `${path}: ${printChange(change)}: ${edited.code}: ${sentenceOf(CHANGE_REASONS[edited.code])}`;
+      const advice = edited.code === "no_such_entry" ? noteAdvice(change) : "";
+      const message = `${path}: ${printChange(change)}: ${edited.code}: ${sentenceOf(CHANGE_REASONS[edited.code])}${advice}`;
       return fail(edited.code, message, edited.code === "no_such_entry" ? SYSEXIT.noInput : SYSEXIT.data);
     }
     const made = makeTemporary("ciruela-patch-");
@@ -133,7 +138,9 @@ async function changesOf({ changes, changesFile }: PatchCommand): Promise<readon
   try {
     const stream = changesFile === "-" ? process.stdin : streamOf(changesFile);
     const more = parseChanges(byteString(await buffer(stream)));
-    return more.ok ? [...changes, ...more.value] : `${name}: ${more.detail}`;
+    if (!more.ok) return `${name}: ${more.detail}`;
+    const note = noteInSources(more.value);
+    return note === null ? [...changes, ...more.value] : `${name}: ${note}`;
   } catch (error) {
     return `${name} cannot be read (${errnoOf(error)}): name a readable file, or - for stdin`;
   }

@@ -2,7 +2,8 @@
 import { type Command, Option } from "commander";
 import type { VPath } from "../../../kernel/ids.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import { type ByteString, byteStringOfText } from "../../../kernel/text.ts";
+import { type ByteString, byteStringOfText, bytesOf, linesOf } from "../../../kernel/text.ts";
+import { foreignEncoding } from "../../config/text-file.ts";
 import type { ClusterOptions } from "./cluster-options.ts";
 import { parseFileBytes, redoOption } from "./command-options.ts";
 import { parseClusters } from "./entry-points.ts";
@@ -13,11 +14,15 @@ import { quoted, textOfPath } from "../output/text.ts";
 import { parseDestination } from "./upload-argument.ts";
 
 /** One change as it was written. */
-export type Change =
+export type Change = (
   | { readonly kind: "put"; readonly local: ByteString; readonly path: ByteString }
   | { readonly kind: "rename" | "copy"; readonly from: ByteString; readonly to: ByteString }
   | { readonly kind: "remove"; readonly path: ByteString }
-  | { readonly kind: "set_exec"; readonly path: ByteString; readonly executable: boolean };
+  | { readonly kind: "set_exec"; readonly path: ByteString; readonly executable: boolean }
+) & {
+  /** In the file of `--changes`. */
+  readonly line?: number;
+};
 
 export type PatchCommand = ClusterOptions & {
   readonly kind: "patch";
@@ -52,7 +57,7 @@ export const PATCH_HELP: Help = {
   ],
   remarks: [
     "The changes are made in the order in which they are written. Servers take all of them or none, and only if the directory was not changed meanwhile. Only blocks that the servers do not have are sent.",
-    "The file of --changes has one change per line, such as `put ./x.deb:/pool/x.deb` or `remove /old`.",
+    "The file of --changes has one change per line, such as `put ./x.deb:/pool/x.deb` or `remove /old`. A note has a line of its own that begins with #. A new name with a blank before a #, or at its end, is refused there unless its source has that name.",
   ],
 };
 
@@ -175,17 +180,24 @@ function part(text: ByteString, from: number, to?: number): ByteString {
 
 /** Lines `NAME ARGUMENT`, whose names may be no text; empty ones and those that begin with # are left out. */
 export function parseChanges(text: ByteString): Result<readonly Change[], "usage"> {
+  const foreign = foreignEncoding("", bytesOf(text));
+  if (foreign !== null) return wrong(`${foreign.what}: ${foreign.mend}`);
   const changes: Change[] = [];
-  for (const [at, whole] of text.split("\n").entries()) {
-    const line = whole.replace(/\r$/, "") as ByteString;
+  for (const [at, whole] of linesOf(text).entries()) {
+    const line = whole.replace(BLANKS_IN_FRONT, "") as ByteString;
     if (line.trim() === "" || line.startsWith("#")) continue;
-    const end = line.indexOf(" ");
-    const change = parseChange(
-      line.slice(0, end < 0 ? undefined : end),
-      part(line, end < 0 ? line.length : end + 1),
-    );
-    if (!change.ok) return refused("usage", `line ${at + 1}: ${quoted(textOfPath(line))}: ${change.detail}`);
-    changes.push(change.value);
+    const [word = ""] = WORD.exec(line) ?? [];
+    const argument = line.slice(word.length).replace(BLANKS_IN_FRONT, "") as ByteString;
+    const change = parseChange(word.toLowerCase(), argument);
+    if (!change.ok) {
+      const note = /[ \t\xa0]#/.test(line) ? "; put a note on a line of its own" : "";
+      return wrong(`line ${at + 1}: ${quoted(textOfPath(line))}: ${change.detail}${note}`);
+    }
+    changes.push({ ...change.value, line: at + 1 });
   }
   return accepted(changes);
 }
+
+/** As bytes of UTF-8: spaces, tabs, no-break spaces, and the byte-order mark, which joined files have on later lines, too. */
+const BLANKS_IN_FRONT = /^(?:[ \t]|\xc2\xa0|\xef\xbb\xbf)+/;
+const WORD = /^[^ \t\xc2]*/;

@@ -1,0 +1,58 @@
+/**
+ * Names in a file of `patch --changes` that may be none: `app.js  # new release`, or one with a blank at the end. Servers would store
+ * them as they are written, so each has to be the name of a file that exists.
+ */
+import { existsSync } from "node:fs";
+import type { IndexBody } from "../../../kernel/index/builder.ts";
+import { findDirectory, findFile } from "../../../kernel/index/view.ts";
+import { type ByteString, bytesOf, textOfByteString } from "../../../kernel/text.ts";
+import { quoted, textOfPath } from "../output/text.ts";
+import type { Change } from "../words/patch-line.ts";
+
+const NOTE = /[\s\u200b\u2060]#/;
+const BLANK_AT_END = /[\s\u200b\u2060]$/;
+
+/** The message for the first local file that is missing and has such a name. */
+export function noteInSources(changes: readonly Change[]): string | null {
+  for (const change of changes) {
+    if (change.kind !== "put" || change.line === undefined) continue;
+    const doubt = doubtOf(change.local, true);
+    if (doubt !== null && !existsSync(Buffer.from(bytesOf(change.local))))
+      return `line ${change.line}: ${quoted(textOfPath(change.local))} ${doubt}`;
+  }
+  return null;
+}
+
+/** The message for the first such name that a change would make, unless its source, the image or an earlier line has it. */
+export function noteInTargets(changes: readonly Change[], index: IndexBody): string | null {
+  const made = new Set<string>();
+  for (const change of changes) {
+    if (change.kind === "remove" || change.kind === "set_exec") continue;
+    const [source, target] = change.kind === "put" ? [change.local, change.path] : [change.from, change.to];
+    const ofSource = new Set(source.split("/"));
+    let path = "";
+    for (const name of target.split("/").slice(1)) {
+      path += `/${name}`;
+      const doubt = doubtOf(name as ByteString, path.length === target.length);
+      if (doubt === null) continue;
+      const isName = change.line === undefined || ofSource.has(name) || made.has(path);
+      if (!isName && findFile(index, path as ByteString) < 0 && findDirectory(index, path) < 0)
+        return `line ${change.line}: ${quoted(textOfPath(target))} ${doubt}; to make a file of this name, use --${change.kind} on the command line`;
+      made.add(path);
+    }
+  }
+  return null;
+}
+
+/** What to add to the message that the image lacks the entry of this change; mostly nothing. */
+export function noteAdvice(change: Change | undefined): string {
+  if (change?.line === undefined || change.kind === "put") return "";
+  const doubt = doubtOf("from" in change ? change.from : change.path, true);
+  return doubt === null ? "" : `; the path in line ${change.line} ${doubt}`;
+}
+
+function doubtOf(name: ByteString, isLast: boolean): string | null {
+  const text = textOfByteString(name) ?? name; // in old code pages A0 is the no-break space, too
+  if (NOTE.test(text)) return "may have a note in it: put the note on a line of its own";
+  return isLast && BLANK_AT_END.test(text) ? "ends with a blank: remove the blank" : null;
+}
