@@ -2,7 +2,7 @@
  * `IP:PORT` and back, one text for one address, because addresses are compared as texts: IPv6 in brackets and as sockets
  * spell it, and IPv4 that is mapped into IPv6 as plain IPv4.
  */
-import { isIPv6, SocketAddress as SystemAddress } from "node:net";
+import { isIPv4, isIPv6, SocketAddress as SystemAddress } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
 
 export type SocketAddress = { readonly host: string; readonly port: number };
@@ -29,6 +29,19 @@ export function normalHost(host: string): string {
   if (!isIPv6(host)) return host;
   const { address } = new SystemAddress({ address: host, family: "ipv6" });
   return LINK_LOCAL.test(address) ? address + host.replace(/^[^%]*/, "") : plainHost(address);
+}
+
+/**
+ * Numbers that are no plain IPv4 address. The system's resolver takes them for another one than people mean: `10.0.0.010` is 10.0.0.8
+ * to it, and `10.1` is 10.0.0.1.
+ */
+export function isOddAddress(host: string): boolean {
+  return host !== "" && !isIPv4(host) && host.split(".").every((part) => /^(?:\d*|0x[0-9a-f]*)$/i.test(part));
+}
+
+/** A name as it is compared: DNS knows no letter case, and a dot at the end changes nothing. */
+export function normalName(name: string): string {
+  return name.toLowerCase().replace(/\.$/, "");
 }
 
 /** What one machine has: an IPv4 address, or the 64 leading bits of an IPv6 address, of which it may use any. */

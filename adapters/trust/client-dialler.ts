@@ -7,7 +7,8 @@
  */
 import type { Address } from "../../kernel/ids.ts";
 import type { KeyId } from "../../kernel/security.ts";
-import type { SigningKey } from "../keys/private.ts";
+import { printProblem } from "../config/problem.ts";
+import { KeysWrong, type SigningKey } from "../keys/private.ts";
 import { type Connected, connectTls, NO_SESSION } from "./connect-tls.ts";
 import type { Dialler } from "./dialler.ts";
 import { type KnownClusters, parseFingerprints } from "./known-clusters.ts";
@@ -46,6 +47,7 @@ export type ClientTrust = {
 export function createClientDialler(trust: ClientTrust): Dialler {
   const { known, named, hostOf } = trust;
   const met = new Set<KeyId>();
+  const shown = new Map<Address, KeyId>();
   const closed = new Set<Address>();
   /** These servers want a proof by all keys, also by those with a passphrase. */
   const wantProof = new Set<Address>();
@@ -67,10 +69,17 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     return trust.isOneCluster && met.size > 0 ? ["met", [...met]] : null;
   }
 
-  async function connect(address: Address, localAddress: string | undefined): Promise<Connected> {
+  async function connect(address: Address, localAddress: string | undefined, turn = 0): Promise<Connected> {
     const host = hostOf(address);
     const expected = expectedAt(host);
-    const first = expected?.[1][0];
+    if (expected === null && known.problem !== null)
+      return ofKeys(Promise.reject(new KeysWrong(printProblem(known.problem))));
+    // A server shows the key that is asked for if it has that, so each line of the host gets its turn.
+    const firsts =
+      expected?.[0] === "known"
+        ? known.linesOf(host).flatMap((keys) => keys[0] ?? [])
+        : (expected?.[1].slice(0, 1) ?? []);
+    const [first, next] = [...new Set(firsts)].slice(turn);
     const serverName = first === undefined ? FIRST_KEY_NAME : serverNameOf(first);
     const connected = await connectTls({ address, localAddress, serverName }).catch((error: unknown) => {
       if (expected !== null && isNoTls(error)) tell({ kind: "no_tls", host, expected: expected[0] });
@@ -79,11 +88,13 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     const { socket, server: key } = connected;
     if (expected !== null && !known.withOthers(expected[1]).has(key)) {
       socket.destroy();
+      if (next !== undefined) return connect(address, localAddress, turn + 1);
       tell({ kind: "other_cluster", host, key, expected: expected[0] });
       throw new Error(`${host} has the key ${key}, which is not believed`);
     }
     const isNew = expected === null && !known.has(key) && !met.has(key);
     met.add(key);
+    shown.set(address, key);
     if (known.keysOf(host) === null) {
       const why = known.keep(host, [key]);
       if (isNew) tell({ kind: "new_cluster", host, key, why });
@@ -110,7 +121,8 @@ export function createClientDialler(trust: ClientTrust): Dialler {
   }
 
   return {
-    wantsTls: (address) => closed.has(address) || expectedAt(hostOf(address)) !== null,
+    wantsTls: (address) =>
+      closed.has(address) || expectedAt(hostOf(address)) !== null || known.problem !== null,
     plainRefused(address) {
       closed.add(address);
       return true;
@@ -129,7 +141,10 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     },
     acceptsKeys(address, fingerprints) {
       const host = hostOf(address);
-      const before = known.keysOf(host) ?? [];
+      // Other lines of the host may be of other clusters.
+      const own = known.withOthers([shown.get(address) ?? []].flat());
+      const fitting = known.linesOf(host).filter((line) => line.some((key) => own.has(key)));
+      const before = [...new Set(fitting.flat())];
       const cluster = known.withOthers(before);
       // A key of another cluster would make one of the two.
       const keys = (parseFingerprints(fingerprints) ?? []).filter(

@@ -4,27 +4,37 @@
  *
  *   node1.example.org:24783 SHA256:... SHA256:...
  *
- * Keys in one line belong to one cluster, so that all its hosts are known by any of them.
+ * Keys in one line belong to one cluster, so that all its hosts are known by any of them. People write lines, too: with several hosts,
+ * in any form that a command line or ssh's known_hosts has, or without a port, which means every port. Any line of a host may fit.
  */
 import { randomBytes } from "node:crypto";
 import { chmodSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { isIPv6 } from "node:net";
 import { dirname, join } from "node:path";
 import type { KeyId } from "../../kernel/security.ts";
 import { linesOf } from "../../kernel/text.ts";
-import { errnoOf, readTextFile } from "../config/text-file.ts";
+import { type Problem, shown } from "../config/problem.ts";
+import { errnoOf, foreignEncoding, readTextFile } from "../config/text-file.ts";
+import { isOddAddress, normalHost, normalName } from "../net/address.ts";
+import { splitName } from "../net/names.ts";
 
 export type KnownClusters = {
   /** Null without a home directory. */
   readonly file: string | null;
-  /** Null for an unknown host; without a key if its line is damaged. */
+  /** A fingerprint of the file whose host cannot be read: it may be meant for any host without a line. */
+  readonly problem: Problem | null;
+  /** The keys of each line of a host; a damaged line has none. */
+  linesOf(host: string): readonly (readonly KeyId[])[];
+  /** Those of all its lines; null for an unknown host. */
   keysOf(host: string): readonly KeyId[] | null;
   /** Whether a host with this key is known. */
   has(key: KeyId): boolean;
   /** Those, and all others of their clusters. */
   withOthers(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
   /**
-   * Keeps the keys of a host. Other hosts with one that it had `before` are of the same cluster, and get the new ones, too: a client
-   * may meet them only after a rotation. Returns why the file cannot be written, or null.
+   * Keeps the keys of a host, in the place of those that it had `before`. Other hosts with one of these are of the same cluster, and
+   * get the new ones, too: a client may meet them only after a rotation.
+   * Returns why the file cannot be written, or null.
    */
   keep(host: string, keys: readonly KeyId[], before?: readonly KeyId[]): string | null;
 };
@@ -49,21 +59,21 @@ export function knownClustersFile(environment: Environment): string | null {
 }
 
 export function readKnownClusters(file: string | null): KnownClusters {
-  let unreadable: string | null = null;
-  let lines: readonly string[] = [];
-  const read = (): void => {
-    const found = file === null ? { kind: "missing" as const } : readTextFile(file);
-    unreadable = found.kind === "wrong" ? found.what : null;
-    lines = found.kind === "read" ? linesOf(found.bytes.toString("utf8")).filter((line) => line !== "") : [];
-  };
-  read();
+  const first = readLines(file);
+  let { lines } = first;
   const own = new Map<string, readonly KeyId[]>(); // of this run, also where the file cannot be written
-  const all = (): readonly (readonly KeyId[])[] => [...own.values(), ...lines.map(keysIn)];
+  const all = (): readonly (readonly KeyId[])[] => [...own.values(), ...lines.map(({ keys }) => keys)];
+  const linesOfHost = (host: string): readonly (readonly KeyId[])[] => {
+    const [kept, wanted] = [own.get(host), parseHost(host)];
+    return kept === undefined ? lines.filter((line) => isOf(line, wanted)).map(({ keys }) => keys) : [kept];
+  };
   return {
     file,
+    problem: first.problem,
+    linesOf: linesOfHost,
     keysOf(host) {
-      const line = lines.find((each) => hostIn(each) === host);
-      return own.get(host) ?? (line === undefined ? null : keysIn(line));
+      const found = linesOfHost(host);
+      return found.length === 0 ? null : found.flat();
     },
     has: (key) => all().some((line) => line.includes(key)),
     withOthers(keys) {
@@ -81,28 +91,88 @@ export function readKnownClusters(file: string | null): KnownClusters {
       for (const [other, known] of own) own.set(other, withNew(known));
       own.set(host, keys);
       if (file === null) return "there is no home directory";
-      read(); // another client may have written it meanwhile
-      if (unreadable !== null) return unreadable;
-      const others = lines
-        .filter((line) => hostIn(line) !== host)
-        .map((line) => {
-          const known = keysIn(line);
-          const now = withNew(known);
-          return now.length === known.length ? line : [hostIn(line), ...now].join(" ");
-        });
-      return write(file, [...others, [host, ...keys].join(" ")].slice(-LINES_MAX));
+      const again = readLines(file); // another client may have written it meanwhile
+      ({ lines } = again);
+      if (again.unreadable !== null) return again.unreadable;
+      const wanted = parseHost(host);
+      const isOutdated = (line: Line): boolean =>
+        isOf(line, wanted) && (before.length === 0 || line.keys.some((key) => before.includes(key)));
+      const stay = lines.filter((line) => !isOutdated(line) || isShared(line));
+      const texts = stay.map((line) => withKeys(line, isOutdated(line) ? keys : withNew(line.keys)));
+      if (!stay.some(isOutdated)) texts.push([host, ...keys].join(" "));
+      return write(file, texts.slice(-LINES_MAX));
     },
   };
 }
 
-function hostIn(line: string): string {
-  return line.trim().split(/\s+/, 1)[0] ?? "";
+/** A port of 0 is every port. */
+type Host = { readonly name: string; readonly port: number };
+type Line = {
+  readonly text: string;
+  /** With each as it is written. */
+  readonly hosts: readonly (Host & { readonly word: string })[];
+  readonly keys: readonly KeyId[];
+  /** Has a fingerprint, and does not begin with its hosts. */
+  readonly isUnclear: boolean;
+};
+type Lines = {
+  readonly lines: readonly Line[];
+  /** Why the file must not be written. */
+  readonly unreadable: string | null;
+  readonly problem: Problem | null;
+};
+
+function readLines(file: string | null): Lines {
+  const found = file === null ? null : readTextFile(file);
+  if (file === null || found?.kind !== "read")
+    return { lines: [], unreadable: found?.kind === "wrong" ? found.what : null, problem: null };
+  const foreign = foreignEncoding(file, found.bytes);
+  if (foreign !== null) return { lines: [], unreadable: foreign.what, problem: foreign };
+  const lines = linesOf(found.bytes.toString("utf8")).map(parseLine);
+  const at = lines.findIndex(({ isUnclear }) => isUnclear);
+  const what = `the host of this line cannot be read: ${shown(lines[at]?.text ?? "")}`;
+  const mend = "write HOST:PORT, a space and the fingerprint, or remove the line";
+  const problem = at < 0 ? null : { file, line: at + 1, col: 1, what, mend };
+  return { lines: lines.filter(({ text }) => text !== ""), unreadable: null, problem };
 }
 
-function keysIn(line: string): readonly KeyId[] {
-  if (line.startsWith("#")) return [];
-  const words = line.trim().split(/\s+/).slice(1);
-  return words.filter((word) => FINGERPRINT.test(word)) as KeyId[];
+const BETWEEN_WORDS = /[\s,;"'`\u200b\u2018\u2019\u201c\u201d]+/;
+const LIKE_FINGERPRINT = /SHA-?256|^[A-Za-z0-9+/]{43}=?$/i;
+
+function parseLine(text: string): Line {
+  const bare = text.replace(/#.*/s, "").trim();
+  const words = bare.split(BETWEEN_WORDS).filter((word) => word !== "");
+  const end = words.findIndex(
+    (word, at) => LIKE_FINGERPRINT.test(word) && (at > 0 || parseHost(word) === null),
+  );
+  const hosts = words.slice(0, end < 0 ? 1 : end).flatMap((word) => {
+    const host = parseHost(word);
+    return host === null ? [] : [{ ...host, word }];
+  });
+  const keys = words.filter((word) => FINGERPRINT.test(word)) as KeyId[];
+  return { text, hosts, keys, isUnclear: end === 0 || hosts.length < end };
+}
+
+function parseHost(word: string): Host | null {
+  const { host, port } = splitName(word.replace(/^[a-z]+:\/\/|\/$/gi, ""), 0);
+  if (port > 65_535) return null;
+  if (isIPv6(host)) return { name: normalHost(host), port };
+  return /^\w[\w.-]*$/.test(host) && !isOddAddress(host) ? { name: normalName(host), port } : null;
+}
+
+function isOf({ hosts }: Line, host: Host | null): boolean {
+  return hosts.some(({ name, port }) => name === host?.name && (port === 0 || port === host.port));
+}
+
+/** Whether it counts for more than one server. */
+function isShared({ hosts }: Line): boolean {
+  return hosts.length > 1 || hosts[0]?.port === 0;
+}
+
+/** The text of a line stays as it is, unless its keys are others. */
+function withKeys({ text, hosts, keys: before, isUnclear }: Line, keys: readonly KeyId[]): string {
+  if (isUnclear || (keys.length === before.length && keys.every((key) => before.includes(key)))) return text;
+  return [hosts.map(({ word }) => word).join(","), ...keys, ...(/#.*/s.exec(text) ?? [])].join(" ");
 }
 
 /** All or nothing, and never half a line. */

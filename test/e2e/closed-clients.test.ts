@@ -164,6 +164,7 @@ test("--cluster believes its fingerprint alone, also from a file or a variable",
   writeFileSync(rig.path("print"), `# the key of the office\n${CLUSTER.id}\n`);
   expect(await ls(["--cluster", rig.path("print")])).toMatchObject({ status: 0 });
   expect(await ls([], { CIRUELA_CLUSTER: CLUSTER.id })).toMatchObject({ status: 0 });
+  expect(await ls([], { CIRUELA_CLUSTER: "" })).toMatchObject({ status: 0 });
   const other = await ls(["--cluster", OTHER.id], { CIRUELA_CLUSTER: CLUSTER.id });
   expect(other.status).toBe(69);
   expect(resultOf(other)).toMatchObject({ reason: "other_cluster_key" });
@@ -179,6 +180,12 @@ test("a server with another key than before is refused, and so is one without TL
   const ls = (host: string) =>
     rig.client(["ls", "--json", "-i", team.file, "-d", "/site/a", host], { HOME: home });
   expect(resultOf(await ls(entry))).toMatchObject({ status: 69, reason: "other_cluster_key" });
+  writeFileSync(file, `[${entry}] ${OTHER.id}\n`);
+  expect(resultOf(await ls(entry))).toMatchObject({ status: 69, reason: "other_cluster_key" });
+  writeFileSync(file, `\ufeff${entry}:${rig.port} ${OTHER.id}\r\n`, "utf16le");
+  const wide = await ls(entry);
+  expect([wide.status, wide.stdout]).toEqual([78, expect.stringContaining("not UTF-8 but UTF-16")]);
+  writeFileSync(file, `${entry}:${rig.port} ${OTHER.id}\n`);
   rig.configure(4, []);
   await rig.start(4);
   expect(resultOf(await ls(rig.addressOf(4)))).toMatchObject({ status: 66 }); // open, and without an image

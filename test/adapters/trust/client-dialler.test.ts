@@ -1,12 +1,12 @@
 /** Which servers a client believes, what it keeps of them, and what it proves, with real TLS sessions. */
 import { generateKeyPairSync, type KeyObject, sign, verify } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer as createPlain, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createSecureContext, createServer, type TLSSocket } from "node:tls";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { SigningKey } from "../../../adapters/keys/private.ts";
 import { certificateOf } from "../../../adapters/trust/certificate.ts";
 import {
@@ -267,6 +267,80 @@ test("other lines of the file stay, and a damaged line believes no server", asyn
   expect(news).toMatchObject([{ kind: "other_cluster", expected: "known" }]);
   known.keep("node:1", [two.id]);
   expect(readFileSync(file, "utf8")).toBe(`# of the office\nnode:2 SHA256:x\nnode:1 ${two.id}\n`);
+});
+
+describe("known_clusters as people write it", () => {
+  const knownOf = (text: string | Buffer) => {
+    mkdirSync(join(folder, "a"), { recursive: true });
+    writeFileSync(join(folder, "a", "known_clusters"), text);
+    return readKnownClusters(join(folder, "a", "known_clusters"));
+  };
+
+  test.each([
+    ["node1 KEY", "node1:24783"],
+    ["node1 KEY", "node1:24800"],
+    ["NODE1:24783 KEY", "node1:24783"],
+    ["node1.:24783 KEY", "node1:24783"],
+    ["node1:24783 KEY", "node1.:24783"],
+    ["node0,node1 KEY", "node1:24783"],
+    ["node0:1, node1:24783 KEY", "node1:24783"],
+    ["[10.0.0.1]:24783 KEY", "10.0.0.1:24783"],
+    ["[node1]:24783 KEY", "node1:24783"],
+    ["FD00:0::1 KEY", "[fd00::1]:24783"],
+    ["[::ffff:10.0.0.1] KEY", "10.0.0.1:24783"],
+    ['"node1:24783" "KEY"', "node1:24783"],
+    ["'node1:24783 KEY'", "node1:24783"],
+    ["https://node1:24783/ KEY", "node1:24783"],
+    ["\ufeff node1:24783\u00a0KEY\r", "node1:24783"],
+    [`node1:24783 KEY # was ${two.id}`, "node1:24783"],
+  ])("%j names the key of %s", (line, host) => {
+    const known = knownOf(`${line.replace("KEY", one.id)}\n`);
+    expect([known.keysOf(host), known.keysOf("node2:24783"), known.problem]).toEqual([[one.id], null, null]);
+  });
+
+  test("a line with a port is for that port alone", () => {
+    expect(knownOf(`node1:1 ${one.id}\n`).keysOf("node1:2")).toBeNull();
+  });
+
+  test.each([
+    ["UTF-16", Buffer.from(`\ufeffnode:1 ${other.id}\r\n`, "utf16le"), /:1:1: not UTF-8 but UTF-16/],
+    ["a pattern", `\n*.example.org ${other.id}\n`, /:2:1: the host of this line cannot be read/],
+    ["a hashed host", `|1|abc=|def= ${other.id}\n`, /cannot be read/],
+    ["a padded address", `10.0.0.010 ${other.id}\n`, /cannot be read/],
+    ["no host", `${other.id}\n`, /cannot be read/],
+    ["no blank", `node:1=${other.id}\n`, /cannot be read/],
+  ])("with %s no unknown host is believed, and the file stays", async (_, text, says) => {
+    const { address, accepted } = await serverWith(one);
+    const { dialler, open } = client({ known: knownOf(text) });
+    expect(dialler.wantsTls(address, false)).toBe(true);
+    await expect(open(address)).rejects.toThrow(says);
+    expect([accepted, readFileSync(join(folder, "a", "known_clusters"))]).toEqual([[], Buffer.from(text)]);
+    await client({ named: [one.id] }).open(address);
+    expect(readFileSync(join(folder, "a", "known_clusters")).includes(Buffer.from(text).subarray(1))).toBe(
+      true,
+    );
+  });
+
+  test("any line of a host may fit, and the others teach nothing about its cluster", async () => {
+    const { address } = await serverWith(two, one); // shows a key that no line has, unless it is asked
+    const known = knownOf(`node:1 ${other.id}\nfar:1 ${other.id}\nnode:1 ${one.id}\n`);
+    const { dialler, open, news } = client({ known, hostOf: () => "node:1" });
+    await open(address);
+    dialler.acceptsKeys?.(address, `${two.id} ${one.id}`);
+    expect([news, knownText()]).toEqual([
+      [],
+      `node:1 ${other.id}\nfar:1 ${other.id}\nnode:1 ${two.id} ${one.id}\n`,
+    ]);
+  });
+
+  test("a line for several servers forgets a removed key, and keeps its hosts and its note", async () => {
+    const { address } = await serverWith(two);
+    const known = knownOf(`Node,far ${one.id} ${two.id} # office\n`);
+    const { dialler, open } = client({ known });
+    await open(address);
+    dialler.acceptsKeys?.(address, two.id);
+    expect(knownText()).toBe(`Node,far ${two.id} # office\n`);
+  });
 });
 
 test("the file is below the folder for configurations of the user", () => {
