@@ -11,10 +11,11 @@ import { type Found, readableByOthers } from "./cluster-key-file.ts";
 import { rememberLast } from "./last-result.ts";
 import { brief, type Problem, wholeFile } from "./problem.ts";
 import type { CertificateFiles } from "./server-file.ts";
-import { readTextFile } from "./text-file.ts";
+import { readTextFile, wideEncoding } from "./text-file.ts";
 
 /** Also as `openssl x509 -trustout` writes them. */
 const BLOCK = /-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----[^-]*-----END \1-----/g;
+const BYTE_ORDER_MARK = "\xef\xbb\xbf"; // of UTF-8; joined files have several
 const DAY_MS = 86_400_000;
 const SOON_MS = 30 * DAY_MS; // time enough to renew it by hand
 const SOON_PART = 1 / 4; // programs renew when a third is left
@@ -47,7 +48,13 @@ export function readCertificate(
 
 function readPem(file: string, problems: Problem[]): Pem | null {
   const read = readTextFile(file);
-  if (read.kind === "read") return { file, text: read.bytes.toString("latin1"), mode: read.mode };
+  if (read.kind === "read") {
+    const wide = wideEncoding(file, read.bytes);
+    if (wide === null)
+      return { file, text: read.bytes.toString("latin1").replaceAll(BYTE_ORDER_MARK, ""), mode: read.mode };
+    problems.push(wide);
+    return null;
+  }
   const [what, mend] =
     read.kind === "missing"
       ? ["no such file", "put it there, or correct its name in server.yaml"]

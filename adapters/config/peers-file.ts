@@ -4,7 +4,7 @@
  * this program accepts. An invalid line is skipped, and never stops the start.
  */
 import { isIP, isIPv6 } from "node:net";
-import { normalHost } from "../net/address.ts";
+import { isOddAddress, normalHost } from "../net/address.ts";
 import { type Problem, shown, wholeFile } from "./problem.ts";
 
 export type PeerEntry = {
@@ -21,6 +21,8 @@ export const PEER_ENTRIES_MAX = 10_000; // as many peers as the design is for
 const NAME = /^[A-Za-z0-9._-]+$/;
 const NAME_AND_PORT = /^([A-Za-z0-9._-]+):(.*)$/;
 const BRACKETS = /^\[([^\]]*)\](?::(.*))?$/;
+const PADDED = /(?:^|\.)0\d/;
+const RANGE = /\.\.|^(?:\d+\.){3}\d+-[\d.]+$/;
 const MEND = "write one name or address a line, such as node1.example.org, 10.0.0.1, ::1 or [::1]:24783";
 
 export function parsePeers(
@@ -63,12 +65,18 @@ function parsePeer(text: string): PeerEntry | string {
     const [, address = "", port] = brackets;
     return isIPv6(address) ? withPort(text, address, port ?? null) : "not an IPv6 address in";
   }
+  if (text.includes("://")) return "a URL, not a host:";
   if (NAME.test(text)) return withPort(text, text, null);
   const pair = NAME_AND_PORT.exec(text);
   return pair === null ? "not a host:" : withPort(text, pair[1] ?? "", pair[2] ?? "");
 }
 
 function withPort(text: string, host: string, port: string | null): PeerEntry | string {
+  if (isOddAddress(host))
+    return PADDED.test(host)
+      ? "zeros in front of a number, which would make it octal, in the address"
+      : "not four numbers from 0 to 255 in the address";
+  if (RANGE.test(host)) return "a range, not a host:";
   if (host.startsWith("_") && port !== null) return "a port after a DNS service, which has its own ports:";
   if (port === null) return { text, host: host.toLowerCase(), port: null };
   const number = /^[0-9]{1,5}$/.test(port) ? Number(port) : 0;

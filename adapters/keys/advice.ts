@@ -9,8 +9,10 @@ export function makeKey(file: string): string {
   return `ssh-keygen -t ed25519 -N '' -f ${quoted(name)}`;
 }
 
+export const PROTECTED = "protected by a passphrase";
+
 export function encrypted(file: string): string {
-  return `protected by a passphrase: add it to an agent with \`ssh-add\`, or make a copy without one (\`ssh-keygen -p -N '' -f COPY\`) or another key with \`${makeKey(`${file}_ciruela`)}\`, and name that with -i`;
+  return `${PROTECTED}: add it to an agent with \`ssh-add\`, or make a copy without one (\`ssh-keygen -p -N '' -f COPY\`) or another key with \`${makeKey(`${file}_ciruela`)}\`, and name that with -i`;
 }
 
 export function unsupported(type: string, file: string): string {

@@ -3,13 +3,18 @@
  * holds and those that a passphrase opens. The agent's own keys are taken when nothing was named and nothing is in the
  * usual places.
  */
+import { PROTECTED } from "./advice.ts";
 import { agentKeys } from "./agent.ts";
 import { askPassphrase } from "./passphrase.ts";
 import { findPrivateKeys, type FoundKeys, type KeyChoice, type Means, type SigningKey } from "./private.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-export async function gatherKeys(choice: KeyChoice, environment: Environment): Promise<FoundKeys> {
+export async function gatherKeys(
+  choice: KeyChoice,
+  environment: Environment,
+  ask: Means["ask"] = (where, again, rounds) => askPassphrase(where, again, rounds, environment),
+): Promise<FoundKeys> {
   const plain = findPrivateKeys(choice, environment);
   if (plain.problems.length === 0 && plain.keys.length > 0) return plain;
   const socket = environment["SSH_AUTH_SOCK"] ?? "";
@@ -17,7 +22,7 @@ export async function gatherKeys(choice: KeyChoice, environment: Environment): P
   const own = typeof listed === "string" ? [] : listed;
   const found = findPrivateKeys(choice, environment, {
     held: (key) => own.find(({ publicKey }) => publicKey === key),
-    ask: (where, again, rounds) => askPassphrase(where, again, rounds, environment),
+    ask,
   });
   const silent =
     typeof listed === "string"
@@ -28,6 +33,12 @@ export async function gatherKeys(choice: KeyChoice, environment: Environment): P
   if (found.problems.length > 0) return { ...found, problems: [...found.problems, ...silent] };
   if (found.keys.length > 0) return found;
   return { keys: own, problems: [], warnings: [...found.warnings, ...silent] };
+}
+
+/** What would end a command that signs, as far as it shows without a question for a passphrase. */
+export async function keyProblems(choice: KeyChoice, environment: Environment): Promise<readonly string[]> {
+  const { problems } = await gatherKeys(choice, environment, () => null);
+  return problems.filter((problem) => !problem.includes(`: ${PROTECTED}: `));
 }
 
 /** Those that sign without a passphrase, which may be none: a problem of the others counts only where they are needed. */

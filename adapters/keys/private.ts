@@ -1,6 +1,8 @@
 /** A client's Ed25519 keys: OpenSSH private key files and variables. Each found key signs everything. */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
+import { wideEncoding } from "../config/text-file.ts";
 import { makeKey, quoted } from "./advice.ts";
 import { readKeyFile } from "./piped.ts";
 import { type LockedKey, parsePrivateKeys } from "./private-text.ts";
@@ -84,11 +86,17 @@ export function findPrivateKeys(
     if ((read.mode & OTHERS_MAY_READ) !== 0) {
       warnings.push(`${file}: other users may read this key: run \`chmod 600 ${quoted(file)}\``);
     }
-    add(file, read.bytes.toString("utf8"), file);
+    const wide = wideEncoding(file, read.bytes);
+    if (wide === null) add(file, read.bytes.toString("utf8"), file);
+    else problems.push(`${file}: ${wide.what}: ${wide.mend}`);
   };
   const addVariable = (name: string, given: boolean): void => {
     const text = environment[name];
-    if (text !== undefined) add(`variable ${name}`, text, "FILE");
+    if (text !== undefined && isFileName(text.trim()))
+      problems.push(
+        `variable ${name}: the name of a file, not the text of a key: name the file with -i, or use \`export ${name}="$(cat FILE)"\``,
+      );
+    else if (text !== undefined) add(`variable ${name}`, text, "FILE");
     else if (given) problems.push(`variable ${name}: not set: put the text of a private key into it`);
   };
   const given = choice.files.length > 0 || choice.variables.length > 0;
@@ -101,6 +109,12 @@ export function findPrivateKeys(
     if (home !== undefined && home !== "") for (const file of FILES) addFile(join(home, file), false);
   }
   return { keys: [...found.values()], problems, warnings };
+}
+
+/** Also as no shell has expanded it, or as another machine has it. */
+function isFileName(text: string): boolean {
+  if (/[\n\0]|-----/.test(text)) return false;
+  return /^["']?(?:~|\.{0,2}\/|\$\{?HOME|[A-Za-z]:\\)|\.ssh\/|^id_\w+$/.test(text) || existsSync(text);
 }
 
 /** A key with a passphrase: from an agent that holds it, else with the passphrase. */

@@ -86,6 +86,14 @@ function endOf(line: string): number {
 function parseLine(line: string): Line {
   const offset = TYPE.test(fieldAt(line, 0)) ? 0 : afterOptions(line);
   const type = fieldAt(line, offset);
+  // Messages reach the log and the page, so they never show a secret.
+  if (!TYPE.test(type) && line.includes("ciruela-cluster-key"))
+    return {
+      kind: "wrong",
+      offset: 0,
+      what: "a cluster key where public keys belong",
+      mend: "move it to cluster.key in the configuration folder",
+    };
   if (!TYPE.test(type))
     return {
       kind: "wrong",

@@ -7,7 +7,7 @@ import { lookup } from "node:dns/promises";
 import { readFileSync, statSync } from "node:fs";
 import { isIP } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
-import { normalHost, writtenAddress } from "./address.ts";
+import { isOddAddress, normalHost, normalName, writtenAddress } from "./address.ts";
 import type { Names } from "../port.ts";
 import { createNameServers } from "./resolver.ts";
 
@@ -79,7 +79,7 @@ export function createNames(options: NamesOptions): SystemNames {
         ...new Set(found.slice(0, ADDRESSES_MAX).map((each) => writtenAddress(each, port))),
       ];
       if (isIP(host) !== 0) return done(addresses([host]));
-      if (host === "") return done([]);
+      if (host === "" || isOddAddress(host)) return done([]); // older servers tell any line of their peers.txt
       if (host.startsWith("_")) return void findService(host).then(done);
       void find(host).then((found) => done(addresses(found)));
     },
@@ -137,9 +137,9 @@ function hostsNamed(file: string, host: string): readonly string[] {
   } catch {
     return [];
   }
-  const wanted = host.toLowerCase();
+  const wanted = normalName(host);
   return text.split("\n").flatMap((line) => {
     const [address = "", ...names] = line.replace(/#.*/, "").trim().split(/\s+/);
-    return isIP(address) !== 0 && names.some((name) => name.toLowerCase() === wanted) ? [address] : [];
+    return isIP(address) !== 0 && names.some((name) => normalName(name) === wanted) ? [address] : [];
   });
 }

@@ -162,7 +162,7 @@ const HOST = "write one name or address a line, such as node1.example.org, 10.0.
 
 test("peers: names, IPv4, IPv6 and ports, between comments, blanks and CRLF", () => {
   const text =
-    "\ufeff# peers\r\nNode-1.example.org\r\n\r\n  10.0.0.1  \n::1\n[FE80::1]\n[::1]:1\nnode_2:65535\n-x\na..b";
+    "\ufeff# peers\r\nNode-1.example.org\r\n\r\n  10.0.0.1  \n::1\n[FE80::1]\n[::1]:1\nnode_2:65535\n-x";
   expect(parsePeers("peers.txt", text)).toEqual({
     peers: [
       { text: "Node-1.example.org", host: "node-1.example.org", port: null },
@@ -172,14 +172,13 @@ test("peers: names, IPv4, IPv6 and ports, between comments, blanks and CRLF", ()
       { text: "[::1]:1", host: "::1", port: 1 },
       { text: "node_2:65535", host: "node_2", port: 65_535 },
       { text: "-x", host: "-x", port: null },
-      { text: "a..b", host: "a..b", port: null },
     ],
     warnings: [],
   });
 });
 
 test.each([
-  ["http://node1/", 'peers.txt:1:1: no port from 1 to 65535 in "http://node1/"'],
+  ["http://node1/", 'peers.txt:1:1: a URL, not a host: "http://node1/"'],
   ["  a b", 'peers.txt:1:3: not a host: "a b"'],
   ["node1:", 'peers.txt:1:1: no port from 1 to 65535 in "node1:"'],
   ["node1:0", 'peers.txt:1:1: no port from 1 to 65535 in "node1:0"'],

@@ -20,6 +20,14 @@ const upload = (...words: readonly string[]) => rig.client(rig.signed("upload", 
 const target = (server: number, path: string) => `${rig.addressOf(server)}:${path}`;
 const dryRun = (...words: readonly string[]) => rig.sync("--dry-run", ...words);
 
+test("a dry run warns of a key that cannot be used, and goes on", async () => {
+  const words = ["-i", rig.path("no-key"), "--replace", `${rig.configOf(1)}:/site/key`, rig.addressOf(1)];
+  expect(await rig.client(["sync", "--dry-run", ...words])).toMatchObject({
+    status: 0,
+    stderr: expect.stringMatching(/warning: the upload would fail: .*no-key: no such file/),
+  });
+});
+
 test("a dry run says files, bytes and hosts, what is new, and uploads nothing", async () => {
   const first = await dryRun("--replace", `${source}:/site/dry`, rig.addressOf(1));
   expect(first).toMatchObject({

@@ -3,6 +3,8 @@ import { differencesBetween } from "../../../kernel/index/difference.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/index/packed.ts";
 import { fileCount, hashOfBlock, kindOf, placeOfBlock } from "../../../kernel/index/view.ts";
 import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../kernel/client/uploader.ts";
+import { keyProblems } from "../../keys/gather.ts";
+import { readPipes } from "../../keys/piped.ts";
 import type { SyncCommand } from "../words/command-line.ts";
 import { EXIT } from "../exit.ts";
 import { indexOfDirectory } from "./local-index.ts";
@@ -19,6 +21,7 @@ const READ_MS = 30_000;
 
 /** The exit status is that of an upload; the servers are not told of it. */
 export async function dryRun(command: SyncCommand, tell: Teller, view: View): Promise<number> {
+  await warnOfKeys(command, tell);
   let status: number = EXIT.ok;
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
@@ -42,6 +45,18 @@ export async function dryRun(command: SyncCommand, tell: Teller, view: View): Pr
     }
   }
   return status;
+}
+
+/** A dry run needs no key, so it goes on. */
+async function warnOfKeys({ identityFiles, identityVariables }: SyncCommand, tell: Teller): Promise<void> {
+  await readPipes(identityFiles);
+  for (const problem of await keyProblems(
+    { files: identityFiles, variables: identityVariables },
+    process.env,
+  )) {
+    const message = `the upload would fail: ${problem}`;
+    tell.note(`warning: ${message}`, null);
+  }
 }
 
 /** False when no server answered. */

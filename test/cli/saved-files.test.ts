@@ -1,0 +1,92 @@
+/** Files and variables of a client as people save them: each gives the meant result, or a message with the cause. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { indexOfDirectory } from "../../adapters/cli/commands/local-index.ts";
+import { noteInSources, noteInTargets } from "../../adapters/cli/commands/patch-notes.ts";
+import { parseChanges } from "../../adapters/cli/words/patch-line.ts";
+import { keyProblems } from "../../adapters/keys/gather.ts";
+import { newKeyPair } from "../../adapters/keys/pair.ts";
+import { createNames } from "../../adapters/net/names.ts";
+import { byteString } from "../../kernel/text.ts";
+
+const base = mkdtempSync(join(tmpdir(), "ciruela-saved-"));
+afterAll(() => rmSync(base, { recursive: true }));
+
+function file(name: string, content: string | Buffer = ""): string {
+  writeFileSync(join(base, name), content, { mode: 0o600 });
+  return join(base, name);
+}
+const wide = (text: string): Buffer => Buffer.from(`\ufeff${text}`, "utf16le");
+
+mkdirSync(join(base, "image/Issue #1"), { recursive: true });
+const [plain, noted] = [file("f1"), file("song #2")];
+file("image/old # name");
+const image = await indexOfDirectory(join(base, "image"));
+
+/** The paths that a file of changes names in the image, or why it is refused. */
+function outcomeOf(text: string | Buffer): string {
+  if (!image.ok) throw new Error(image.detail);
+  const changes = parseChanges(byteString(Buffer.from(text)));
+  if (!changes.ok) return changes.detail;
+  const paths = changes.value.map((each) => `${each.kind} ${"to" in each ? each.to : each.path}`);
+  return noteInSources(changes.value) ?? noteInTargets(changes.value, image.value) ?? paths.join("|");
+}
+
+const NOTE = /^line 1: .*note on a line of its own/;
+const BLANK = /^line 1: .* ends with a blank/;
+
+test.each<[string, string | Buffer, string | RegExp]>([
+  ["a note", `put ${plain}:/app.js  # new release`, NOTE],
+  ["a note after a tab", `put ${plain}:/app.js\t#new`, NOTE],
+  ["a note with a slash", `put ${plain}:/app.js # fixes a/b`, NOTE],
+  ["a note with a URL", `put ${plain}:/app.js # see https://example.org/1`, NOTE],
+  ["a note with a path", `put ${plain}:/app.js # was old:/app`, NOTE],
+  ["a note after a new name", "rename /a:/b # why", NOTE],
+  ["a note after a copy", "copy /a:/b # why", NOTE],
+  ["a space at the end", `put ${plain}:/b.js `, BLANK],
+  ["a tab at the end", `put ${plain}:/b.js\t\r\n`, BLANK],
+  ["a no-break space at the end", `put ${plain}:/b.js\u00a0`, BLANK],
+  ["that of an old code page", Buffer.from(`put ${plain}:/b.js\u00a0`, "latin1"), BLANK],
+  ["the name of the local file", `put ${noted}:/song #2`, "put /song #2"],
+  ["a name that the image has", `put ${plain}:/old # name`, "put /old # name"],
+  ["a folder that the image has", `put ${plain}:/Issue #1/a`, "put /Issue #1/a"],
+  ["the name of what is moved", "rename /old # name:/x/old # name", "rename /x/old # name"],
+  ["a name of an earlier line", `put ${noted}:/song #2\nput ${plain}:/song #2`, "put /song #2|put /song #2"],
+  ["# inside of a name", `put ${plain}:/C# and F#`, "put /C# and F#"],
+  ["CR as the end of a line", `put ${plain}:/a\rremove /f2\r`, "put /a|remove /f2"],
+  ["a byte-order mark", "\ufeffremove /a\r\n\ufeff# joined\r\n", "remove /a"],
+  ["UTF-16", wide("remove /a\r\n"), /^not UTF-8 but UTF-16/],
+  ["tabs and indentation", "  # note\n\tremove\t/a\nremove   /b", "remove /a|remove /b"],
+  ["a capital", "Remove /A", "remove /A"],
+  ["no line", "", ""],
+])("patch --changes with %s", (_, text, outcome) => {
+  expect(outcomeOf(text)).toEqual(typeof outcome === "string" ? outcome : expect.stringMatching(outcome));
+});
+
+const secret = newKeyPair("test").private;
+const IS_NAME = /^variable CIRUELA_KEY: the name of a file, not the text of a key: name the file with -i/;
+
+test.each<[string, readonly string[], string | undefined, RegExp | null]>([
+  ["a sound file", [file("key", secret)], undefined, null],
+  ["a sound variable", [], secret, null],
+  ["a file in UTF-16", [file("wide", wide(secret))], undefined, /wide: not UTF-8 but UTF-16/],
+  ["~ in the variable", [], "~/.ssh/id_ed25519", IS_NAME],
+  ["a path in the variable", [], join(base, "key"), IS_NAME],
+])("a private key: %s", async (_, files, variable, says) => {
+  const problems = await keyProblems({ files, variables: [] }, { CIRUELA_KEY: variable });
+  expect(problems).toEqual(says === null ? [] : [expect.stringMatching(says)]);
+});
+
+test.each([
+  ["n1.", ["127.0.0.9:1"]],
+  ["N2", ["127.0.0.9:1"]],
+  ["127.0.0.010", []],
+  ["127.1", []],
+  ["0x7f.0.0.1", []],
+])("the host %s leads to %j", async (host, addresses) => {
+  const hostsFile = file("hosts", "127.0.0.9 n1 n2.\n");
+  const names = createNames({ port: 1, hostsFile, servers: ["127.0.0.1:1"] });
+  expect(await new Promise((done) => names.resolve(host, done))).toEqual(addresses);
+});
