@@ -32,7 +32,9 @@ export function librariesOf(program: string): readonly string[] {
   const packages = names.map((name) => {
     const found = SYSTEM_LIBRARIES[name];
     if (found === undefined)
-      throw new Error(`${program} needs ${name}: name a Node that is one file, as nodejs.org has it`);
+      throw new Error(
+        `${program} needs ${name}, so it cannot be packed: unpack a Node from nodejs.org, which is one file, and put its folder bin first in PATH`,
+      );
     return found;
   });
   return [...new Set(packages)].toSorted((a, b) => (a < b ? -1 : 1));

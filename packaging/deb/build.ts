@@ -12,12 +12,15 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  statSync,
+  symlinkSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join, relative } from "node:path";
+import { basename, dirname, join, relative } from "node:path";
 import { gzipSync } from "node:zlib";
 import { layOut, librariesOf, licences } from "../layout.ts";
+import { warningOfNode } from "./node-end.ts";
 
 const OWN = import.meta.dirname;
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", arm64: "arm64" };
@@ -26,11 +29,17 @@ const COMPLETIONS = {
   zsh: "usr/share/zsh/vendor-completions/_ciruela",
   fish: "usr/share/fish/vendor_completions.d/ciruela.fish",
 };
+/** These shells load a file by the name of the command, and one script completes both programs. */
+const SERVER_COMPLETIONS = [COMPLETIONS.bash, COMPLETIONS.fish];
 /** Where Debian's Python finds modules of all its versions. */
 const PYTHON_READER = "usr/lib/python3/dist-packages/ciruela_reader.py";
-const SCRIPTS = ["postinst", "prerm", "postrm"];
-const HELP =
-  "npm run deb [-- FOLDER]\n\nMakes a Debian package of the programs and the Node that runs this, in FOLDER or here.\n";
+const SCRIPTS = ["config", "postinst", "prerm", "postrm"];
+const { DEBFULLNAME = "The Ciruela authors", DEBEMAIL = "ciruela@maintainer.invalid" } = process.env;
+const MAINTAINER = `${DEBFULLNAME} <${DEBEMAIL}>`;
+const HELP = `npm run deb [-- FOLDER]
+
+Makes a Debian package of the programs and the Node that runs this, in FOLDER or here. DEBFULLNAME and DEBEMAIL name its maintainer.
+`;
 
 function buildPackage(folder: string): string {
   const architecture = ARCHITECTURES[process.arch];
@@ -39,6 +48,7 @@ function buildPackage(folder: string): string {
     readonly version: string;
     readonly description: string;
   };
+  const libraries = librariesOf(process.execPath);
   const root = mkdtempSync(join(tmpdir(), "ciruela-deb-"));
   try {
     chmodSync(root, 0o755);
@@ -58,11 +68,17 @@ function buildPackage(folder: string): string {
       );
     for (const [shell, path] of Object.entries(COMPLETIONS))
       put(path, execFileSync(process.execPath, ["dist/adapters/cli/main.js", "completion", shell]));
+    for (const path of SERVER_COMPLETIONS)
+      symlinkSync(basename(path), join(root, path.replace(/ciruela(?=[^/]*$)/, "ciruela-server")));
     put(PYTHON_READER, readFileSync("readers/ciruela_reader.py"));
     put("usr/share/doc/ciruela/copyright", licences(process.execPath));
-    put("usr/share/doc/ciruela/changelog.gz", gzipSync(readFileSync("CHANGELOG.md"), { level: 9 }));
+    put("usr/share/doc/ciruela/NEWS.gz", gzipSync(readFileSync("CHANGELOG.md"), { level: 9 }));
+    put("usr/share/doc/ciruela/changelog.gz", gzipSync(changelog(debianVersion(version)), { level: 9 }));
 
-    put("DEBIAN/control", control(debianVersion(version), architecture, description, sizeOf(root)));
+    put(
+      "DEBIAN/control",
+      control(debianVersion(version), architecture, description, sizeOf(root), libraries),
+    );
     put(
       "DEBIAN/conffiles",
       filesIn(root, "etc")
@@ -90,18 +106,35 @@ export function debianVersion(version: string): string {
   return version.replace("-", "~");
 }
 
-function control(version: string, architecture: string, description: string, kilobytes: number): string {
+function changelog(version: string): string {
+  const date = statSync("CHANGELOG.md").mtime.toUTCString().replace("GMT", "+0000");
+  return `ciruela (${version}) unstable; urgency=medium
+
+  * Built with Node.js ${process.versions.node}. NEWS.gz lists the changes.
+
+ -- ${MAINTAINER}  ${date}
+`;
+}
+
+function control(
+  version: string,
+  architecture: string,
+  description: string,
+  kilobytes: number,
+  libraries: readonly string[],
+): string {
   return `Package: ciruela
 Version: ${version}
 Architecture: ${architecture}
-Maintainer: The Ciruela authors <ciruela@localhost>
+Maintainer: ${MAINTAINER}
 Installed-Size: ${kilobytes}
-Depends: ${[...librariesOf(process.execPath), "adduser", "debconf (>= 0.5) | debconf-2.0"].join(", ")}
+Depends: ${[...libraries, "adduser", "debconf (>= 0.5) | debconf-2.0"].join(", ")}
 Recommends: libsodium23 | libsodium26
+Suggests: fuse3, python3
 Section: net
 Priority: optional
 Description: directories kept identical on every server
- ${description}.
+ ${description.replace(": ", ":\n ")}.
  .
  This package has the server, the client, and the version of Node.js that
  they run with.
@@ -120,4 +153,11 @@ function sizeOf(root: string): number {
 }
 
 const [folder = "."] = process.argv.slice(2);
-process.stdout.write(folder.startsWith("-") ? HELP : `${buildPackage(folder)}\n`);
+try {
+  process.stdout.write(folder.startsWith("-") ? HELP : `${buildPackage(folder)}\n`);
+  const warning = folder.startsWith("-") ? null : warningOfNode(process.versions.node, new Date());
+  if (warning !== null) process.stderr.write(`${warning}\n`);
+} catch (error) {
+  process.stderr.write(`error: ${error instanceof Error ? error.message : String(error)}\n`);
+  process.exitCode = 1;
+}

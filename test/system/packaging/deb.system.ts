@@ -53,6 +53,11 @@ test("it installs a server that runs, with pages and a configuration", () => {
   expect(machine.run("ciruela-server --check-config")).toContain("/srv/ciruela/site");
   for (const each of ["ciruela", "ciruela-sync", SERVICE])
     expect(machine.run(`man -w ${each}`)).toContain(each);
+  for (const file of [
+    "bash-completion/completions/ciruela-server",
+    "fish/vendor_completions.d/ciruela-server.fish",
+  ])
+    expect(machine.run(`cat /usr/share/${file}`)).toContain(SERVICE);
 });
 
 test("the server takes uploads within the bounds of its unit, and links what has not changed", async () => {
@@ -73,6 +78,11 @@ test("the server takes uploads within the bounds of its unit, and links what has
   expect(page("/metrics")).toMatch(/^ciruela_linked_bytes_total 3\d{5}$/m);
   expect(page("/status/")).toContain('"problems":[]');
   expect(machine.run(`journalctl --unit ${SERVICE} --output cat`)).not.toMatch(/EPERM|disk_failed|SIGSYS/);
+});
+
+test("a first installation keeps versions, so that a rollback works", () => {
+  machine.run("ciruela rollback -i /root/key --confirm all -d /site/current 127.0.0.1 2>&1");
+  expect(machine.run("cat /srv/ciruela/site/current/small")).toBe("1\n");
 });
 
 test("a reload with a wrong configuration fails, and the server goes on", () => {
@@ -115,7 +125,8 @@ test("a server that hangs is restarted", async () => {
 
 test("an upgrade restarts the server, and keeps changed files of the configuration", () => {
   const pid = machine.run(`systemctl show --value --property MainPID ${SERVICE}`);
-  machine.run(INSTALL);
+  machine.run(`rm /etc/ciruela/server.yaml; ${INSTALL}`);
+  expect(machine.succeeds("test -e /etc/ciruela/server.yaml")).toBe(false);
   expect(machine.run(`systemctl show --value --property MainPID ${SERVICE}`)).not.toBe(pid);
   expect(machine.run("cat /etc/ciruela/master.key")).toContain("ssh-ed25519 ");
   expect(page("/status/")).toContain('"images":1');
@@ -132,7 +143,8 @@ test("removing it leaves configuration and data, purging it only data, unless th
   expect(left()).toBe(`/etc/ciruela\n/etc/default/ciruela-server\n${data}`);
   machine.run("dpkg --purge ciruela");
   expect(left()).toBe(data);
-  machine.run(INSTALL);
+  machine.run(`mkdir /etc/ciruela; echo "zone: own" > /etc/ciruela/server.yaml; ${INSTALL}`);
+  expect(machine.run("cat /etc/ciruela/server.yaml")).toBe("zone: own\n");
   expect(page("/status/")).toContain('"images":1');
   machine.run("echo ciruela ciruela/delete-data boolean true | debconf-set-selections; dpkg --purge ciruela");
   expect(left()).toBe("");
