@@ -1,9 +1,12 @@
-# A server on each node: kubectl apply --filename ciruela.yaml
+# A server on each node without a taint: kubectl apply --filename ciruela.yaml
 # Other pods read /srv/ciruela of their node by a hostPath volume with readOnly: true.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: ciruela
+  labels:
+    # The levels baseline and restricted refuse pods with hostPath volumes.
+    pod-security.kubernetes.io/enforce: privileged
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -25,6 +28,7 @@ data:
   # With the secret ciruela below the servers speak TLS. Closed, they answer in nothing else.
   server.yaml: |
     # mode: closed
+    keep-versions: 5
 ---
 # For a closed cluster make the secret from a file of `ciruela-server keygen cluster.key`, before or after the servers start:
 # kubectl --namespace ciruela create secret generic ciruela --from-file cluster.key
@@ -67,7 +71,11 @@ spec:
       # To upload from outside of the cluster, give the servers the addresses of their nodes:
       # hostNetwork: true
       # dnsPolicy: ClusterFirstWithHostNet
+      # For a server on control-plane nodes, too:
+      # tolerations: [{ key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }]
       securityContext:
+        # Where SELinux is enforced, as on Fedora and RHEL, the servers and their readers need this for hostPath volumes:
+        # seLinuxOptions: { type: spc_t }
         # Reads the secret, which other users may not.
         fsGroup: 24783
         seccompProfile:

@@ -2,6 +2,7 @@
 # The runner has to reach TCP port 24783 of the server that is named in the last line.
 # Secret CIRUELA_KEY: the text of a private key, whose public key is in master.key of the servers.
 # Variable CIRUELA_PACKAGE: the address of the file that npm pack makes of Ciruela.
+# With --confirm all the step fails after 30 minutes (--deadline) while a server is down; --confirm 2 is content with two servers.
 name: deploy
 on:
   push:

@@ -2,11 +2,14 @@
 # The runner has to reach TCP port 24783 of the server that is named in the last line.
 # Variable CIRUELA_KEY, protected: the text of a private key, whose public key is in master.key of the servers.
 # Variable CIRUELA_PACKAGE: the address of the file that npm pack makes of Ciruela.
+# With --confirm all the step fails after 30 minutes (--deadline) while a server is down; --confirm 2 is content with two servers.
 deploy:
   image: node:24
   rules:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
-  # A later push waits for the upload of an earlier one.
+  # One upload at a time. GitLab starts waiting jobs in any order, and the last upload wins, even of an older commit.
+  # So set the order once, after the first run:
+  # curl --request PUT --header "PRIVATE-TOKEN: $TOKEN" --data process_mode=oldest_first "$GITLAB/api/v4/projects/$PROJECT_ID/resource_groups/deploy"
   resource_group: deploy
   script:
     - npm ci && npm run build # writes ./build

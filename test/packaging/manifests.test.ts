@@ -38,6 +38,17 @@ test("the manifests parse, and name each other and the paths of the server", () 
   ).toEqual(Object.keys(configMap.data).toSorted());
 });
 
+test("the namespace admits pods with hostPath volumes", () => {
+  const [namespace] = parseAllDocuments(readFileSync("packaging/kubernetes/ciruela.yaml", "utf8"));
+  expect(namespace?.toJS()).toMatchObject({
+    kind: "Namespace",
+    metadata: {
+      name: daemonSet().metadata.namespace,
+      labels: { "pod-security.kubernetes.io/enforce": "privileged" },
+    },
+  });
+});
+
 test("the probe for closed servers is the health check of the image, with another path", () => {
   const [, line = ""] =
     /^ *# (exec: .*)$/m.exec(readFileSync("packaging/kubernetes/ciruela.yaml", "utf8")) ?? [];
