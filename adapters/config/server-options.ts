@@ -45,6 +45,8 @@ export type CommandLine =
   | KeyCommand
   /** For stdout; exit 0. */
   | { readonly kind: "print"; readonly text: string }
+  /** `--check-config` without a machine id: the rest is checked, and the text for stderr stands for the verdict. */
+  | { readonly kind: "check_rest"; readonly options: ServerOptions; readonly text: string }
   /** For stderr. */
   | { readonly kind: "stop"; readonly text: string; readonly exit: typeof EXIT_USAGE | typeof EXIT_CONFIG };
 
@@ -83,17 +85,13 @@ export function parseServerOptions(args: readonly string[], around: Surroundings
   if (chosen !== null) return chosen;
   const { overrideMachineId, overrideHostname, overrideClock, ...rest } = command.opts<Parsed>();
   const machine = overrideMachineId ?? readMachineId(around.machineIdFile);
-  if (machine === null || typeof machine === "object") {
-    const what = machine === null ? "is not 32 hex digits" : `is not readable (${machine.code})`;
-    const mend = "create it with systemd-machine-id-setup, or use --override-machine-id";
-    return {
-      kind: "stop",
-      text: `ciruela-server: ${around.machineIdFile} ${what}: ${mend}\n`,
-      exit: EXIT_CONFIG,
-    };
-  }
-  const overridden = { hostname: overrideHostname ?? ownName(), clockFile: overrideClock ?? null };
-  return { kind: "run", options: { ...rest, ...overridden, machineId: machine } };
+  const options = { ...rest, hostname: overrideHostname ?? ownName(), clockFile: overrideClock ?? null };
+  if (typeof machine === "string") return { kind: "run", options: { ...options, machineId: machine } };
+  const what = machine === null ? "is not 32 hex digits" : `is not readable (${machine.code})`;
+  const mend = "create it with systemd-machine-id-setup, or use --override-machine-id";
+  const text = `ciruela-server: ${around.machineIdFile} ${what}: ${mend}\n`;
+  if (!options.checkConfig) return { kind: "stop", text, exit: EXIT_CONFIG };
+  return { kind: "check_rest", options: { ...options, machineId: machineId("0".repeat(32)) }, text };
 }
 
 /** All options and commands, which `--help`, the completions and the manual show. */

@@ -29,6 +29,11 @@ async function main(args: readonly string[]): Promise<number> {
     print(STDERR, command.text);
     return command.exit;
   }
+  if (command.kind === "check_rest") {
+    await start(command.options, version, false);
+    print(STDERR, command.text);
+    return EXIT_CONFIG;
+  }
   if (command.kind === "run") return start(command.options, version);
   const { runKeyCommand } = await import("./key-commands.ts");
   const { out, err, exit } = runKeyCommand(command);
@@ -37,7 +42,8 @@ async function main(args: readonly string[]): Promise<number> {
   return exit;
 }
 
-async function start(options: ServerOptions, version: string): Promise<number> {
+/** @param hasVerdict  whether `--check-config` prints its last line */
+async function start(options: ServerOptions, version: string, hasVerdict = true): Promise<number> {
   const onHangup = keepSignals();
   // The rest is loaded when it is needed, so that help and the version appear at once.
   const path = options.configBaseDir;
@@ -76,7 +82,7 @@ async function start(options: ServerOptions, version: string): Promise<number> {
     const checked = { ...options, trusted: trustedOf(security) };
     const { lines, problems } = checkConfig(path, folder, checked, doubts, Date.now());
     for (const problem of problems) print(STDERR, `${printProblem(problem)}\n`);
-    print(STDOUT, `${lines.join("\n")}\n`);
+    print(STDOUT, `${(hasVerdict ? lines : lines.slice(0, -1)).join("\n")}\n`);
     return EXIT_OK;
   }
   const { DEFAULT_LIMITS } = await import("../../kernel/config.ts");

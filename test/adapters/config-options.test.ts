@@ -175,6 +175,14 @@ test.each([
   });
 });
 
+test("--check-config checks the rest where the machine id is wrong", () => {
+  expect(parse(["--check-config", "-c", "conf"], "uninitialized\n")).toMatchObject({
+    kind: "check_rest",
+    options: { checkConfig: true, configBaseDir: "conf" },
+    text: expect.stringContaining("is not 32 hex digits"),
+  });
+});
+
 test("a machine id without a final newline, and a missing file", () => {
   expect(parse([], ID)).toMatchObject({ kind: "run", options: { machineId: ID } });
   const machineIdFile = join(folder, "none");
