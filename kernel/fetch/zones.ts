@@ -42,18 +42,20 @@ export type Around<T> = {
   readonly part: Part | null;
 };
 
-/** The servers to follow. Those without a zone are together in one. */
+/** The servers to follow. Those without a zone are together in one, and so are `Frankfurt` and `frankfurt`. */
 export function around<T extends Member>(
   { machine, zone }: Member,
   members: readonly T[],
   image: ImageId,
 ): Around<T> {
-  const near = members.filter((each) => each.zone === zone);
+  const own = zone?.toLowerCase();
+  const isNear = (each: Member): boolean => each.zone?.toLowerCase() === own;
+  const near = members.filter(isNear);
   const followed = neighboursOf(machine, near, image);
   if (near.length === members.length) return { near: followed, far: [], part: null };
   const far = neighboursOf(
     machine,
-    members.filter((each) => each.zone !== zone),
+    members.filter((each) => !isNear(each)),
     image,
   ).slice(0, FAR);
   const part = near.filter((each) => each.machine < machine).length;

@@ -44,6 +44,12 @@ test("without zones nothing is far", () => {
   expect(around(self, others, imageOf(7))).toMatchObject({ far: [], part: null });
 });
 
+test("names of zones that differ only in letter case are one zone", () => {
+  const others = servers.slice(1).map(({ machine }) => ({ machine, zone: "frankfurt" }));
+  const self = { machine: machineOf(99), zone: "Frankfurt" };
+  expect(around(self, others, imageOf(7))).toMatchObject({ far: [], part: null });
+});
+
 test("a packet has the zone of its sender; one with other characters counts for none", () => {
   const packet = { machine: machineOf(1), yourConfig: null, message: NOTHING };
   expect(decodePacket(encodePacket({ ...packet, zone: "eu-1" }))).toMatchObject({
