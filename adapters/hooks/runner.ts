@@ -2,7 +2,7 @@
  * Runs commands of the operator, without a shell, as the user of the server. A command has its own process group, so that all of
  * it ends when its time is over.
  */
-import { join } from "node:path";
+import { delimiter, isAbsolute, join } from "node:path";
 import type { HookRun } from "../../kernel/effect.ts";
 import type { HookEnd } from "../../kernel/hook-report.ts";
 import { nameOf, type OpId, suffixOf } from "../../kernel/ids.ts";
@@ -58,7 +58,7 @@ async function runHook(run: HookRun, stop: AbortController, patienceMs: number):
   const timer = setTimeout(() => stop.abort(`no end within ${timeoutMs / 1_000} s`), timeoutMs);
   const options = {
     cwd: directory ?? folder,
-    env: { ...process.env, ...environmentOf(run, folder) },
+    env: { ...process.env, ...(directory === undefined ? uploadLast() : {}), ...environmentOf(run, folder) },
     detached: true, // a process group of its own
   };
   const started = await startPatiently(words, options, stop.signal);
@@ -114,6 +114,15 @@ function endGroup(first: number, patienceMs: number): void {
     if (!sendSignal(-first, isLate ? "SIGKILL" : 0) || isLate) clearInterval(timer);
   }, GROUP_LOOK_MS);
   timer.unref();
+}
+
+/** An empty or relative entry of PATH leads into the upload, whose files must not take the place of installed programs. */
+function uploadLast(): NodeJS.ProcessEnv {
+  const folders = process.env["PATH"]?.split(delimiter);
+  if (folders === undefined) return {};
+  return {
+    PATH: [...folders.filter(isAbsolute), ...folders.filter((each) => !isAbsolute(each))].join(delimiter),
+  };
 }
 
 /** The directory as the command sees it. */

@@ -87,6 +87,16 @@ test.concurrent.each<[string, string, readonly string[], Partial<Hook>, string]>
   expect(end.how).toContain(`): ${reason}`);
 });
 
+test("an uploaded file never takes the place of an installed program, whatever PATH has", async () => {
+  script("version/true", "exit 1");
+  script("version/own-check");
+  const before = process.env["PATH"];
+  process.env["PATH"] = `.::${before}`;
+  const ends = await Promise.all([run(["true"]), run(["sh", "-c", "env true"]), run(["own-check"])]);
+  process.env["PATH"] = before;
+  expect(ends).toEqual([OK, OK, OK]);
+});
+
 test("a command that is being written runs when that is done", async () => {
   const program = script("busy");
   const writer = openSync(program, "r+");
