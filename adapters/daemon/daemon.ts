@@ -17,6 +17,7 @@ import { type Recording, openRecording } from "../recording/recording.ts";
 import type { Keyring } from "../trust/keyring.ts";
 import type { LiveFolder } from "./live-folder.ts";
 import { type Ending, type Server, serve } from "./serve.ts";
+import { guardLock } from "./database-folder.ts";
 import { createServiceManager } from "./service-manager.ts";
 import type { OnHangup } from "./signals.ts";
 
@@ -98,6 +99,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
   const tell = createServiceManager({ environment: process.env, words: () => healthWords(node) });
   log.trace("starting", { version, machine_id: config.machine, pid: process.pid, node: process.version });
   for (const warning of settings.warnings) log.trace("config_warning", { warning });
+  guardLock(settings.db);
   try {
     server = await serve({
       host: settings.host,

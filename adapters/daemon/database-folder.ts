@@ -1,5 +1,5 @@
-/** Checks the database folder before a start: if the server once ran as root, root owns folders in it. */
-import { accessSync, closeSync, constants, openSync, readdirSync } from "node:fs";
+/** The database folder before a start: if the server once ran as root, root owns folders in it; other users must not reach its lock. */
+import { accessSync, closeSync, constants, fchmodSync, fstatSync, openSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type Problem, wholeFile } from "../config/problem.ts";
 import { errnoOf } from "../config/text-file.ts";
@@ -8,6 +8,7 @@ import { ErrnoError, openat } from "../disk/libc.ts";
 /** By name, since a file system of its own also has a `lost+found`. */
 const FOLDERS = ["indexes", "signatures"];
 const LOCK = "lock"; // opened for writing as it is; other files are replaced
+const LOCK_MODE = 0o600;
 const HOLD = constants.O_RDONLY | constants.O_DIRECTORY;
 
 /**
@@ -21,6 +22,22 @@ export function databaseProblems(path: string): readonly Problem[] {
   if (barred === null) return [];
   const mend = `give the database to the user of the server: chown -R USER ${path}`;
   return [wholeFile(barred, "cannot be written (EACCES)", mend)];
+}
+
+/**
+ * Makes the lock, or takes an existing one away from other users: a user who can open it, if only for reading, can hold it and keep
+ * the server from starting. What goes wrong here is reported by the start, which opens the lock again.
+ */
+export function guardLock(path: string): void {
+  const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+  const guard = (lock: number): null => {
+    if (fstatSync(lock).isFile()) fchmodSync(lock, LOCK_MODE);
+    return null;
+  };
+  held(
+    () => openSync(path, HOLD),
+    (top) => held(() => openat(top, LOCK, flags, LOCK_MODE), guard),
+  );
 }
 
 /** Nothing in a database is opened by a path: its directories are held, and a name is looked up in them. */

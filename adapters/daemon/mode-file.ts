@@ -2,7 +2,16 @@
  * `mode` in the database: that this server has had a key of the cluster, so that a lost key file does not open it. One word,
  * `mixed` or `closed`; there is no file while the server is open. Older releases leave it alone.
  */
-import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
+import {
+  accessSync,
+  closeSync,
+  constants,
+  fsyncSync,
+  openSync,
+  renameSync,
+  rmSync,
+  writeSync,
+} from "node:fs";
 import { join } from "node:path";
 import type { SecurityMode } from "../../kernel/security.ts";
 import { type Problem, wholeFile } from "../config/problem.ts";
@@ -13,9 +22,19 @@ const FILE_MODE = 0o600;
 
 export function readMode(db: string): ModeBefore {
   const read = readTextFile(modeFileOf(db));
-  if (read.kind === "missing") return "open";
+  if (read.kind === "missing" || (read.kind === "wrong" && isShut(db))) return "open";
   const text = read.kind === "read" ? read.bytes.toString("latin1").trim() : "";
   return text === "mixed" || text === "closed" ? text : "unreadable";
+}
+
+/** No server starts in such a folder. `--check-config` of another user says so, and goes on with the files. */
+function isShut(db: string): boolean {
+  try {
+    accessSync(db, constants.X_OK);
+    return false;
+  } catch (error) {
+    return errnoOf(error) === "EACCES";
+  }
 }
 
 function modeFileOf(db: string): string {

@@ -1,5 +1,5 @@
 /** Lays out the files that the container image adds to its base, in the folder that is named. `Containerfile` runs it. */
-import { chownSync, cpSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, cpSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { layOut, licences } from "../layout.ts";
 
@@ -17,4 +17,5 @@ for (const each of OWNED) {
   mkdirSync(join(root, each), { recursive: true });
   chownSync(join(root, each), OWNER, OWNER);
 }
+chmodSync(join(root, "var/lib/ciruela"), 0o750);
 process.stdout.write(`${root}: ${readdirSync(root).join(", ")}\n`);

@@ -8,6 +8,7 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  statSync,
   symlinkSync,
   writeFileSync,
 } from "node:fs";
@@ -105,6 +106,25 @@ describe("before anything is touched", () => {
       expect(ended).toMatchObject({ status: 78, stderr: expect.stringContaining(says) });
     },
   );
+
+  test("other users cannot open the lock, whether it is new or of an earlier release", async () => {
+    rig.configure(8, [8]);
+    const lock = join(rig.dbOf(8), "lock");
+    for (const which of ["new", "old"]) {
+      await rig.start(8);
+      await rig.stop(8);
+      expect(statSync(lock).mode & 0o777, which).toBe(0o600);
+      chmodSync(lock, 0o644);
+    }
+  });
+
+  test("--check-config of a user without access to the database judges the files", async () => {
+    rig.configure(9, [9]);
+    chmodSync(rig.dbOf(9), 0);
+    const ended = await run(9, ["--check-config"], asOneWhoIsBarred());
+    chmodSync(rig.dbOf(9), 0o755);
+    expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining("cannot be written (EACCES)") });
+  });
 
   test("--check-config judges and touches nothing", async () => {
     rig.configure(9, [9]);
