@@ -1,21 +1,21 @@
 /** One `configs/NAME.yaml`. */
-import { resolve } from "node:path";
+import { isAbsolute, resolve } from "node:path";
 import { isScalar } from "yaml";
 import { type DirectoryConfig, directoryConfig } from "../../kernel/config.ts";
 import { type Result, refused } from "../../kernel/result.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { parseDuration } from "./duration.ts";
 import {
+  doubtOff,
   type ListedName,
   type OptionsFile,
   PROBLEMS_MAX,
-  type Report,
   type Values,
   readOptions,
   readersOf,
   spellingsOf,
 } from "./options-file.ts";
-import { type Problem, shown } from "./problem.ts";
+import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
 import { parseSize } from "./size.ts";
 
 /** The name of a key file, with its place: whether there is such a key is seen by the folder. */
@@ -58,10 +58,8 @@ const KEEP_RECENT_MS = 2 * 24 * 3_600_000;
 /** @param key  the name of the file without `.yaml` */
 export function parseDirectoryFile(file: string, key: string, bytes: Uint8Array): DirectoryFile {
   const read = readOptions(file, bytes, KNOWN, "directory: /srv/images");
-  const { problems } = read;
-  const doubts: Problem[] = [];
-  const doubt: Report = (offset, what, mend) => doubts.push({ file, ...read.placeOf(offset), what, mend });
-  const found = read.values === null ? null : readDirectory(key, read.values, read, doubt);
+  const { problems, doubts } = read;
+  const found = read.values === null ? null : readDirectory(key, read.values, read);
   if (found === null || problems.length > 0) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
   return { ok: true, ...found, doubts };
 }
@@ -69,8 +67,7 @@ export function parseDirectoryFile(file: string, key: string, bytes: Uint8Array)
 function readDirectory(
   key: string,
   values: Values<Option>,
-  { placeOf, report }: Pick<OptionsFile<Option>, "placeOf" | "report">,
-  doubt: Report,
+  { placeOf, report, doubt }: OptionsFile<Option>,
 ): { readonly directory: DirectoryConfig; readonly keyNames: readonly KeyName[] } | null {
   for (const option of REQUIRED) {
     if (!values.has(option)) report(0, `${option} is missing`, `add a line "${option}: ${EXAMPLES[option]}"`);
@@ -90,6 +87,18 @@ function readDirectory(
       "name a file, or remove the line",
     );
   const keepListFile = hasNoList ? null : textAt("keep-list-file");
+  const isListOff = doubtOff(values, "keep-list-file", "file", doubt);
+  for (const [option, value] of [
+    ["directory", root],
+    ["keep-list-file", isListOff ? null : keepListFile],
+  ] as const) {
+    if (value === null || isAbsolute(value.text)) continue;
+    const why = UNEXPANDED.test(value.text)
+      ? NOT_EXPANDED
+      : "it depends on the working directory of the server";
+    const what = `${option} ${shown(value.text)} is a relative path, here ${shown(resolve(value.text))}`;
+    doubt(value.offset, what, `${why}, so write the whole path from /`);
+  }
   const keepMin = number("keep-min-directories", parseCount) ?? KEEP_MIN;
   const keepMax = number("keep-max-directories", parseCount) ?? KEEP_MAX;
   const keepRecentMs = number("keep-recent", parseDuration) ?? KEEP_RECENT_MS;

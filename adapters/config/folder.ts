@@ -2,25 +2,23 @@
  * The configuration folder: `master.key`, `peers.txt`, `server.yaml`, `configs/NAME.yaml`, `keys/NAME.key`, `retired-keys/NAME.key`. All problems of all
  * files come at once. Files may be links to what lies in the folder, which is how secrets are mounted.
  */
-import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import {
   DEFAULT_SETTINGS,
   type DirectoryConfig,
-  type EndingKey,
   type KeyRing,
   type ServerSettings,
 } from "../../kernel/config.ts";
-import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { parseVPath } from "../../kernel/ids.ts";
-import { compareText, linesOf, utf8Decode } from "../../kernel/text.ts";
-import { type PublicKeys, parsePublicKeys } from "../keys/public.ts";
+import { compareText, linesOf } from "../../kernel/text.ts";
 import { type KeyName, parseDirectoryFile } from "./directory-file.ts";
+import { RETIRED, readKeyFiles, ringOf } from "./key-files.ts";
 import { overlapOf, truePath } from "./overlap.ts";
 import { type PeerEntry, parsePeers } from "./peers-file.ts";
 import { type Problem, shown, wholeFile } from "./problem.ts";
-import { NO_SECURITY, parseServerFile, type SecurityOptions } from "./server-file.ts";
-import { errnoOf, foreignEncoding, readTextFile } from "./text-file.ts";
+import { NO_SECURITY, parseServerFile, type SecurityOptions, type ServerFile } from "./server-file.ts";
+import { foreignEncoding, namesIn, readTextFile } from "./text-file.ts";
+import { unreadFiles, unreadKeys } from "./unread-files.ts";
 
 export type Folder = {
   /** Sorted by key. */
@@ -28,7 +26,7 @@ export type Folder = {
   readonly keys: KeyRing;
   readonly peers: readonly PeerEntry[];
   readonly settings: ServerSettings;
-  /** Doubtful options of `configs/`, read as 0.6.12 reads them. */
+  /** Doubtful options, read as 0.6.12 and earlier releases read them. */
   readonly odd: readonly Problem[];
 };
 export type ReadFolder = {
@@ -39,7 +37,7 @@ export type ReadFolder = {
       readonly ok: true;
       readonly folder: Folder;
       readonly warnings: readonly Problem[];
-      /** What a server starts with all the same, as 0.6.12 does: keys that are not there or cannot be read, odd options. */
+      /** What a server starts with all the same, as 0.6.12 does: keys that are not there or cannot be read, odd options, unread files. */
       readonly doubts: readonly Problem[];
     }
   | { readonly ok: false; readonly problems: readonly Problem[]; readonly warnings: readonly Problem[] }
@@ -50,14 +48,16 @@ type Log = { readonly problems: Problem[]; readonly warnings: Problem[] };
 /** @param db  the database directory, which has to lie apart from all that is synchronised, as this folder has to */
 export function readFolder(path: string, db: string): ReadFolder {
   const log: Log = { problems: [], warnings: [] };
-  const { directories, keyNames, odd } = readDirectories(path, db, log);
-  const ring: Log = { problems: [], warnings: log.warnings };
-  const keys = readRing(path, ring);
+  const { directories, wrong, keyNames, odd: ofDirectories } = readDirectories(path, db, log);
+  const ring = readKeyFiles(path);
+  const keys = ringOf(ring.files);
+  log.warnings.push(...ring.warnings);
   const { peers } = peersIn(path, log, log.warnings);
-  const { settings, security } = readServerFile(path, log);
-  log.warnings.push(...readerGaps(path, settings, directories, keys));
+  const { settings, security, doubts: ofServer } = readServerFile(path, log);
+  const odd = [...ofDirectories, ...ofServer];
+  log.warnings.push(...readerGaps(path, settings, directories, wrong, keys));
   const gaps = keyNames.flatMap(({ file, name, line, col }): readonly Problem[] => {
-    const mend = `put the public key into ${join(path, "keys", `${name}.key`)}`;
+    const mend = keyAdvice(path, name);
     const isThere = keys.named.has(name) || keys.ending.some((each) => each.name === name);
     return isThere ? [] : [{ file, line, col, what: `no key ${shown(name)}`, mend }];
   });
@@ -65,21 +65,24 @@ export function readFolder(path: string, db: string): ReadFolder {
   // No configuration of 0.6.12 has retired keys, so that errors in them may stop the start.
   const isRetired = ({ file }: Problem): boolean => file.startsWith(join(path, RETIRED));
   problems.push(...ring.problems.filter(isRetired));
+  // While the file of a directory is wrong, the names of its keys are not known.
+  const unread = [
+    ...unreadFiles(path, directories),
+    ...(wrong.size > 0 ? [] : unreadKeys(path, directories)),
+  ];
   const doubts = [...odd, ...ring.problems.filter((each) => !isRetired(each)), ...gaps];
-  if (problems.length > 0) return { ok: false, problems: [...problems, ...doubts], warnings, security };
-  return { ok: true, folder: { directories, keys, peers, settings, odd }, warnings, doubts, security };
+  if (problems.length > 0)
+    return { ok: false, problems: [...problems, ...doubts], warnings: [...unread, ...warnings], security };
+  return {
+    ok: true,
+    folder: { directories, keys, peers, settings, odd },
+    warnings,
+    doubts: [...unread, ...doubts],
+    security,
+  };
 }
 
-/**
- * The keys alone. While a server runs it reads them again: sound lines count, the others are to be logged, and a
- * caller that sees problems decides whether its last good ring is the better one.
- */
-export function readKeys(path: string): Log & { readonly keys: KeyRing } {
-  const log: Log = { problems: [], warnings: [] };
-  return { keys: readRing(path, log), ...log };
-}
-
-/** The peers alone, for the same use. A file of nothing but wrong lines is a problem here: the last good list is better. */
+/** The peers alone, while a server runs. A file of nothing but wrong lines is a problem here: the last good list is better. */
 export function readPeers(path: string): Log & FoundPeers {
   const log: Log = { problems: [], warnings: [] };
   return { ...peersIn(path, log, log.problems), ...log };
@@ -91,14 +94,27 @@ type FoundPeers = {
   readonly skipped: readonly Problem[];
 };
 
-/** Of directories that only their readers may read: with a wrong name that may be none. Servers may share this file. */
+function keyAdvice(path: string, name: string): string {
+  const bare = name.replace(/(\.key|\.pub)+$/i, "");
+  const put = `put the public key into ${join(path, "keys", `${bare}.key`)}`;
+  return bare === name ? put : `write ${shown(bare)}, without an ending, and ${put}`;
+}
+
+/**
+ * Of directories that only their readers may read: with a wrong name that may be none. Servers may share this file.
+ *
+ * @param wrong  directories whose files have errors, which are reported by themselves
+ */
 function readerGaps(
   path: string,
   { enforceDownloadKeys, directories: own }: ServerSettings,
   directories: readonly DirectoryConfig[],
+  wrong: ReadonlySet<string>,
   { named, ending }: KeyRing,
 ): readonly Problem[] {
-  const strange = [...own.keys()].filter((key) => !directories.some((each) => each.key === key));
+  const strange = [...own.keys()].filter(
+    (key) => !wrong.has(key) && !directories.some((each) => each.key === key),
+  );
   const unknown = strange.map((key) =>
     wholeFile(
       join(path, "server.yaml"),
@@ -108,6 +124,7 @@ function readerGaps(
   );
   const gaps = enforceDownloadKeys.flatMap((key): readonly Problem[] => {
     const directory = directories.find((each) => each.key === key);
+    if (wrong.has(key)) return [];
     if (directory === undefined) {
       const what = `enforce-download-keys names ${shown(key)}, which is no directory of this server`;
       return [wholeFile(join(path, "server.yaml"), what, "name a file of configs/ without .yaml")];
@@ -119,17 +136,17 @@ function readerGaps(
         wholeFile(
           join(path, "configs", `${key}.yaml`),
           `no key ${shown(name)} of download-keys`,
-          `put the public key into ${join(path, "keys", `${name}.key`)}`,
+          keyAdvice(path, name),
         ),
       );
   });
   return [...unknown, ...gaps];
 }
 
-type ServerFileContent = { readonly settings: ServerSettings; readonly security: SecurityOptions };
+type ServerFileContent = Omit<Extract<ServerFile, { ok: true }>, "ok">;
 
 function readServerFile(path: string, log: Log): ServerFileContent {
-  const nothing: ServerFileContent = { settings: DEFAULT_SETTINGS, security: NO_SECURITY };
+  const nothing: ServerFileContent = { settings: DEFAULT_SETTINGS, security: NO_SECURITY, doubts: [] };
   const file = join(path, "server.yaml");
   const read = readTextFile(file, path);
   if (read.kind === "missing") return nothing;
@@ -145,62 +162,6 @@ function readServerFile(path: string, log: Log): ServerFileContent {
   if (parsed.ok) return parsed;
   log.problems.push(...parsed.problems);
   return nothing;
-}
-
-function readRing(path: string, log: Log): KeyRing {
-  const top = readKeyFile(path, join(path, MASTER), log);
-  const named = new Map<string, readonly PublicKey[]>();
-  const comments = new Map(top?.comments);
-  const note = (found: PublicKeys): void => {
-    for (const [key, comment] of found.comments) if (!comments.has(key)) comments.set(key, comment);
-  };
-  const ending: EndingKey[] = (top?.ending ?? []).map((each) => ({ ...each, name: null, uploads: true }));
-  for (const [file, found] of readKeyFiles(path, "keys", log)) {
-    const { keys, ending: some } = found;
-    note(found);
-    const name = file.slice(0, -KEY_END.length);
-    named.set(name, keys);
-    ending.push(...some.map((each) => ({ ...each, name, uploads: true })));
-  }
-  for (const [file, found] of readKeyFiles(path, RETIRED, log)) {
-    const { keys, ending: some } = found;
-    note(found);
-    const name = file === MASTER ? null : file.slice(0, -KEY_END.length);
-    ending.push(...some.map((each) => ({ ...each, name, uploads: false })));
-    if (keys.length === 0) continue;
-    const what = `${keys.length} of its keys have no expiry date`;
-    log.problems.push(
-      wholeFile(join(path, RETIRED, file), what, 'put expiry-time="YYYYMMDDZ" and a space in front of each'),
-    );
-  }
-  return { master: top?.keys ?? [], named, ending, ...(comments.size > 0 ? { comments } : {}) };
-}
-
-const MASTER = "master.key";
-const KEY_END = ".key";
-/** Files of the same names beside the others, where 0.6.12 does not look: it takes no options before a key. */
-const RETIRED = "retired-keys";
-
-function readKeyFiles(path: string, folder: string, log: Log): readonly (readonly [string, PublicKeys])[] {
-  return (namesIn(join(path, folder), log) ?? []).flatMap((name) => {
-    if (name.startsWith(".") || !name.endsWith(KEY_END)) return [];
-    const keys = readKeyFile(path, join(path, folder, name), log);
-    return keys === null ? [] : [[name, keys] as const];
-  });
-}
-
-/** Null when there is no such file. A file that is wrong holds no keys: its problem is in the log. */
-function readKeyFile(path: string, file: string, log: Log): PublicKeys | null {
-  const read = readTextFile(file, path);
-  if (read.kind === "missing") return null;
-  if (read.kind === "wrong") {
-    log.problems.push(wholeFile(file, read.what, read.mend));
-    return { keys: [], ending: [], comments: new Map(), problems: [], warnings: [] };
-  }
-  const found = parsePublicKeys(file, read.bytes);
-  log.problems.push(...found.problems);
-  log.warnings.push(...found.warnings);
-  return found;
 }
 
 /** @param rubbish  where it is told that no line of the file is a host */
@@ -242,10 +203,13 @@ function readDirectories(
   log: Log,
 ): {
   readonly directories: readonly DirectoryConfig[];
+  /** Those whose files have errors. */
+  readonly wrong: ReadonlySet<string>;
   readonly keyNames: readonly (KeyName & { file: string })[];
   readonly odd: readonly Problem[];
 } {
   const odd: Problem[] = [];
+  const wrong = new Set<string>();
   const directories: DirectoryConfig[] = [];
   const keyNames: (KeyName & { file: string })[] = [];
   const places: Place[] = [];
@@ -254,7 +218,7 @@ function readDirectories(
     { name: "configuration folder", place: truePath(path) },
   ];
   const folder = join(path, "configs");
-  const names = namesIn(folder, log);
+  const names = namesIn(folder, log.problems);
   if (names === null) {
     log.warnings.push(
       wholeFile(folder, "no such folder", "no directory is served; create it, and put NAME.yaml there"),
@@ -262,12 +226,7 @@ function readDirectories(
   }
   for (const name of names ?? []) {
     const file = join(folder, name);
-    if (name.endsWith(".yml") && !name.startsWith(".")) {
-      log.warnings.push(
-        wholeFile(file, "ignored", `only *.yaml files are read: rename it to ${name.slice(0, -4)}.yaml`),
-      );
-    }
-    // The other forms that 0.6.12 skips (*.bak, *~, #*#) do not end in .yaml.
+    // The forms that 0.6.12 skips (*.bak, *~, #*#) do not end in .yaml.
     if (name.startsWith(".") || !name.endsWith(".yaml")) continue;
     const key = name.slice(0, -".yaml".length);
     if (parseVPath(`/${key}`) === null) {
@@ -278,11 +237,13 @@ function readDirectories(
     if (read.kind === "missing") continue; // removed since the folder was listed
     if (read.kind === "wrong") {
       log.problems.push(wholeFile(file, read.what, read.mend));
+      wrong.add(key);
       continue;
     }
     const parsed = parseDirectoryFile(file, key, read.bytes);
     if (!parsed.ok) {
       log.problems.push(...parsed.problems);
+      wrong.add(key);
       continue;
     }
     odd.push(...parsed.doubts);
@@ -293,7 +254,7 @@ function readDirectories(
     directories.push(parsed.directory);
     keyNames.push(...parsed.keyNames.map((keyName) => ({ ...keyName, file })));
   }
-  return { directories: directories.sort((a, b) => compareText(a.key, b.key)), keyNames, odd };
+  return { directories: directories.sort((a, b) => compareText(a.key, b.key)), wrong, keyNames, odd };
 }
 
 /** A folder of this program, where no upload may write. */
@@ -321,28 +282,4 @@ function mixture(file: string, place: string, other: Place): readonly Problem[] 
           "replacing an image in the outer one would remove the inner one",
         ];
   return [wholeFile(file, what, `give each its own: ${why}`)];
-}
-
-/** Names in a folder, sorted; null when there is no such folder. */
-function namesIn(folder: string, log: Log): readonly string[] | null {
-  let raw: readonly Buffer[];
-  try {
-    raw = readdirSync(folder, { encoding: "buffer" });
-  } catch (error) {
-    const code = errnoOf(error);
-    if (code === "ENOENT") return null;
-    const what = code === "ENOTDIR" ? "not a folder" : `not readable (${code})`;
-    log.problems.push(wholeFile(folder, what, "create a folder that the user of the server can read"));
-    return [];
-  }
-  const names: string[] = [];
-  for (const bytes of raw) {
-    const name = utf8Decode(bytes);
-    if (name !== null) names.push(name);
-    else
-      log.problems.push(
-        wholeFile(join(folder, bytes.toString()), "a name that is not UTF-8", "rename the file"),
-      );
-  }
-  return names.sort(compareText);
 }

@@ -1,9 +1,9 @@
 /** Commands of `server.yaml` that cannot start now. A server starts all the same: they may be installed later. */
-import { join } from "node:path";
+import { isAbsolute, join } from "node:path";
 import type { Hook } from "../../kernel/config.ts";
 import { folderTrouble, programTrouble } from "../program-trouble.ts";
 import type { Folder } from "./folder.ts";
-import { type Problem, shown, wholeFile } from "./problem.ts";
+import { NOT_EXPANDED, type Problem, shown, UNEXPANDED, wholeFile } from "./problem.ts";
 
 /** @param path  the configuration folder */
 export function hookWarnings(path: string, { settings }: Pick<Folder, "settings">): readonly Problem[] {
@@ -17,6 +17,20 @@ export function hookWarnings(path: string, { settings }: Pick<Folder, "settings"
       return;
     }
     const [program = ""] = command;
+    if (UNEXPANDED.test(program) && programTrouble(program, directory ?? path) !== null) {
+      found.set(`${option} ${shown(program)} cannot be started: ${NOT_EXPANDED}`, "write the whole path");
+      return;
+    }
+    if (
+      directory === null &&
+      program.includes("/") &&
+      !isAbsolute(program) &&
+      programTrouble(program, path) === null
+    ) {
+      const what = `${option} ${shown(program)} is taken from each upload, not from the configuration folder`;
+      found.set(what, "write the whole path");
+      return;
+    }
     const trouble = program.includes("{}") ? null : programTrouble(program, directory); // it comes with the version
     if (trouble !== null)
       found.set(

@@ -4,7 +4,7 @@ import { isMap, isScalar, type Node } from "yaml";
 import type { DirectorySettings, Hook, ServerSettings } from "../../kernel/config.ts";
 import { accepted, type Result, refused } from "../../kernel/result.ts";
 import { parseDuration } from "./duration.ts";
-import { type Report, readersOf, spellingsOf, type Values } from "./options-file.ts";
+import { doubtOff, isOff, type Report, readersOf, spellingsOf, type Values } from "./options-file.ts";
 import { shown } from "./problem.ts";
 
 export const IMAGE_OPTIONS = ["check", "after", "hook-timeout", "hook-directory", "keep-versions"] as const;
@@ -35,8 +35,9 @@ export function readImageSettings<Other extends string>(
   values: Values<Option | "directories" | Other>,
   folder: string,
   report: Report,
+  doubt: Report,
 ): ImageSettings {
-  const everywhere = readSaid(values, folder, report, NOTHING);
+  const everywhere = readSaid(values, folder, report, doubt, NOTHING);
   const directories = new Map<string, DirectorySettings>();
   const value = values.get("directories");
   const groups = value === undefined ? [] : value.groupsOf();
@@ -48,7 +49,7 @@ export function readImageSettings<Other extends string>(
     );
   for (const { name, values: valuesOf } of groups ?? []) {
     const own = valuesOf(KNOWN);
-    if (own !== null) directories.set(name, settingsFrom(readSaid(own, folder, report, everywhere)));
+    if (own !== null) directories.set(name, settingsFrom(readSaid(own, folder, report, doubt, everywhere)));
   }
   return { everywhere: settingsFrom(everywhere), directories };
 }
@@ -64,6 +65,7 @@ function readSaid<Other extends string>(
   values: Values<Option | Other>,
   folder: string,
   report: Report,
+  doubt: Report,
   others: Said,
 ): Said {
   const { number, textAt } = readersOf(values, report);
@@ -80,11 +82,14 @@ function readSaid<Other extends string>(
     const words = items.length > 0 ? items.map(wordAt) : wordsOf(option, textAt(option), report);
     const [program] = words;
     if (program === undefined || program === "none") return null;
+    // A list names a program, so that `[false]` still refuses every version.
+    if (words.length === 1 && isOff(program) && (items.length === 0 || program !== "false")) return null;
     if (program === "" || words.some((word) => word.includes("\0")))
       report(value.offset, `${option} names no program`, `write ${option}: [PROGRAM, ARGUMENT]`);
     return words;
   };
   const directory = textAt("hook-directory")?.text ?? null;
+  if (directory !== "none") doubtOff(values, "hook-directory", "folder", doubt, "to have none, write none");
   return {
     check: commandAt("check"),
     after: commandAt("after"),

@@ -25,6 +25,9 @@ export type OptionsFile<Option extends string> = {
   /** `report` adds to them. */
   readonly problems: Problem[];
   readonly report: Report;
+  /** What is taken as it is written, and is hardly meant; `doubt` adds to them. */
+  readonly doubts: readonly Problem[];
+  readonly doubt: Report;
   readonly placeOf: Places;
 };
 
@@ -82,9 +85,11 @@ export function readOptions<Option extends string>(
     return { line: Math.max(line, 1), col: Math.max(col, 1) };
   };
   const report: Report = (offset, what, mend) => problems.push({ file, ...placeOf(offset), what, mend });
+  const doubts: Problem[] = [];
+  const doubt: Report = (offset, what, mend) => doubts.push({ file, ...placeOf(offset), what, mend });
   const refused = (why: readonly Problem[]): OptionsFile<Option> => {
     problems.push(...why);
-    return { values: null, problems, report, placeOf };
+    return { values: null, problems, report, doubts, doubt, placeOf };
   };
   if (bytes.length > OPTIONS_FILE_BYTES_MAX)
     return refused([wholeFile(file, `larger than ${OPTIONS_FILE_BYTES_MAX} bytes`, "make it shorter")]);
@@ -114,7 +119,34 @@ export function readOptions<Option extends string>(
     report(second.range[0], "a second document", "keep one mapping in each file");
   }
   const values = problems.length > 0 ? null : readValues(first ?? null, known, { placeOf, report, example });
-  return { values, problems, report, placeOf };
+  return { values, problems, report, doubts, doubt, placeOf };
+}
+
+/** Words with which people switch an option off. */
+export function isOff(text: string): boolean {
+  return /^(?:none|false|no|off|null|nil|~|disabled?|never|0)$/i.test(text);
+}
+
+/**
+ * Doubts such a word where it is a name like any other, as it has been in earlier releases.
+ *
+ * @param kind  what the option names
+ */
+export function doubtOff<Option extends string>(
+  values: Values<Option>,
+  option: Option,
+  kind: string,
+  doubt: Report,
+  mend = "to have none, remove the line",
+): boolean {
+  const { node, offset = 0 } = values.get(option) ?? {};
+  if (!isScalar(node) || typeof node.value !== "string" || !isOff(node.value)) return false;
+  doubt(
+    offset,
+    `${option} is not switched off: ${shown(node.value)} is taken as the name of a ${kind}`,
+    mend,
+  );
+  return true;
 }
 
 /** A name in a list, with its place in the file. */

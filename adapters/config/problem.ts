@@ -19,6 +19,10 @@ export function wholeFile(file: string, what: string, mend: string): Problem {
   return { file, line: 1, col: 1, what, mend };
 }
 
+/** A path that only a shell would understand, and what is said of it. */
+export const UNEXPANDED = /(?:^|\/)~|\$[{\w]|%\w+%/;
+export const NOT_EXPANDED = "~ and variables are not expanded";
+
 const SHOWN_MAX = 60; // characters of a wrong text that still fit on a line with the advice
 const BRIEF_MAX = 160;
 

@@ -2,7 +2,7 @@
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Folder } from "./folder.ts";
-import { type Problem, shown, wholeFile } from "./problem.ts";
+import { NOT_EXPANDED, type Problem, shown, UNEXPANDED, wholeFile } from "./problem.ts";
 import { errnoOf } from "./text-file.ts";
 
 /** @param path  the configuration folder */
@@ -20,7 +20,10 @@ function rootTrouble(root: string): readonly [what: string, mend: string] | null
     accessSync(root, constants.R_OK | constants.W_OK | constants.X_OK);
     return null;
   } catch (error) {
-    return closedRoot(errnoOf(error));
+    const code = errnoOf(error);
+    if (code === "ENOENT" && UNEXPANDED.test(root))
+      return ["no such folder", `${NOT_EXPANDED}, so write the whole path`];
+    return closedRoot(code);
   }
 }
 

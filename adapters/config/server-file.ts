@@ -5,6 +5,7 @@ import { DEFAULT_SETTINGS, type ServerSettings } from "../../kernel/config.ts";
 import type { SecurityMode } from "../../kernel/security.ts";
 import { isZone } from "../../kernel/zone.ts";
 import {
+  doubtOff,
   PROBLEMS_MAX,
   type Report,
   readOptions,
@@ -51,27 +52,34 @@ export type WantedMode = Exclude<SecurityMode, "open">;
 export const NO_SECURITY: SecurityOptions = { mode: null, certificate: null, pageNames: [] };
 
 export type ServerFile =
-  | { readonly ok: true; readonly settings: ServerSettings; readonly security: SecurityOptions }
+  | {
+      readonly ok: true;
+      readonly settings: ServerSettings;
+      readonly security: SecurityOptions;
+      readonly doubts: readonly Problem[];
+    }
   | { readonly ok: false; readonly problems: readonly Problem[] };
 
 export function parseServerFile(file: string, bytes: Uint8Array): ServerFile {
-  const { values, problems, report } = readOptions(file, bytes, KNOWN, "zone: NAME");
+  const { values, problems, report, doubts, doubt } = readOptions(file, bytes, KNOWN, "zone: NAME");
   if (values === null) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
   const reader = readersOf(values, report);
   const { textAt, number, names } = reader;
   const zone = textAt("zone");
   if (zone !== null && !isZone(zone.text))
     report(zone.offset, `zone is ${shown(zone.text)}`, "use up to 32 letters, digits, dots, - and _");
+  doubtOff(values, "zone", "zone", doubt);
+  for (const option of CERTIFICATE_OPTIONS) doubtOff(values, option, "file", doubt);
   const settings: ServerSettings = {
     zone: zone?.text ?? DEFAULT_SETTINGS.zone,
     uploadRate: number("upload-rate", parseRate) ?? DEFAULT_SETTINGS.uploadRate,
     downloadRate: number("download-rate", parseRate) ?? DEFAULT_SETTINGS.downloadRate,
     enforceDownloadKeys: names("enforce-download-keys").map(({ text }) => text),
-    ...readImageSettings(values, dirname(file), report),
+    ...readImageSettings(values, dirname(file), report, doubt),
   };
   const security = readSecurity(values, reader, report);
   if (problems.length > 0) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
-  return { ok: true, settings, security };
+  return { ok: true, settings, security, doubts };
 }
 
 type Option = (typeof SERVER_OPTIONS)[number];

@@ -1,7 +1,16 @@
 /** Reads a file that an operator wrote: a plain file of bounded size, without ever waiting for a writer; and its text. */
-import { closeSync, constants, fstatSync, lstatSync, openSync, readSync, realpathSync } from "node:fs";
-import { sep } from "node:path";
-import { linesOf, utf8Decode } from "../../kernel/text.ts";
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  lstatSync,
+  openSync,
+  readdirSync,
+  readSync,
+  realpathSync,
+} from "node:fs";
+import { join, sep } from "node:path";
+import { compareText, linesOf, utf8Decode } from "../../kernel/text.ts";
 import { type Problem, wholeFile } from "./problem.ts";
 
 export type ReadFile =
@@ -50,6 +59,28 @@ export function readTextFile(path: string, inside: string | null = null): ReadFi
   } finally {
     closeSync(fd);
   }
+}
+
+/** Names in a folder, sorted; null when there is no such folder. */
+export function namesIn(folder: string, problems: Problem[]): readonly string[] | null {
+  let raw: readonly Buffer[];
+  try {
+    raw = readdirSync(folder, { encoding: "buffer" });
+  } catch (error) {
+    const code = errnoOf(error);
+    if (code === "ENOENT") return null;
+    const what = code === "ENOTDIR" ? "not a folder" : `not readable (${code})`;
+    problems.push(wholeFile(folder, what, "create a folder that the user of the server can read"));
+    return [];
+  }
+  const names: string[] = [];
+  for (const bytes of raw) {
+    const name = utf8Decode(bytes);
+    if (name !== null) names.push(name);
+    else
+      problems.push(wholeFile(join(folder, bytes.toString()), "a name that is not UTF-8", "rename the file"));
+  }
+  return names.sort(compareText);
 }
 
 function readUpTo(fd: number, room: number): Buffer {

@@ -18,6 +18,7 @@ import { keepListProblems } from "../config/keep-list.ts";
 import { unreachedPeers } from "../config/peers-file.ts";
 import { type Problem, wholeFile } from "../config/problem.ts";
 import { errnoOf } from "../config/text-file.ts";
+import { keyNamesOf } from "../config/unread-files.ts";
 import { escaped } from "../printable.ts";
 import type { Trusted } from "../trust/keyring.ts";
 import { printPublicKey } from "../keys/public.ts";
@@ -64,7 +65,7 @@ export function checkConfig(
       : `starts, but: ${against.map(shortly).join("; ")} (${counts})`;
   const lines = [
     ...directories.flatMap((each) => linesOfDirectory(each, settings)),
-    ...linesOfKeys(keys),
+    ...linesOfKeys(keys, keyNamesOf(directories)),
     ...(cantal ? ["peers: those that the local cantal names"] : peers.map(({ text }) => `peer ${text}`)),
     ...(settings.zone === null ? [] : [`zone ${settings.zone}`]),
     ...linesOfRates(settings),
@@ -134,6 +135,11 @@ function linesOfVersions(key: string, settings: ServerSettings): readonly string
   return [
     ...(check === null ? [] : [told("before a version is used", check)]),
     ...(after === null ? [] : [told("after that", after)]),
+    ...([check, after].some((hook) => hook !== null && hook.directory === undefined)
+      ? [
+          `/${key}: commands run in the upload: if one loads code from there, uploaders have the rights of the server (see hook-directory)`,
+        ]
+      : []),
     ...(keepVersions === 0 ? [] : [`/${key}: replaced versions that stay of each path: ${keepVersions}`]),
   ];
 }
@@ -142,8 +148,11 @@ function readersOf({ downloadKeys = [] }: DirectoryConfig): string {
   return downloadKeys.length === 0 ? "servers" : downloadKeys.map((name) => `keys/${name}.key`).join(", ");
 }
 
+const DAY_MS = 86_400_000;
 const UNITS = [
-  [86_400_000, "d"],
+  [31_557_600_000, "year(s)"],
+  [2_630_016_000, "month(s)"],
+  [DAY_MS, "d"],
   [3_600_000, "h"],
   [60_000, "min"],
   [1_000, "s"],
@@ -151,10 +160,18 @@ const UNITS = [
 
 function printMs(ms: number): string {
   const [size, unit] = UNITS.find(([each]) => ms >= each && ms % each === 0) ?? [1, "ms"];
-  return `${ms / size} ${unit}`;
+  const count = ms / size;
+  const [larger = size] = UNITS.find(([each]) => ms >= each) ?? [];
+  // "1 month 2 d", not the number of its seconds.
+  if (count >= 1_000 && size < DAY_MS && larger > size)
+    return `${printMs(ms - (ms % larger))} ${printMs(ms % larger)}`;
+  return `${count} ${unit.replace("(s)", count === 1 ? "" : "s")}`;
 }
 
-function linesOfKeys({ master, named, ending, comments }: KeyRing): readonly string[] {
+function linesOfKeys(
+  { master, named, ending, comments }: KeyRing,
+  names: ReadonlySet<string>,
+): readonly string[] {
   const lineOf = (key: PublicKey, file: string, end = ""): string => {
     const comment = comments?.get(key);
     return `key ${fingerprint(key)}${comment === undefined ? "" : ` ${comment}`} of ${file}${end}`;
@@ -164,7 +181,10 @@ function linesOfKeys({ master, named, ending, comments }: KeyRing): readonly str
     ...[...named].flatMap(([name, keys]) => keys.map((key) => lineOf(key, `keys/${name}.key`))),
     ...ending.map(({ key, name, uploads, until }) => {
       const folder = uploads ? (name === null ? "" : "keys/") : "retired-keys/";
-      const end = `${uploads ? ", until" : ", retired since"} ${new Date(until).toISOString()}`;
+      const counts = uploads || name === null || names.has(name);
+      const end = counts
+        ? `${uploads ? ", until" : ", retired since"} ${new Date(until).toISOString()}`
+        : ", without effect: no upload-keys names it";
       return lineOf(key, `${folder}${name ?? "master"}.key`, end);
     }),
   ];

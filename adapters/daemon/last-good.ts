@@ -20,10 +20,9 @@ const KEPT = {
 } as const satisfies Readonly<Record<OperatorFiles, LogEvent>>;
 
 const STAYS = {
-  // After a failed reload a removed key stays valid, which its operator has to know.
   configuration:
-    "the previous configuration stays active, keys and peers included: fix the file, then send SIGHUP",
-  keys: "the previous keys stay active",
+    "the previous configuration stays active, and new keys and peers wait: fix the file, then send SIGHUP",
+  keys: "the previous keys stay active, except those that a sound file has no more",
   peers: "the previous peers stay active",
   // The first file may be the wrong one.
   "cluster key": "the server goes on with its previous keys, or in plain if it has none",
@@ -41,8 +40,7 @@ export function createComplaint(files: OperatorFiles): Complaint {
       heard = complaint;
       for (const problem of problems) log.trace(KEPT[files], { problem: printProblem(problem) });
       for (const warning of warnings) log.trace("config_warning", { warning: printProblem(warning) });
-      const [warning] = warnings.map(printProblem);
-      news = [{ kind: "files_kept", files, why: briefly(files, problems) ?? warning ?? null }];
+      news = [{ kind: "files_kept", files, why: briefly(files, problems) ?? listed(warnings) }];
     },
     takeNews() {
       const taken = news;
@@ -58,7 +56,7 @@ export type LastGood<T> = {
   readonly complaint: Complaint;
 };
 
-/** An invalid file changes nothing: half a key list would lock out users. The first value is `first`. */
+/** An invalid file changes nothing: half a list would part the cluster. The first value is `first`. */
 export function createLastGood<T>(files: OperatorFiles, first: T, textOf: (value: T) => string): LastGood<T> {
   const complaint = createComplaint(files);
   let told: string | null = null;
@@ -74,6 +72,14 @@ export function createLastGood<T>(files: OperatorFiles, first: T, textOf: (value
       return taken;
     },
   };
+}
+
+const WARNINGS_MAX = 10; // on the status page; the log has all of them
+
+function listed(warnings: readonly Problem[]): string | null {
+  if (warnings.length === 0) return null;
+  const rest = warnings.length > WARNINGS_MAX ? ` (and ${warnings.length - WARNINGS_MAX} more)` : "";
+  return warnings.slice(0, WARNINGS_MAX).map(printProblem).join("; ") + rest;
 }
 
 /** For the status page; the log has all of them. */

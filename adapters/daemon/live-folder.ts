@@ -1,8 +1,8 @@
 /**
  * The configuration files while the server runs. Keys, peers and keep lists are read again every few seconds; `configs/` and
  * `server.yaml` only at a reload, because several files may have to change together. A wrong file changes nothing: its previous content
- * stays active, and the error is reported. After a failed reload keys and peers wait, too, until the folder is valid, since the
- * operator meant all of it. Then they are active again, and `configs/` waits for the next reload.
+ * stays active, and the error is reported. After a failed reload new keys and peers wait, too, until the folder is valid, since the
+ * operator meant all of it. Then they are active, and `configs/` waits for the next reload. The end of a key never waits.
  *
  * A missing file counts as deleted only while the configuration folder exists. A file system that is not mounted leaves an
  * empty folder, so `configs/` has to exist as well while directories are served. `keys/` need not: deleting it removes keys,
@@ -10,9 +10,9 @@
  */
 import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { DirectoryConfig, KeyRing } from "../../kernel/config.ts";
+import type { DirectoryConfig } from "../../kernel/config.ts";
 import type { Event } from "../../kernel/event.ts";
-import { type Folder, type ReadFolder, readFolder, readKeys, readPeers } from "../config/folder.ts";
+import { type Folder, type ReadFolder, readFolder, readPeers } from "../config/folder.ts";
 import { hookWarnings } from "../config/hook-warnings.ts";
 import { listPlace, readKeepList } from "../config/keep-list.ts";
 import { type Problem, printProblem, wholeFile } from "../config/problem.ts";
@@ -20,9 +20,11 @@ import { PEER_ENTRIES_MAX, type PeerEntry, unreachedPeers } from "../config/peer
 import { rootWarnings } from "../config/roots.ts";
 import type { SecurityOptions } from "../config/server-file.ts";
 import { errnoOf } from "../config/text-file.ts";
+import { unreadFiles, unreadKeys } from "../config/unread-files.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { Log } from "../log.ts";
 import { createComplaint, createLastGood } from "./last-good.ts";
+import { createLiveKeys } from "./live-keys.ts";
 import type { LiveSecurity } from "./live-security.ts";
 
 export type LiveFolder = {
@@ -55,7 +57,7 @@ export type LiveFolderOptions = {
 
 export function createLiveFolder({ path, db, start, host, security }: LiveFolderOptions): LiveFolder {
   const configuration = createComplaint("configuration");
-  const keys = createLastGood("keys", start.keys, textOfRing);
+  const wrongKeys = createComplaint("keys");
   const peers = createLastGood("peers", start.peers, JSON.stringify);
   let lists = keepListsOf(start.directories, []);
   let roots = start.directories.map(({ root }) => root);
@@ -63,19 +65,23 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   let listed: readonly PeerEntry[] = [];
   /** A reload has failed, and its changes are not active yet. */
   let isAwaited = false;
-  let { odd } = start;
-  /** Invalid lines of key files at the start: the other lines are active, also after a change. */
-  const known = new Set(readKeys(path).problems.map(wordsOf));
+  let active = start;
+  /** What is hardly meant, and stops nothing. */
+  const doubts = (): readonly Problem[] => [
+    ...unreadFiles(path, active.directories),
+    ...unreadKeys(path, active.directories),
+    ...active.odd,
+  ];
 
   /** Called after reading, so that it notices a folder that disappeared meanwhile. */
   const lostFolder = (): readonly Problem[] => folderLoss(roots.length > 0 ? join(path, "configs") : path);
+  const keys = createLiveKeys(path, lostFolder);
 
   /** Stricter than a start, which has no previous configuration to lose. */
   function readAgain(): ReadFolder {
     const read = readFolder(path, db);
-    const wrongKeys = readKeys(path).problems.filter((each) => !known.has(wordsOf(each)));
     const problems = [
-      ...(read.ok ? [...readPeers(path).problems, ...wrongKeys] : read.problems),
+      ...(read.ok ? [...readPeers(path).problems, ...keys.problems()] : read.problems),
       ...security.problemsOf(read.security),
       ...lostFolder(),
     ];
@@ -102,30 +108,30 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
     const read = readAgain();
     isAwaited = !read.ok || loadedTextOf(read.folder, read.security) !== served;
     const fixed = wholeFile(join(path, "configs"), "fixed, but not loaded", "send SIGHUP");
-    if (read.ok) configuration.hear([], log, [...(isAwaited ? [fixed] : []), ...odd]);
+    if (read.ok) configuration.hear([], log, [...(isAwaited ? [fixed] : []), ...doubts()]);
     else configuration.hear(read.problems, log);
     return read.ok;
   }
 
   function look(log: Log): Look {
     const listEvents = [...security.look(log), ...lists.flatMap((each) => lookAtList(each, log))];
-    if (isAwaited && !isSound(log))
-      return { events: [...listEvents, ...configuration.takeNews()], peers: null };
-    if (!isAwaited) configuration.hear([], log, odd);
-    const ring = readKeys(path);
-    const news = ring.problems.filter((each) => !known.has(wordsOf(each)));
-    const old = ring.problems.filter((each) => known.has(wordsOf(each)));
+    const isHeldBack = isAwaited && !isSound(log);
+    const { ring, problems, warnings } = keys.look(!isHeldBack);
+    const keyEvents = ring === null ? [] : [{ kind: "keys_changed", keys: ring } as const];
+    if (isHeldBack)
+      return { events: [...keyEvents, ...listEvents, ...configuration.takeNews()], peers: null };
+    if (!isAwaited) configuration.hear([], log, doubts());
+    wrongKeys.hear(problems, log, warnings);
     const found = readPeers(path);
     const lost = lostFolder();
-    const changed = keys.take(ring.keys, [...news, ...lost], log, old);
     const unreached = host === null ? [] : unreachedPeers(join(path, "peers.txt"), found.peers, host);
     const { wanted, skipped } = withThoseBefore(found);
     const entries = peers.take(wanted, [...found.problems, ...lost], log, [...skipped, ...unreached]);
     if (entries !== null) listed = entries;
     const events: Event[] = [
-      ...(changed === null ? [] : [{ kind: "keys_changed", keys: changed } as const]),
+      ...keyEvents,
       ...listEvents,
-      ...[configuration, keys.complaint, peers.complaint].flatMap((each) => each.takeNews()),
+      ...[configuration, wrongKeys, peers.complaint].flatMap((each) => each.takeNews()),
     ];
     return { events, peers: entries };
   }
@@ -134,8 +140,8 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
     look,
     reload(log) {
       const read = readAgain();
-      if (read.ok) ({ odd } = read.folder);
-      configuration.hear(read.ok ? [] : read.problems, log, read.ok ? odd : []);
+      if (read.ok) active = read.folder;
+      configuration.hear(read.ok ? [] : read.problems, log, read.ok ? doubts() : []);
       isAwaited = !read.ok;
       if (!read.ok) return look(log);
       const { directories, settings } = read.folder;
@@ -166,11 +172,6 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
 /** All that only a reload changes. */
 function loadedTextOf({ directories, settings }: Folder, security: SecurityOptions): string {
   return JSON.stringify([directories, settings, [...settings.directories], security]); // a map has no text
-}
-
-/** Without its place, which moves with the lines above it. */
-function wordsOf({ file, what }: Problem): string {
-  return `${file}: ${what}`;
 }
 
 function folderLoss(folder: string): readonly Problem[] {
@@ -215,8 +216,4 @@ function lookAtList(list: WatchedList, log: Log): readonly Event[] {
   if (event.file.kind === "unread")
     log.trace("keep_list_problem", { problem: printProblem(wholeFile(list.file, event.file.why, UNREAD)) });
   return [event];
-}
-
-function textOfRing({ master, named, ending, comments }: KeyRing): string {
-  return JSON.stringify([master, [...named], ending, [...(comments ?? [])]]);
 }

@@ -302,6 +302,9 @@ function aboutUploadKeys(key: string): About {
 }
 
 function noKey(key: string, absent: readonly string[]): string {
+  const whole = absent.find((name) => name.endsWith(".key"));
+  if (whole !== undefined)
+    return `upload-keys in configs/${key}.yaml has ${whole}: write the name of that file without .key`;
   const files = absent.map((name) => `keys/${name}.key`).join(", ");
   return `no such file: ${files}: add the public key there, or remove its name from upload-keys in configs/${key}.yaml`;
 }

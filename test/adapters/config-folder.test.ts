@@ -3,7 +3,8 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { readFolder, readKeys, readPeers } from "../../adapters/config/folder.ts";
+import { readFolder, readPeers } from "../../adapters/config/folder.ts";
+import { readKeyFiles, ringOf } from "../../adapters/config/key-files.ts";
 import { closedRoot } from "../../adapters/config/roots.ts";
 import { printProblem } from "../../adapters/config/problem.ts";
 
@@ -25,6 +26,11 @@ function write(files: Readonly<Record<string, string | Uint8Array>>): void {
     mkdirSync(dirname(join(folder, name)), { recursive: true });
     writeFileSync(join(folder, name), text);
   }
+}
+
+function readKeys(path: string) {
+  const { files, ...rest } = readKeyFiles(path);
+  return { keys: ringOf(files), ...rest };
 }
 
 /** The messages, with the folder's name left out. */
@@ -179,7 +185,7 @@ test("all problems of all files come at once", () => {
     ],
     warnings: [
       "configs/x.yml:1:1: ignored: only *.yaml files are read: rename it to x.yaml",
-      'peers.txt:2:1: no port from 1 to 65535 in "http://a", line skipped: write one name or address a line, such as node1.example.org, 10.0.0.1, ::1 or [::1]:24783',
+      'peers.txt:2:1: a URL, not a host: "http://a", line skipped: write one name or address a line, such as node1.example.org, 10.0.0.1, ::1 or [::1]:24783',
     ],
   });
 });

@@ -2,9 +2,10 @@
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeEach, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeEach, describe, expect, test } from "vitest";
 import { readFolder } from "../../adapters/config/folder.ts";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
+import { parsePublicKeys } from "../../adapters/keys/public.ts";
 import { createLiveFolder, type LiveFolder, type Look } from "../../adapters/daemon/live-folder.ts";
 import { createLiveSecurity } from "../../adapters/daemon/live-security.ts";
 import { printClusterKey } from "../../adapters/trust/cluster-key.ts";
@@ -59,12 +60,12 @@ test.each([
   ["configs/site.yaml", yaml("none"), /site\.yaml:3:13/],
   ["master.key", "no key\n", /master\.key:1:1/],
 ] as const)(
-  "with a mistake in %s it takes none of the three, nor do the looks that follow, until that is mended",
+  "with a mistake in %s it adds nothing of the three, nor do the looks that follow, until that is mended",
   (wrong, text, says) => {
     const kept = readFileSync(join(home, wrong), "utf8");
     write("configs/site.yaml", yaml(2));
     write("peers.txt", "n2\n");
-    if (wrong !== "master.key") write("master.key", key());
+    if (wrong !== "master.key") write("master.key", readFileSync(join(home, "master.key"), "utf8") + key());
     write(wrong, text);
     expect(summary(live.reload(log))).toEqual([expect.stringMatching(says)]);
     write("peers.txt", "n3\n");
@@ -167,6 +168,81 @@ test("without a reload, a mistake among the keys keeps the keys alone", () => {
   write("master.key", "no key\n");
   write("peers.txt", "n4\n");
   expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*master\.key:1:1/), "peers n4"]);
+});
+
+describe("a key ends at once when its own file is sound without it", () => {
+  const [ann, bob] = [key(), key()];
+  const dated = (line: string, year = 2020): string => `expiry-time="${year}0101Z" ${line}`;
+  const hexOf = (line: string) => parsePublicKeys("", Buffer.from(line)).keys[0];
+  const ringIn = ({ events }: Look) => events.find((event) => event.kind === "keys_changed")?.keys;
+  const remove = (name: string): void => rmSync(join(home, name), { recursive: true, force: true });
+  beforeEach(() => {
+    for (const folder of ["keys", "retired-keys"]) mkdirSync(join(home, folder));
+    write("keys/team.key", ann + bob);
+    write("keys/other.key", bob);
+    live.look(log);
+  });
+  afterEach(() => {
+    for (const name of ["keys", "retired-keys", "server.yaml"]) remove(name);
+  });
+
+  const failedReload = (name: string, text: string) => (): void => {
+    write(name, text);
+    expect(summary(live.reload(log))).toEqual([expect.stringMatching(/^configuration: /)]);
+  };
+  const TROUBLES: readonly (readonly [string, () => void])[] = [
+    ["another key file is wrong", () => write("keys/other.key", "no key\n")],
+    ["master.key is wrong", () => write("master.key", "no key\n")],
+    ["a retired key has no date", () => write("retired-keys/master.key", key())],
+    ["configs/ is missing", () => remove("configs")],
+    ["a reload has failed for a directory", failedReload("configs/site.yaml", yaml("none"))],
+    ["a reload has failed for server.yaml", failedReload("server.yaml", "mode: closed\n")],
+    ["a reload has failed for a key file", failedReload("keys/other.key", "no key\n")],
+  ];
+
+  test.each(TROUBLES)("while %s", (_, bringAbout) => {
+    bringAbout();
+    live.look(log);
+    write("keys/team.key", dated(ann) + bob);
+    const ring = ringIn(live.look(log));
+    expect(ring?.named.get("team")).toEqual([hexOf(bob)]);
+    expect(ring?.ending).toEqual([
+      { key: hexOf(ann), until: Date.UTC(2020, 0), name: "team", uploads: true },
+    ]);
+    expect([ring?.master.length, ring?.named.get("other")]).toEqual([1, [hexOf(bob)]]);
+    write("keys/team.key", bob);
+    write("retired-keys/team.key", dated(ann));
+    expect(ringIn(live.look(log))?.ending).toMatchObject([{ key: hexOf(ann), uploads: false }]);
+    remove("retired-keys/team.key");
+    write("keys/team.key", "");
+    expect(ringIn(live.look(log))).toMatchObject({
+      named: new Map([
+        ["other", [hexOf(bob)]],
+        ["team", []],
+      ]),
+      ending: [],
+    });
+    remove("keys/team.key");
+    expect(ringIn(live.look(log))?.named.has("team")).toBe(false);
+  });
+
+  test("in the reload that fails, which adds no key and moves no date back", () => {
+    write("keys/other.key", dated(bob));
+    live.look(log);
+    write("keys/other.key", dated(bob, 2099));
+    write("keys/team.key", bob + key());
+    write("configs/site.yaml", yaml("none"));
+    const ring = ringIn(live.reload(log));
+    expect([ring?.named.get("team"), ring?.ending[0]?.until]).toEqual([[hexOf(bob)], Date.UTC(2020, 0)]);
+  });
+
+  test("and not while its file, or the folder of that, is wrong", () => {
+    write("keys/team.key", `${bob}no key\n`);
+    expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
+    remove("keys");
+    write("keys", "");
+    expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*not a folder/)]);
+  });
 });
 
 describe("a folder that has gone takes nothing with it, and is told until it is back", () => {

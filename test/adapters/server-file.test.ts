@@ -12,7 +12,12 @@ test.each([
   ["\ufeff# where it stands\r\nzone: 'eu-1.a'\r\n", "eu-1.a"],
   ["_note: anything\nzone: 12\n", "12"],
 ])("%j is read", (text, zone) => {
-  expect(parse(text)).toEqual({ ok: true, settings: { ...DEFAULT_SETTINGS, zone }, security: NO_SECURITY });
+  expect(parse(text)).toEqual({
+    ok: true,
+    doubts: [],
+    settings: { ...DEFAULT_SETTINGS, zone },
+    security: NO_SECURITY,
+  });
 });
 
 test.each([
@@ -24,6 +29,7 @@ test.each([
 ])("%j sets a bound of bandwidth", (text, rates) => {
   expect(parse(text)).toEqual({
     ok: true,
+    doubts: [],
     settings: { ...DEFAULT_SETTINGS, ...rates },
     security: NO_SECURITY,
   });

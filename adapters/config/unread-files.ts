@@ -1,0 +1,150 @@
+/**
+ * Files that were meant for the server and have a name or a place that it does not read: `server.yml`, `cluster.key.txt`, `Master.key`.
+ * They are named, and never opened. Hidden files and copies such as `*.bak`, `*.old` and `*~` are meant to lie there unread.
+ */
+import { existsSync, statSync } from "node:fs";
+import { join, resolve } from "node:path";
+import type { DirectoryConfig } from "../../kernel/config.ts";
+import { CLUSTER_KEY } from "./cluster-key-file.ts";
+import { KEY_END, MASTER, RETIRED } from "./key-files.ts";
+import { type Problem, shown, wholeFile } from "./problem.ts";
+import { namesIn } from "./text-file.ts";
+
+const SETTINGS = "ya?ml|conf|cfg|config|ini|json|toml";
+
+/** What the configuration folder may hold, each with the names that mean it, as `plainName` gives them. */
+const FILES: readonly (readonly [name: string, meant: RegExp])[] = [
+  ["server.yaml", new RegExp(`^(ciruela-)?servers?([.-](${SETTINGS}))+$|^server$`)],
+  ["peers.txt", new RegExp(`^peers?([.-](txt|text|list|lst|csv|${SETTINGS}))*$`)],
+  [CLUSTER_KEY, /^cluster[.-]?(keys?|secret)(\.key)?$/],
+  [MASTER, /^masters?([.-]?(keys?|pub))*$|^authorized-keys$/],
+];
+const FOLDERS: readonly (readonly [name: string, meant: RegExp])[] = [
+  ["configs", /^conf(igs?)?(\.d)?$/],
+  ["keys", /^(upload-)?keys?(\.d)?$/],
+  [RETIRED, /^retired([.-]?keys?)?(\.d)?$/],
+];
+const YAML = /\.ya?ml$/;
+const OF_SETTINGS = new RegExp(`(\\.(${SETTINGS}))+$`);
+const OF_KEYS = /(\.(keys?|pub))+$/;
+
+/** In the configuration folder `path`, and in its `configs/`. */
+export function unreadFiles(path: string, directories: readonly DirectoryConfig[]): readonly Problem[] {
+  const lists = new Set(directories.map(({ keepListFile }) => keepListFile));
+  return [
+    ...ignoredIn(path, (name) => adviceAtTop(path, name)),
+    ...ignoredIn(join(path, "configs"), (name) => adviceInConfigs(name, directories.length > 0)),
+  ].filter(({ file }) => !lists.has(resolve(file)));
+}
+
+/** In its `keys/` and `retired-keys/`. */
+export function unreadKeys(path: string, directories: readonly DirectoryConfig[]): readonly Problem[] {
+  const keyNames = keyNamesOf(directories);
+  return [
+    ...ignoredIn(join(path, "keys"), (name) => adviceInKeys(name, keyNames)),
+    ...ignoredIn(join(path, RETIRED), (name) => adviceInRetired(name, keyNames)),
+  ];
+}
+
+/** The names of all key files that a directory refers to. */
+export function keyNamesOf(directories: readonly DirectoryConfig[]): ReadonlySet<string> {
+  return new Set(
+    directories.flatMap(({ uploadKeys, downloadKeys = [] }) => [...uploadKeys, ...downloadKeys]),
+  );
+}
+
+/** @param adviceFor  null: nothing is wrong with this name */
+function ignoredIn(folder: string, adviceFor: (name: string) => string | null): readonly Problem[] {
+  return (namesIn(folder, []) ?? []).flatMap((name) => {
+    const advice = name.startsWith(".") ? null : adviceFor(name);
+    return advice === null ? [] : [wholeFile(join(folder, name), "ignored", advice)];
+  });
+}
+
+function adviceAtTop(path: string, name: string): string | null {
+  if ([...FILES, ...FOLDERS].some(([each]) => each === name)) return null;
+  const plain = plainName(name);
+  const isFolder = isFolderAt(join(path, name));
+  // Beside the key such a file has its fingerprint, or a certificate.
+  const isKey = !isFolder && /^cluster(\.pem|\.pub)?$/.test(plain) && !existsSync(join(path, CLUSTER_KEY));
+  const meant = isKey ? CLUSTER_KEY : meantBy(plain, isFolder ? FOLDERS : FILES);
+  if (meant !== null) return `only ${meant} is read: rename it to ${meant}, or move what it holds there`;
+  if (isFolder) return null;
+  if (YAML.test(plain))
+    return `only server.yaml is read here: if it describes a directory, move it to configs/${stemOf(name)}.yaml`;
+  return plain.endsWith(".pub") ? `put its line into ${MASTER} or keys/NAME.key, and remove it` : null;
+}
+
+function adviceInConfigs(name: string, hasDirectories: boolean): string | null {
+  if (name.endsWith(".yaml")) return null;
+  const plain = plainName(name);
+  const meant = meantBy(plain, FILES);
+  if (meant !== null) return above(meant);
+  // Notes and keep lists may have any name, so one without an ending counts only where nothing else is served.
+  const isBare = !hasDirectories && /^(?!readme|notes)[a-z0-9-]+$/.test(plain);
+  return OF_SETTINGS.test(plain) || isBare
+    ? `only *.yaml files are read: rename it to ${stemOf(name)}.yaml`
+    : null;
+}
+
+function adviceInKeys(name: string, keyNames: ReadonlySet<string>): string | null {
+  const stem = stemOf(name);
+  if (name.endsWith(KEY_END) && keyNames.has(name.slice(0, -KEY_END.length))) return null;
+  const meant = keyNames.has(stem) ? null : meantBy(plainName(name), FILES);
+  if (meant !== null) return above(meant);
+  // Servers may share the folder, and serve different directories: a key that none of these names is no mistake.
+  if (name.endsWith(KEY_END)) return nearKey(stem, keyNames);
+  return otherEnding(name, keyNames);
+}
+
+function adviceInRetired(name: string, keyNames: ReadonlySet<string>): string | null {
+  if (name === MASTER) return null;
+  if (meantBy(plainName(name), FILES) === MASTER && !keyNames.has(stemOf(name)))
+    return `rename it to ${MASTER}`;
+  if (!name.endsWith(KEY_END)) return otherEnding(name, keyNames);
+  const stem = name.slice(0, -KEY_END.length);
+  if (keyNames.has(stem)) return null;
+  return `no upload-keys names ${shown(stem)}, so its keys count for nothing: give it the name of the file that had them, such as ${MASTER}`;
+}
+
+function otherEnding(name: string, keyNames: ReadonlySet<string>): string | null {
+  const stem = stemOf(name);
+  const isMeant = OF_KEYS.test(plainName(name)) || keyNames.has(stem);
+  return isMeant ? `only *.key files are read: rename it to ${stem}.key, or move its keys there` : null;
+}
+
+function nearKey(stem: string, keyNames: ReadonlySet<string>): string | null {
+  const plain = plainName(stem);
+  for (const name of keyNames)
+    if (plainName(name) === plain) return `directories name the key ${shown(name)}: rename it to ${name}.key`;
+  return null;
+}
+
+function above(meant: string): string {
+  return `${meant} counts only in the folder above: move it there`;
+}
+
+function meantBy(plain: string, names: typeof FILES): string | null {
+  return names.find(([, meant]) => meant.test(plain))?.[0] ?? null;
+}
+
+/** In lower case, with `-` between words, and without what editors and browsers add: `.txt`, ` (1)`, blanks and dots at the end. */
+function plainName(name: string): string {
+  return name
+    .toLowerCase()
+    .replace(/(\.txt|\.rtf|[\s.])+$| ?\(\d\)/g, "")
+    .trim()
+    .replace(/[_\s]/g, "-");
+}
+
+function stemOf(name: string): string {
+  return name.replace(new RegExp(`(\\.(${SETTINGS}|keys?|pub|txt|rtf)|[\\s.])+$`, "i"), "");
+}
+
+function isFolderAt(path: string): boolean {
+  try {
+    return statSync(path).isDirectory();
+  } catch {
+    return false;
+  }
+}

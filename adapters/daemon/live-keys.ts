@@ -1,0 +1,97 @@
+/**
+ * SSH keys while the server runs. Each file counts by itself: a wrong one keeps its previous keys, since half a list would lock out
+ * users, and a sound one ends the keys that it has no more, whatever is wrong with others.
+ */
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
+import type { KeyRing } from "../../kernel/config.ts";
+import { type KeyFile, type KeyFiles, readKeyFiles, ringOf } from "../config/key-files.ts";
+import type { Problem } from "../config/problem.ts";
+
+export type LiveKeys = {
+  /** The errors that were not there at the start. */
+  problems(): readonly Problem[];
+  /** @param mayAdd  false: keys only end, and new ones wait */
+  look(mayAdd: boolean): KeysLook;
+};
+
+export type KeysLook = {
+  /** Null: no change. */
+  readonly ring: KeyRing | null;
+  readonly problems: readonly Problem[];
+  /** Invalid lines of the start: the other lines of their files are active, also after a change. */
+  readonly warnings: readonly Problem[];
+};
+
+/** @param lostFolder  says that the configuration folder, or its `configs/`, is missing */
+export function createLiveKeys(path: string, lostFolder: () => readonly Problem[]): LiveKeys {
+  const start = readKeyFiles(path);
+  const known = new Set(start.problems.map(wordsOf));
+  const isNew = (problem: Problem): boolean => !known.has(wordsOf(problem));
+  /** The last sound content of each file. */
+  let sound = start.files;
+  /** The same when keys could last be added. */
+  let granted = start.files;
+  let told: string | null = null;
+
+  return {
+    problems: () => readKeyFiles(path).problems.filter(isNew),
+    look(mayAdd) {
+      const { files, problems: all } = readKeyFiles(path);
+      const problems = all.filter(isNew);
+      const lost = lostFolder();
+      // A file system that is not mounted leaves a folder without files: then none of them was deleted.
+      const isGone = lost.length > 0 && ![join(path, "peers.txt"), ...files.keys()].some(existsSync);
+      const wrong = new Set(problems.map(({ file }) => file));
+      const stays = (file: string): boolean => isGone || wrong.has(file) || wrong.has(dirname(file));
+      const next = new Map<string, KeyFile>();
+      for (const file of new Set([...files.keys(), ...sound.keys()])) {
+        const content = (stays(file) ? sound : files).get(file);
+        if (content !== undefined) next.set(file, content);
+      }
+      sound = next;
+      const isWhole = mayAdd && lost.length === 0;
+      if (isWhole) granted = sound;
+      const ring = ringOf(isWhole ? sound : withoutNew(sound, granted));
+      const [before, text] = [told, textOfRing(ring)];
+      told = text;
+      const warnings = all.filter((each) => !isNew(each));
+      return { ring: text === before ? null : ring, problems: [...problems, ...lost], warnings };
+    },
+  };
+}
+
+/** The keys that a file has both times, each until the earlier date. Retired keys let no client in, so they need not wait. */
+function withoutNew(now: KeyFiles, before: KeyFiles): KeyFiles {
+  const files = new Map<string, KeyFile>();
+  for (const [path, file] of now) {
+    const old = file.isRetired ? file : before.get(path);
+    if (old === undefined) continue;
+    const ends = endsOf(old);
+    const both = [...endsOf(file)].flatMap(([key, until]) => {
+      const end = ends.get(key);
+      return end === undefined ? [] : [{ key, until: Math.min(until, end) }];
+    });
+    const keys = both.filter(({ until }) => until === NEVER).map(({ key }) => key);
+    files.set(path, { ...old, keys, ending: both.filter(({ until }) => until !== NEVER) });
+  }
+  return files;
+}
+
+const NEVER = Number.POSITIVE_INFINITY;
+
+function endsOf({ keys, ending }: KeyFile): ReadonlyMap<KeyFile["keys"][number], number> {
+  return new Map([
+    ...keys.map((key) => [key, NEVER] as const),
+    ...ending.map(({ key, until }) => [key, until] as const),
+  ]);
+}
+
+/** Without its place, which moves with the lines above it. */
+function wordsOf({ file, what }: Problem): string {
+  return `${file}: ${what}`;
+}
+
+function textOfRing({ master, named, ending, comments }: KeyRing): string {
+  return JSON.stringify([master, [...named], ending, [...(comments ?? [])]]);
+}

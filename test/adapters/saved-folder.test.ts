@@ -1,0 +1,223 @@
+/** A configuration folder as people save it: each file gives the meant result, or a message with the cause. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { afterAll, beforeEach, describe, expect, test } from "vitest";
+import { readCertificate } from "../../adapters/config/certificate-files.ts";
+import { readFolder } from "../../adapters/config/folder.ts";
+import { hookWarnings } from "../../adapters/config/hook-warnings.ts";
+import { printProblem } from "../../adapters/config/problem.ts";
+import { rootWarnings } from "../../adapters/config/roots.ts";
+import { checkConfig } from "../../adapters/daemon/check-config.ts";
+import { createLiveFolder } from "../../adapters/daemon/live-folder.ts";
+import { createLiveSecurity } from "../../adapters/daemon/live-security.ts";
+import { newKeyPair } from "../../adapters/keys/pair.ts";
+import { createLog } from "../../adapters/log.ts";
+import { printClusterKey } from "../../adapters/trust/cluster-key.ts";
+import { createKeyring } from "../../adapters/trust/keyring.ts";
+import { makeCertificate } from "./trust/pem.ts";
+
+const base = mkdtempSync(join(tmpdir(), "ciruela-saved-"));
+afterAll(() => rmSync(base, { recursive: true }));
+const [home, db, root] = [join(base, "etc"), join(base, "db"), join(base, "site")];
+for (const folder of [db, root]) mkdirSync(folder);
+
+const KEY = `${newKeyPair("test").public}\n`;
+const OLD = `expiry-time="20200101Z" ${newKeyPair("old").public}\n`;
+const site = (more = "", directory = root, keys = "ci"): string =>
+  `directory: ${directory}\nappend-only: false\nnum-levels: 1\nupload-keys: [${keys}]\n${more}\n`;
+
+function write(name: string, text: string | Buffer): void {
+  mkdirSync(dirname(join(home, name)), { recursive: true });
+  writeFileSync(join(home, name), text, { mode: 0o700 });
+}
+
+beforeEach(() => {
+  rmSync(home, { recursive: true, force: true });
+  write("configs/site.yaml", site());
+  write("master.key", KEY);
+  write("keys/ci.key", KEY);
+  write("peers.txt", "n1\n");
+});
+
+/** What `--check-config` prints: first the problems. */
+function checked(): { readonly starts: boolean; readonly text: string } {
+  const read = readFolder(home, db);
+  const textOf = (lines: readonly string[]): string => lines.join("\n").replaceAll(`${home}/`, "");
+  if (!read.ok)
+    return { starts: false, text: textOf([...read.warnings, ...read.problems].map(printProblem)) };
+  const { folder, warnings, doubts } = read;
+  const all = [...warnings, ...rootWarnings(home, folder), ...hookWarnings(home, folder), ...doubts];
+  const start = { dbDir: db, host: "::", cantal: false, trusted: createKeyring().now() };
+  const { lines, problems } = checkConfig(home, folder, start, all, Date.now());
+  return { starts: true, text: textOf([...problems.map(printProblem), ...lines]) };
+}
+
+/** The files of a running server: each call is a look, with its log and what it gives to the page. */
+function running() {
+  const read = readFolder(home, db);
+  if (!read.ok) throw new Error("the server starts");
+  const sources = { path: home, db, options: read.security, isOpened: false };
+  const security = createLiveSecurity({ ...sources, keyring: createKeyring(), wall: Date.now });
+  const live = createLiveFolder({ path: home, db, start: read.folder, host: "::", security });
+  return () => {
+    let logged = "";
+    const log = createLog({ level: "info", machine: null, write: (line) => (logged += line), mono: () => 0 });
+    const { events, peers } = live.look(log);
+    const page = events.flatMap((each) => (each.kind === "files_kept" ? [each.why] : []));
+    return { logged, page, peers, kinds: events.map(({ kind }) => kind) };
+  };
+}
+
+describe("a file that was meant is named, and never read", () => {
+  test.each([
+    ["cluster.key.txt", printClusterKey(), "rename it to cluster.key"],
+    ["Cluster.key", printClusterKey(), "rename it to cluster.key"],
+    ["cluster_key", printClusterKey(), "rename it to cluster.key"],
+    ["cluster.txt", printClusterKey(), "rename it to cluster.key"],
+    ["cluster.key ", printClusterKey(), "rename it to cluster.key"],
+    ["configs/cluster.key", printClusterKey(), "only in the folder above"],
+    ["server.yml", "mode: closed\n", "rename it to server.yaml"],
+    ["server.yaml.txt", "mode: closed\n", "rename it to server.yaml"],
+    ["Server.yaml", "mode: closed\n", "rename it to server.yaml"],
+    ["server (1).yaml", "mode: closed\n", "rename it to server.yaml"],
+    ["master.key.txt", OLD, "rename it to master.key"],
+    ["Master.key", OLD, "rename it to master.key"],
+    ["master.pub", OLD, "rename it to master.key"],
+    ["id_ed25519.pub", OLD, "put its line into master.key"],
+    ["peers", "n2\n", "rename it to peers.txt"],
+    ["Peers.txt.txt", "n2\n", "rename it to peers.txt"],
+    ["configs/other.yml", site(), "rename it to other.yaml"],
+    ["configs/other.yaml.txt", site(), "rename it to other.yaml"],
+    ["configs/other.YAML", site(), "rename it to other.yaml"],
+    ["other.yaml", site(), "move it to configs/other.yaml"],
+    ["config/other.yaml", site(), "rename it to configs"],
+    ["keys/ci.pub", OLD, "rename it to ci.key"],
+    ["keys/ci.key.txt", OLD, "rename it to ci.key"],
+    ["keys/ci", OLD, "rename it to ci.key"],
+    ["Keys/ci.key", OLD, "rename it to keys"],
+    ["retired-keys/master.pub", OLD, "rename it to master.key"],
+    ["retired-keys/ci.pub", OLD, "rename it to ci.key"],
+    ["retired_keys/master.key", OLD, "rename it to retired-keys"],
+  ])("%j", (name, text, advice) => {
+    const look = running();
+    look();
+    write(name, text);
+    const says = expect.stringMatching(new RegExp(`ignored: [^;]*${advice}`));
+    expect(checked()).toEqual({ starts: true, text: says });
+    expect(checked().text).toContain("starts, but: ");
+    expect(look()).toEqual({ logged: says, page: [says], peers: null, kinds: ["files_kept"] });
+    expect(look()).toMatchObject({ logged: "", page: [] });
+    rmSync(join(home, /^(configs|keys|retired-keys)\//.test(name) ? name : (name.split("/")[0] ?? "")), {
+      recursive: true,
+    });
+    expect(look().page).toEqual([null]);
+  });
+
+  test("the page names several at once, also those of the start", () => {
+    for (const name of ["server.yml", "cluster.key.txt"]) write(name, "");
+    expect(running()().page).toEqual([expect.stringMatching(/cluster\.key\.txt:.*; .*server\.yml:/)]);
+  });
+
+  test("copies, notes, certificates and keys of other servers are no mistake", () => {
+    const copies = [
+      "server.yaml.bak",
+      "master.key~",
+      "peers.txt.dpkg-old",
+      ".server.yaml.swp",
+      "cluster.key.old",
+    ];
+    const others = ["README", "server.key", "server.pem", "keep.txt", "..data/server.yaml", "keys/ann.key"];
+    const inside = ["configs/site.yaml.bak", "configs/README.md", "configs/keep.txt", "keys/README.txt"];
+    for (const name of [...copies, ...others, ...inside]) write(name, KEY);
+    write("retired-keys/ci.key", OLD);
+    expect(checked().text).toMatch(/retired since[^]*: sound \(/);
+  });
+});
+
+const SOUND = /: sound \(/;
+const NO_HOOK = /^(?![^]* runs)[^]*: sound \(/;
+
+test.each<[string, string, RegExp]>([
+  ["keys/master.key", KEY, /keys\/master\.key:1:1: ignored: master\.key counts only in the folder above/],
+  ["keys/CI.key", KEY, /rename it to ci\.key/],
+  ["keys/cluster.key", printClusterKey(), /^(?![^]*cluster-key-1)[^]*a cluster key where public keys belong/],
+  ["retired-keys/old.key", OLD, /count for nothing[^]*old\.key, without effect/],
+  ...["false", "no", "off", "null", "~", "None", "OFF", "[off]"].flatMap((word) =>
+    ["check", "after"].map((hook): [string, string, RegExp] => ["server.yaml", `${hook}: ${word}`, NO_HOOK]),
+  ),
+  ["server.yaml", "check: /bin/true\ndirectories: {site: {check: false}}", NO_HOOK],
+  ["server.yaml", "check: [false]", /`false` runs/],
+  ["server.yaml", "check: /does/not/exist", /cannot be started: there is no such file/],
+  ["server.yaml", "check: ~/bin/check", /~ and variables are not expanded/],
+  ["server.yaml", "check: ./master.key", /taken from each upload, not from the configuration folder/],
+  ["server.yaml", "zone: none", /1:7: zone is not switched off[^]*\nzone none\n/],
+  ["server.yaml", "zone: north", SOUND],
+  ["server.yaml", "hook-directory: off", /hook-directory is not switched off.*write none/],
+  ["server.yaml", "tls-certificate: none\ntls-key: none", /tls-key is not switched off/],
+  ["configs/site.yaml", site("auto-clean: true\nkeep-list-file: none"), /keep-list-file is not switched off/],
+  ["peers.txt", "n1\n10.0.0.010", /2:1: zeros in front of a number[^]*peers: 1\)/],
+  ["peers.txt", "010.0.0.1:24783", /zeros in front of a number[^]*peers: 0\)/],
+  ["peers.txt", "10.0.0.256", /not four numbers from 0 to 255/],
+  ["peers.txt", "10.1", /not four numbers from 0 to 255/],
+  ["peers.txt", "0x0a.0.0.1", /not four numbers from 0 to 255/],
+  ["peers.txt", "node1..node3", /a range, not a host/],
+  ["peers.txt", "10.0.0.1-5", /a range, not a host/],
+  ["peers.txt", "https://node1:24783/", /a URL, not a host/],
+  ["peers.txt", "010.example.org\nnode.1\n10-0-0-1", /sound .*peers: 3/],
+  ["configs/site.yaml", site("", "test"), /directory "test" is a relative path.*working directory/],
+  ["configs/site.yaml", site("keep-list-file: keep.txt"), /keep-list-file "keep\.txt" is a relative path/],
+  ["configs/site.yaml", site("", "~/data"), /^(?![^]*create it)[^]*~ and variables are not expanded/],
+  ["configs/site.yaml", site("", "$HOME/data"), /^(?![^]*create it)[^]*~ and variables are not expanded/],
+  ["configs/site.yaml", site("", root, "ci.key"), /write "ci", without an ending, .* keys\/ci\.key\n/],
+  ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 5 M"), /younger than 5 months at/],
+  ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 1 month 2d"), /younger than 1 month 2 d at/],
+])("a server starts with %s: %j", (name, text, says) => {
+  write(name, text);
+  expect(checked()).toEqual({ starts: true, text: expect.stringMatching(says) });
+});
+
+test.each([
+  ["server.yaml", "zone: off", /zone is not switched off/],
+  ["configs/site.yaml", site("", "test"), /is a relative path/],
+])("log and page have the doubt of %s: %j", (name, text, says) => {
+  write(name, text);
+  expect(running()()).toMatchObject({
+    logged: expect.stringMatching(says),
+    page: [expect.stringMatching(says)],
+  });
+});
+
+test("a padded address that is added takes no peer away from a running server", () => {
+  const look = running();
+  look();
+  write("peers.txt", "127.0.0.010\nn2\n");
+  const { peers, page } = look();
+  expect(peers?.map(({ host }) => host)).toEqual(["n2", "n1"]);
+  expect(page).toEqual([expect.stringMatching(/zeros in front .*the previous peers stay/)]);
+});
+
+test("a mistake in the file of a directory is not blamed on server.yaml", () => {
+  write("server.yaml", "directories: {site: {keep-versions: 1}}\nenforce-download-keys: [site]\n");
+  write("configs/site.yaml", site("auto-clean: perhaps"));
+  expect(checked()).toEqual({ starts: false, text: expect.stringMatching(/^configs\/site\.yaml:5:13: .*$/) });
+});
+
+test("--check-config says what a hook in the upload gives to uploaders", () => {
+  write("server.yaml", "after: /bin/true\n");
+  expect(checked().text).toMatch(/uploaders have the rights of the server[^]*: sound \(/);
+  write("server.yaml", `after: /bin/true\nhook-directory: ${db}\n`);
+  expect(checked().text).not.toContain("uploaders have");
+});
+
+test("the key of a certificate may have a byte-order mark, and UTF-16 is named", async () => {
+  const { certificate, key } = await makeCertificate("node1", { age: 1 });
+  const problemsWith = (encoding: BufferEncoding): readonly string[] => {
+    write("own.pem", certificate);
+    write("own-key.pem", Buffer.from(`\ufeff${key}`, encoding));
+    const files = { certificate: "own.pem", key: "own-key.pem", authority: null };
+    return readCertificate(home, files, Date.now()).problems.map(({ what }) => what);
+  };
+  expect(problemsWith("utf8")).toEqual([]);
+  expect(problemsWith("utf16le")).toEqual([expect.stringContaining("UTF-16")]);
+});
