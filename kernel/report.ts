@@ -82,8 +82,8 @@ export type Report =
       /** Of the others those that agree with the right one. */
       readonly agreeing: number;
     } & Subject)
-  /** Something is signed later than our clock has it, so that this is signed later than that. */
-  | { readonly type: "slow_clock"; readonly behindMs: number }
+  /** A version is signed later than this clock shows, and so is this upload; `isDoubted`: it is not, since no trusted key has signed that. */
+  | { readonly type: "slow_clock"; readonly behindMs: number; readonly isDoubted?: true }
   | { readonly type: "unreachable"; readonly cluster: string; readonly host: string; readonly reason: string }
   | ({
       readonly type: "finished";

@@ -361,10 +361,15 @@ async function perform(
   if (command.canary === null)
     return exitOf(await uploadSources(command.uploads, command, progressMs, found.keys, view));
   const { withCanaries } = await import("./commands/canary.ts");
-  const jobs = await withCanaries(command, command.canary, view);
-  if (jobs.ok) return exitOf(await uploadSources(jobs.value, command, progressMs, found.keys, view));
-  view.trouble(jobs.code, jobs.detail);
-  return jobs.code === "usage" ? EXIT.usage : EXIT.upload;
+  const jobs = await withCanaries(command, command.canary, found.keys, view);
+  if (!jobs.ok) {
+    view.trouble(jobs.code, jobs.detail);
+    return jobs.code === "usage" || jobs.code === "keys" ? EXIT.usage : EXIT.upload;
+  }
+  const released = await uploadSources(jobs.value, command, progressMs, found.keys, view);
+  const { endReleases } = await import("./commands/end-release.ts");
+  await endReleases(released, command, found.keys, view);
+  return exitOf(released);
 }
 
 async function change(
@@ -378,11 +383,9 @@ async function change(
     case "unchanged":
       view.note("unchanged", `warning: file is unchanged.${changed.soon ? WINDOW : ""}`);
       return EXIT.ok;
-    case "failed": {
-      const code = changed.where === "remote" ? "remote" : "source";
-      view.trouble(code, changed.message);
-      return EXIT_OF[code];
-    }
+    case "failed":
+      view.trouble(changed.code, changed.message);
+      return changed.code === "not_signed" ? EXIT.upload : EXIT_OF[changed.code];
     case "uploaded":
       return exitOf(changed.ended);
     default:

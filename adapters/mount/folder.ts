@@ -33,6 +33,11 @@ export type MountRecord = {
   readonly image: ImageId;
   /** When the version was signed last, milliseconds since 1970; null: no server said. */
   readonly signedMs: number | null;
+  /**
+   * The signatures of that time in base64, for a commit, which looks whether the user trusts one. Missing where that is known: this machine
+   * has signed the version, or `--trusted-keys` has accepted it.
+   */
+  readonly unproved?: readonly string[] | undefined;
   readonly entryPoints: readonly string[];
   /** Other servers of the directory. */
   readonly others?: readonly string[] | undefined;

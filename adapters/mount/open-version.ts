@@ -12,7 +12,8 @@ import {
 import type { VPath } from "../../kernel/ids.ts";
 import { type Result, accepted } from "../../kernel/result.ts";
 import { drive } from "../cli/commands/drive.ts";
-import { type From, reasonOf, type Trust } from "../cli/commands/read.ts";
+import { type From, reasonOf } from "../cli/commands/read.ts";
+import type { Trust } from "../cli/commands/trust.ts";
 import { createSourceStorage } from "../cli/commands/source-storage.ts";
 import { now } from "../clock.ts";
 import { shareBlockCache } from "./block-cache.ts";
@@ -51,7 +52,7 @@ export async function openVersion(
     },
     entryPoints,
     deadlineMs,
-    keys: trust.keys,
+    ...trust,
     mustBeSigned: trust.mustBeSigned && version === null,
     asksOthers,
     features,

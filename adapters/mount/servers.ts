@@ -10,11 +10,13 @@ import { requestedOf } from "../../kernel/index/requested.ts";
 import type { Report } from "../../kernel/report.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { byteString } from "../../kernel/text.ts";
+import { refusalOfRead } from "../cli/commands/build-on.ts";
 import { type Printed, printTree } from "../cli/commands/local-index.ts";
 import { EXIT_OF_READING } from "../cli/commands/look.ts";
-import { atServers, readForChange, readingSentence, survey, trustOf } from "../cli/commands/read.ts";
+import { atServers, readForChange, readingSentence, survey } from "../cli/commands/read.ts";
 import { replaceVersion, type Replaced } from "../cli/commands/replace-version.ts";
 import { leaveAfter } from "../cli/commands/temporary.ts";
+import { scopeOf, trustOf } from "../cli/commands/trust.ts";
 import { areAllOld, copyFromVersion } from "../cli/commands/version-blocks.ts";
 import { SYSEXIT } from "../cli/exit.ts";
 import { awaitedSentence, newestOf } from "../cli/output/origin.ts";
@@ -30,7 +32,6 @@ const READ_MS = 60_000;
 
 export type CommitOptions = ClusterOptions & {
   readonly path: VPath;
-  readonly trustedKeys: string | null;
   /** How often the changes may be put on top of a newer version. */
   readonly redo: number;
   /** The user agrees to an upload without files. */
@@ -87,7 +88,7 @@ export function serversOf(
   const { view } = telling;
   return {
     async newest() {
-      const trust = await trustOf(options);
+      const trust = await trustOf(options, path, keys);
       if (!trust.ok) return { code: "keys", message: trust.detail, status: SYSEXIT.config };
       const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
       const reading = await readForChange(path, { kind: "index" }, from, trust.value, {
@@ -99,6 +100,8 @@ export function serversOf(
         return { code, message: readingSentence(path, reading), status: EXIT_OF_READING[code] };
       }
       const { index, origin } = reading;
+      const message = await refusalOfRead(scopeOf(options, path), reading, trust.value, view);
+      if (message !== null) return { code: "not_signed", message, status: SYSEXIT.data };
       const arriving = origin.arriving?.image ?? null;
       return { index, newest: newestOf(origin), arriving, entryPoints: reading.entryPoints };
     },

@@ -55,9 +55,14 @@ function holdIn({ waits_for, canary, is_checked }: Page): Hold | null {
 
 function committedIn({ committed }: Page): Arriving["committed"] {
   if (!isPage(committed)) return committed === null ? null : undefined;
-  const image = parseImageId(textIn(committed, "image") ?? "");
-  if (image === null) return undefined;
-  const { signatures } = committed;
+  return signedStateIn(committed) ?? undefined;
+}
+
+/** An image with its signatures, as pages list it. */
+export function signedStateIn(entry: Page): SignedState | null {
+  const image = parseImageId(textIn(entry, "image") ?? "");
+  if (image === null) return null;
+  const { signatures } = entry;
   return { image, signatures: Array.isArray(signatures) ? signatures.flatMap(signatureIn) : [] };
 }
 

@@ -53,8 +53,8 @@ import { takeTimes } from "./reader/times.ts";
 import { answered, ask, closed, connectionTo, expire, opened, prolong } from "../rpc/links.ts";
 import { MAY_NOT_READ } from "../security.ts";
 import { uploadPayload } from "../signature/payload.ts";
+import { checksBy, signedBy } from "../signature/signers.ts";
 import type { DiskResult } from "../storage/request.ts";
-import { fromHex } from "../text.ts";
 import { type Rank, type Version, versionOf } from "../catalog/version.ts";
 import { decodeFrame } from "../wire/frame.ts";
 import { isPassing, type Request, type Response } from "../wire/message.ts";
@@ -62,6 +62,8 @@ import type { Listing, SignedState } from "../wire/signed-state.ts";
 import { operation, takeWaiting } from "../operations.ts";
 
 export type { Rank } from "../catalog/version.ts";
+export type { SignedBy, Signers } from "../signature/signers.ts";
+export { checksBy, signedBy, uploadPayload };
 export {
   createReader,
   type Origin,
@@ -394,28 +396,24 @@ function verify(
   now: Now,
   out: Effect[],
 ): void {
-  const { path, keys } = state.config;
-  if (version === null) return listed(state, conn, { timestamp: null, arriving: newer }, [], now, out);
+  const { config } = state;
+  if (version === null) return listed(state, conn, { ...UNLISTED, arriving: newer }, [], now, out);
   const { timestamp, image, signatures } = version;
-  const payload = uploadPayload(path, image, timestamp);
-  const checks = keys.flatMap((key) =>
-    signatures.map((signature) => ({ payload, signature, publicKey: fromHex(key) })),
-  );
   out.push({
     kind: "verify",
-    op: operation(state, { kind: "verify", conn, timestamp, arriving: newer }),
-    checks,
+    op: operation(state, { kind: "verify", conn, timestamp, signatures, arriving: newer }),
+    checks: checksBy(config, uploadPayload(config.path, image, timestamp), signatures),
   });
 }
 
 /** Of a server that cannot list what it sends. */
-const UNLISTED = { timestamp: null, arriving: null } as const;
+const UNLISTED = { timestamp: null, signatures: [], arriving: null } as const;
 
 /** @param holds  of each key as many as there are signatures */
 function listed(
   state: ReaderState,
   conn: ConnId,
-  { timestamp, arriving: newer }: Pick<Origin, "timestamp" | "arriving">,
+  { timestamp, signatures, arriving: newer }: Pick<Origin, "timestamp" | "signatures" | "arriving">,
   holds: readonly boolean[],
   now: Now,
   out: Effect[],
@@ -423,11 +421,17 @@ function listed(
   const { candidate, config } = state;
   const address = state.links.conns.get(conn)?.address;
   if (candidate === null || address === undefined) return;
-  const width = config.keys.length === 0 ? 0 : holds.length / config.keys.length;
-  const signers = config.keys.filter((_, at) => holds.slice(at * width, (at + 1) * width).includes(true));
-  if (config.mustBeSigned && signers.length === 0)
-    return giveUp(state, "not_signed", "no trusted key has signed its image", out);
-  const origin = { address, timestamp, signers, hosts: candidate.hosts, arriving: newer };
+  const { signers, expired } = signedBy(config, timestamp ?? 0, holds);
+  if (config.mustBeSigned && signers.length === 0) {
+    const late = "its image was signed after the expiry-time of the key";
+    return giveUp(
+      state,
+      "not_signed",
+      expired.length > 0 ? late : "no trusted key has signed its image",
+      out,
+    );
+  }
+  const origin = { address, timestamp, signatures, signers, hosts: candidate.hosts, arriving: newer };
   begin(state, { ...candidate, origin }, now, out);
 }
 

@@ -138,6 +138,9 @@ export function wayBackFrom({ timestamp }: Rank): number {
   return timestamp + WAY_BACK_MS;
 }
 
+/** So much later a complete canary release is signed once more: after its way back, and the moment that would take that back. */
+export const RELEASE_END_MS = 2 * WAY_BACK_MS + 1;
+
 /** Each image once, as it was signed last, with all servers that have it; the newest first. */
 function versionsOf(servers: readonly Surveyed[]): readonly Omit<ClusterVersion, "shownBy">[] {
   const found = new Map<ImageId, Omit<ClusterVersion, "shownBy">>();

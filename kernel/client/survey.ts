@@ -27,7 +27,7 @@ import { refusedIn, versionsIn } from "./survey/versions.ts";
 import type { Asked, Heard, Server, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
 
 export type { Hold } from "./arriving.ts";
-export type { ListedSigning, ListedVersion } from "./survey/versions.ts";
+export { type ListedSigning, type ListedVersion, versionsIn } from "./survey/versions.ts";
 export type { Problem, Silence } from "./server-page.ts";
 export type { Holding, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
 

@@ -30,7 +30,7 @@ import { confirm, confirmed } from "./uploader/confirm.ts";
 import { indexOfKnown } from "./uploader/known-image.ts";
 import { createMeter, measure } from "./uploader/meter.ts";
 import { lookedUp, resolve, resolved } from "./uploader/names.ts";
-import { look, looked } from "./uploader/newest.ts";
+import { look, looked, verified } from "./uploader/newest.ts";
 import {
   beginScan,
   isRefusedAsEmpty,
@@ -157,7 +157,7 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     job,
     cluster,
     source,
-    newest: job.newest ?? 0,
+    provedAt: 0,
     signed: null,
     conns: new Map(),
     accepted: new Set(),
@@ -231,6 +231,11 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
       if (waiting?.kind === "page") looked(state, waiting, event.body, now, out);
       if (waiting?.kind === "around") lookedAround(state, waiting, event, now, out);
       if (waiting?.kind === "share") shareCame(state, waiting, event.body, out);
+      return;
+    }
+    case "verified": {
+      const waiting = takeWaiting(state, event.op);
+      if (waiting?.kind === "verify") verified(waiting, event.holds, now);
       return;
     }
     case "signed": {

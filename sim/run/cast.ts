@@ -163,6 +163,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
                 before: spec.canary.before as ImageId | null,
               },
             }),
+        trusted: { keys: [crypto.publicKeyOf(spec.secret)] },
         ...(spec.known === null ? {} : { known: spec.known as ImageId }),
         ...(spec.takesBack === undefined ? {} : { signedAt: spec.takesBack + WAY_BACK_MS }),
         ...(spec.part === null ? {} : { prepared: preparedOf(spec.part, crypto) }),

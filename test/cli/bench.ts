@@ -13,6 +13,7 @@ import {
 } from "../../kernel/ids.ts";
 import { addDirectory, build, createBuilder } from "../../kernel/index/builder.ts";
 import type { Report } from "../../kernel/report.ts";
+import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { DiskValue } from "../../kernel/storage/request.ts";
 import type { ByteString } from "../../kernel/text.ts";
@@ -39,6 +40,9 @@ export const BODY = (() => {
 
 const IP_AND_PORT = /^[0-9.]+:[0-9]+$/;
 const WALL = 1_700_000_000_000;
+/** The one that the user trusts: its signatures begin with the byte 1. */
+const KEY = "12".repeat(32) as PublicKey;
+export const KEY_ENDS = WALL + 900_000;
 /** A server that hears all that it lists. */
 const AROUND: Readonly<Record<string, object>> = {
   "/status/": { peers: { silent: [] } },
@@ -96,6 +100,7 @@ export class Bench {
       path: (at === 0 ? PATH : `/site/${source}`) as VPath,
       mode,
       oldImage: null,
+      trusted: { keys: [KEY], ends: new Map([[KEY, KEY_ENDS]]) },
       ...(newest === null ? {} : { newest }),
       ...(prepared === null ? {} : { prepared }),
     }));
@@ -135,6 +140,12 @@ export class Bench {
         const signatures = effect.payloads.map(() => [new Uint8Array(64)]);
         return { kind: "signed", op: effect.op, timestamp: effect.timestamp, signatures };
       }
+      case "verify":
+        return {
+          kind: "verified",
+          op: effect.op,
+          holds: effect.checks.map(({ signature }) => signature[0] === 1),
+        };
       case "resolve":
         if (this.slow.has(effect.name)) {
           this.#looking.push(effect);

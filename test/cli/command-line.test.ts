@@ -22,6 +22,7 @@ test("without options the defaults are those of 0.6.12", () => {
   expect(sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
     kind: "sync",
     cluster: null,
+    trustedKeys: null,
     port: 24783,
     diskThreads: 4,
     cache: true,

@@ -192,6 +192,7 @@ describe("the client", () => {
       "--no-cache",
       "--redo",
       "--yes",
+      "--trusted-keys",
       "--multiple",
       "--print-progress",
     ];

@@ -1,6 +1,6 @@
 /** What is looked at before an upload is signed, so that a clock that is behind is no reason to be refused. */
 import { expect, test } from "vitest";
-import { Bench, BODY } from "./bench.ts";
+import { Bench, BODY, KEY_ENDS } from "./bench.ts";
 
 const WALL = 1_700_000_000_000; // of the bench
 const LOOK_MS = 2_000;
@@ -40,28 +40,49 @@ test("what is listed is newer: it is signed later than the newest of all, and th
   ]);
 });
 
+const signedBy = (byte: number, time: number) => ({
+  current: {
+    image: "cd".repeat(32),
+    signatures: [
+      {
+        timestamp: new Date(time).toISOString(),
+        signature: `ssh-ed25519 ${Buffer.alloc(64, byte).toString("base64")}`,
+      },
+    ],
+  },
+});
+const [TRUSTED, OTHER, FAR] = [1, 2, WALL + 400_000];
+
 test.each([
-  ["one of two servers alone has is of nobody", [WALL + 400_000, null], WALL],
-  [
-    "one of two servers alone has makes it later than what the other has",
-    [WALL + 400_000, WALL + 5],
-    WALL + 7,
-  ],
-  ["both have is newer", [WALL + 400_000, WALL + 500_000], WALL + 400_002],
-] as const)("a time far ahead of the clock that %s", (_, times, signedAt) => {
+  ["one server lists", [signedBy(OTHER, FAR), {}], WALL],
+  ["both servers list", [signedBy(OTHER, FAR), signedBy(OTHER, FAR)], WALL],
+  ["the only server that answers lists", [signedBy(OTHER, FAR), null], WALL],
+  ["a server lists without a signature", [listing(FAR), {}], WALL],
+  ["one server lists beside a near one of the other", [signedBy(OTHER, FAR), listing(WALL + 5)], WALL + 7],
+  ["a server lists beside a trusted one", [signedBy(OTHER, FAR + 9), signedBy(TRUSTED, FAR)], FAR + 2],
+  ["a trusted key has signed after its date", [signedBy(TRUSTED, KEY_ENDS + 1), {}], WALL],
+] as const)("a time far ahead of the clock does not count, and is told, that %s", (_, pages, signedAt) => {
   const bench = looking();
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
-  for (const time of times) bench.page("/list-dir/site", time === null ? {} : listing(time));
-  expect(bench.signedAt).toBe(signedAt);
+  for (const page of pages) bench.page("/list-dir/site", page);
+  expect([bench.signedAt, warnings(bench)]).toMatchObject([signedAt, [{ isDoubted: true }]]);
 });
 
-test("a time far ahead of the clock counts when only one server answers", () => {
+test("a time far ahead of the clock counts in the signature of a trusted key, also at one server", () => {
   const bench = looking();
-  bench.page("/base-dirs/", BASES);
-  bench.pages.splice(0, 1);
-  bench.page("/list-dir/site", listing(WALL + 400_000));
-  bench.wait(250);
-  expect(bench.signedAt).toBe(WALL + 400_002);
+  for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
+  for (const page of [{}, signedBy(TRUSTED, FAR)]) bench.page("/list-dir/site", page);
+  expect([bench.signedAt, warnings(bench)]).toEqual([FAR + 2, [{ type: "slow_clock", behindMs: 400_002 }]]);
+});
+
+test.each([
+  [TRUSTED, FAR + 2],
+  [OTHER, WALL],
+])("a far time that a command has read is looked up with its signature, of key %i", (key, signedAt) => {
+  const bench = looking([], FAR);
+  for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
+  for (let both = 2; both > 0; both--) bench.page("/list-dir/site", signedBy(key, FAR));
+  expect(bench.signedAt).toBe(signedAt);
 });
 
 test("while the sources are digested it is looked at already, and takes no time of its own; not before they are there", () => {

@@ -1,7 +1,15 @@
 /** A version that some servers try first, on real servers. */
+import { once } from "node:events";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { WebSocket } from "ws";
+import { gatherKeys } from "../../adapters/keys/gather.ts";
+import { WAY_BACK_MS } from "../../kernel/catalog/version.ts";
+import type { ImageId, VPath } from "../../kernel/ids.ts";
+import { uploadPayload } from "../../kernel/signature/payload.ts";
+import type { HistoryPage } from "../../kernel/status.ts";
+import { decodeFrame, encodeFrame } from "../../kernel/wire/frame.ts";
 import { build } from "../adapters/built.ts";
 import { endOf, pause, until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
@@ -60,6 +68,29 @@ test("the others wait until the first is content, also without the client", asyn
   await ended;
   rmSync(rig.path("hold"));
   await until("all servers have the version", () => SERVERS.every((server) => here(server) === "new"));
+}, 60_000);
+
+test("the way back from a complete release turns nothing back", async () => {
+  const ended = await rig.sync(...words({ page: "complete" }, "--canary", "1,all"));
+  expect(ended, ended.stderr).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
+  const [present, old] = ((await rig.page(1, `/history${DEST}/`)) as HistoryPage).versions;
+  const timestamp = Date.parse((present?.first ?? present?.signatures)?.[0]?.timestamp ?? "") + WAY_BACK_MS;
+  // Ed25519 gives the same signature again that listings have shown.
+  const [key] = (await gatherKeys({ files: [rig.keyFile], variables: [] }, {})).keys;
+  const upload = { path: DEST as VPath, image: old?.image as ImageId, timestamp, oldImage: null };
+  const signatures =
+    key === undefined ? [] : [await key.sign(uploadPayload(upload.path, upload.image, timestamp))];
+  const socket = new WebSocket(`ws://${rig.addressOf(1)}:${rig.port}/`);
+  await once(socket, "open");
+  socket.send(
+    encodeFrame({ kind: "request", id: 1, request: { type: "ReplaceDir", ...upload, signatures } }),
+  );
+  const [bytes] = (await once(socket, "message")) as [Buffer];
+  socket.terminate();
+  const response = { accepted: false, reason: "older_than_present" };
+  expect(decodeFrame(Uint8Array.from(bytes))).toMatchObject({ message: { response } });
+  const history = await rig.client(["history", "-d", DEST, rig.addressOf(1)]);
+  expect(history.stdout.split("\n")[0]).toMatch(/ present .* on 4 of 4 servers$/);
 }, 60_000);
 
 test("a version that the first server refuses comes to none", async () => {

@@ -71,6 +71,7 @@ const OPTIONS = {
   cluster: null,
   identityFiles: [],
   identityVariables: [],
+  trustedKeys: null,
   earlyMs: 30_000,
   earlyShare: 750,
   earlyHosts: 3,

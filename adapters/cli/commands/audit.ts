@@ -22,7 +22,8 @@ import { indexInFile, indexOfDirectory } from "./local-index.ts";
 import { lineOf, objectOf } from "./look.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originObject, originSentence } from "../output/origin.ts";
-import { read, readingSentence, survey, type Trust, trustOf } from "./read.ts";
+import { read, readingSentence, survey } from "./read.ts";
+import { type Trust, trustOf } from "./trust.ts";
 import {
   nameOfServer,
   objectOfServer,
@@ -49,7 +50,7 @@ type Compared = { readonly expected: Expected | null; readonly rows: readonly Ro
 /** The exit status. */
 export async function audit(command: AuditCommand, tell: Teller): Promise<number> {
   const until = performance.now() + command.deadlineMs;
-  const trust = await trustOf(command);
+  const trust = await trustOf(command, command.path);
   if (!trust.ok) return tell.fail("keys", trust.detail, SYSEXIT.config);
   const named = await expectationsOf(command, trust.value);
   if (!named.ok) return tell.fail(named.code, named.detail, STATUS_OF[named.code]);

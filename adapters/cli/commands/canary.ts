@@ -1,34 +1,36 @@
 /** `ciruela sync --canary`: which servers try the version first, and whether all of them can wait. */
+import { releasesAt } from "../../../kernel/client/releases.ts";
 import type { Surveyed } from "../../../kernel/client/survey.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import { parseMachineId, type ImageId, type MachineId } from "../../../kernel/ids.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
+import type { SigningKey } from "../../keys/private.ts";
 import type { CanaryStep } from "../words/canary-steps.ts";
+import type { ClusterOptions } from "../words/cluster-options.ts";
 import type { SyncCommand } from "../words/command-line.ts";
 import { nameOf } from "../output/sentences.ts";
 import { nameOfServer } from "../output/servers.ts";
 import { quoted } from "../output/text.ts";
 import { adviceOnRefusal } from "../output/unreachable.ts";
 import type { View } from "../output/view.ts";
+import { refusalOf } from "./build-on.ts";
 import { survey } from "./read.ts";
+import { NO_SIGNER, signerOf } from "./signer.ts";
+import { scopeOf, trustOf } from "./trust.ts";
 
 const LOOK_MS = 10_000;
 const NAMES_MAX = 3;
 
-type Refusal = "canary_unknown" | "unreachable" | "usage";
+type Refusal = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed";
 
 /** The uploads with their steps. Refused before any server hears of them where one could not wait. */
 export async function withCanaries(
-  {
-    uploads,
-    clusters,
-    port,
-    features,
-    deadlineMs,
-  }: Pick<SyncCommand, "uploads" | "clusters" | "port" | "features" | "deadlineMs">,
+  command: ClusterOptions & Pick<SyncCommand, "uploads">,
   steps: readonly CanaryStep[],
+  keys: readonly SigningKey[],
   view: View,
 ): Promise<Result<readonly UploadJob[], Refusal>> {
+  const { uploads, clusters, port, features, deadlineMs } = command;
   const [cluster] = clusters;
   if (cluster === undefined || clusters.length > 1)
     return refused("usage", "--canary takes one cluster: name one host, or add -m if all are of one cluster");
@@ -41,7 +43,7 @@ export async function withCanaries(
       deadlineMs: Math.min(LOOK_MS, deadlineMs),
     };
     const about = nameOf({ cluster: cluster.name, path: job.path });
-    const servers = (await survey(job.path, from)).filter(({ isConfigured }) => isConfigured !== false);
+    const servers = (await survey(job.path, from, true)).filter(({ isConfigured }) => isConfigured !== false);
     const answering = servers.filter(({ answered }) => answered);
     if (answering.length === 0)
       return refused(
@@ -62,8 +64,21 @@ export async function withCanaries(
       );
     const groups = groupsOf(answering, steps);
     if (!groups.ok) return groups;
+    const before = presentAt(answering);
+    const trust = await trustOf(command, job.path, keys);
+    if (!trust.ok) return trust;
+    if (before !== null) {
+      // The way back is a signature of this user for a version that servers have named.
+      const listed = releasesAt(answering).versions.find(({ image }) => image === before);
+      const signer = listed === undefined ? NO_SIGNER : await signerOf(listed, trust.value);
+      const why = refusalOf(
+        { scope: scopeOf(command, job.path), image: before, signer, trust: trust.value, isWayBack: true },
+        view,
+      );
+      if (why !== null) return refused("not_signed", why);
+    }
     view.note("canary", `canary: ${about}: ${groups.value.map(namesOf).join(", then ")}, then all others`);
-    jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), before: presentAt(answering) } });
+    jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), before } });
   }
   return accepted(jobs);
 }

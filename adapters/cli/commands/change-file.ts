@@ -16,6 +16,7 @@ import { errnoOf } from "../../config/text-file.ts";
 import { isPipe } from "../../keys/piped.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import type { FileCommand } from "../words/command-line.ts";
+import { agreesTo, refusalOf } from "./build-on.ts";
 import { isClosed } from "./closed.ts";
 import { copyContent } from "./copy-content.ts";
 import { PORT } from "../words/describe.ts";
@@ -24,8 +25,10 @@ import { agrees, differenceOf, edit, isTerminal } from "./editor.ts";
 import { arrivingSentence, awaitedSentence, newestOf } from "../output/origin.ts";
 import { supersededSentence } from "../output/sentences.ts";
 import { atServers, type ForChange, readForChange, readingSentence } from "./read.ts";
+import { signerAt } from "./signer.ts";
 import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "./temporary.ts";
 import { quoted, shellWord } from "../output/text.ts";
+import { scopeOf, type Trust, trustOf } from "./trust.ts";
 import { type Ended, upload } from "./upload.ts";
 import type { View } from "../output/view.ts";
 import { whoWins } from "./who-wins.ts";
@@ -38,7 +41,11 @@ const SETTLE_MS = 30_000; // after a refusal, for servers to agree
 export type Changed =
   /** `soon`: the editor ended too soon for the user to have typed much. */
   | { readonly kind: "unchanged"; readonly soon: boolean }
-  | { readonly kind: "failed"; readonly where: "remote" | "local"; readonly message: string }
+  | {
+      readonly kind: "failed";
+      readonly code: "remote" | "source" | "keys" | "not_signed";
+      readonly message: string;
+    }
   | { readonly kind: "uploaded"; readonly ended: Ended };
 
 type Scanned = Extract<Report, { type: "scanned" }>;
@@ -70,11 +77,11 @@ export async function changeFile(
 ): Promise<Changed> {
   if (command.kind === "put_file") {
     const wrong = wrongLocal(command.local);
-    if (wrong !== null) return { kind: "failed", where: "local", message: wrong };
+    if (wrong !== null) return { kind: "failed", code: "source", message: wrong };
   }
   const name = textOfByteString(command.file) ?? command.file;
   const made = makeTemporary("ciruela-file-");
-  if (!made.ok) return { kind: "failed", where: "local", message: made.detail };
+  if (!made.ok) return { kind: "failed", code: "source", message: made.detail };
   const folder = made.value;
   const file = join(folder, "edited", basename(name));
   const staged = join(folder, "tree", name);
@@ -107,7 +114,7 @@ export async function changeFile(
     } catch (error) {
       const message = stagingSentence(name, error);
       if (message === null) throw error;
-      return { kind: "failed", where: "local", message };
+      return { kind: "failed", code: "source", message };
     }
   }, leave);
 }
@@ -136,10 +143,11 @@ function hasText({ fetched, editing, file }: Work): boolean {
 
 /** Where the user's text is, and the command that uploads it. */
 function keptSentence({ command, file, name }: Work): string {
-  const { port, identityFiles, identityVariables, path, confirm, clusters } = command;
+  const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys } = command;
   const options = [
     ...identityFiles.filter((each) => !isPipe(each)).flatMap((each) => ["-i", each]), // a pipe is empty by then
     ...identityVariables.flatMap((each) => ["-k", each]),
+    ...(trustedKeys === null || isPipe(trustedKeys) ? [] : ["--trusted-keys", trustedKeys]),
     ...(confirm === null ? [] : ["--confirm", String(confirm)]),
   ];
   const change = ["-d", path, "-s", file, "-f", name];
@@ -153,12 +161,15 @@ async function perform(work: Work): Promise<Changed> {
   const { command, view } = work;
   let before: Base | null = null;
   for (let left = command.redo; ; left--) {
-    const reading = await readBase(work);
+    const trust = await trustOf(command, command.path, work.keys);
+    if (!trust.ok) return { kind: "failed", code: trust.code, message: trust.detail };
+    const reading = await readBase(work, trust.value);
     if (!reading.ok) {
       const message = readingSentence(`${command.path} ${quoted(work.name)}`, reading);
-      return { kind: "failed", where: "remote", message };
+      return { kind: "failed", code: reading.code === "not_signed" ? reading.code : "remote", message };
     }
-    const prepared = await prepare(work, before, reading);
+    const prepared =
+      (await checkSigner(work, reading, trust.value)) ?? (await prepare(work, before, reading));
     if (prepared !== null) return prepared;
     const { ended, seen, finished, isRefused } = await replace(work, reading);
     const outcome = outcomeOf(ended.succeeded, seen, command.confirm !== null, left);
@@ -175,11 +186,10 @@ async function perform(work: Work): Promise<Changed> {
   }
 }
 
-function readBase({ command, keys, view }: Work): Promise<ForChange> {
+function readBase({ command, view }: Work, trust: Trust): Promise<ForChange> {
   const { clusters, port, features, path, file, deadlineMs } = command;
   const entryPoints = clusters[0]?.entryPoints ?? [];
   const wanted = { kind: "file", file, mustExist: command.kind === "edit" } as const;
-  const trust = { keys: keys.map(({ publicKey }) => publicKey), mustBeSigned: false };
   const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
   return readForChange(path, wanted, from, trust, {
     waitMs: deadlineMs,
@@ -187,19 +197,36 @@ function readBase({ command, keys, view }: Work): Promise<ForChange> {
   });
 }
 
+/** Null when the change may build on this version. */
+async function checkSigner(
+  { command, asks, view }: Work,
+  { index, origin }: Base,
+  trust: Trust,
+): Promise<Changed | null> {
+  const scope = scopeOf(command, command.path);
+  const { image } = index;
+  const base = { scope, image, trust, signer: await signerAt(scope, image, origin, trust) };
+  if (asks && !trust.mustBeSigned) {
+    const message = "you do not trust the signer of the present version: nothing was changed";
+    return (await agreesTo(base, view)) ? null : { kind: "failed", code: "source", message };
+  }
+  const message = refusalOf(base, view);
+  return message === null ? null : { kind: "failed", code: "not_signed", message };
+}
+
 /** Makes the file ready for the upload; null when it is. */
 async function prepare(work: Work, before: Base | null, now: Base): Promise<Changed | null> {
   const { command, file, staged, asks, view, folder, name } = work;
   if (command.kind === "put_file") {
     const wrong = before === null ? await take(command.local, staged) : null; // a pipe gives it once
-    if (wrong !== null) return { kind: "failed", where: "local", message: wrong };
+    if (wrong !== null) return { kind: "failed", code: "source", message: wrong };
   } else {
     const there = now.file?.bytes ?? new Uint8Array();
     const touched = before !== null && Buffer.compare(before.file?.bytes ?? new Uint8Array(), there) !== 0;
     if (touched && !asks)
       return {
         kind: "failed",
-        where: "remote",
+        code: "remote",
         message: `${name}: another upload has changed this file meanwhile`,
       };
     if (before === null) writeFileSync(file, there, { flag: "wx" });
@@ -209,7 +236,7 @@ async function prepare(work: Work, before: Base | null, now: Base): Promise<Chan
       work.editing = true;
       const wrong = await edit(file);
       work.editing = false;
-      if (wrong !== null) return { kind: "failed", where: "local", message: wrong };
+      if (wrong !== null) return { kind: "failed", code: "source", message: wrong };
     }
     const edited = readFileSync(file);
     if (Buffer.compare(edited, there) === 0)
@@ -217,7 +244,7 @@ async function prepare(work: Work, before: Base | null, now: Base): Promise<Chan
     if (asks) {
       for (const line of differenceOf(there, file, folder, name)) view.note("difference", line);
       if (!(await agrees(`Upload it to ${command.path}?`)))
-        return { kind: "failed", where: "local", message: "you declined the upload: nothing was changed" };
+        return { kind: "failed", code: "source", message: "you declined the upload: nothing was changed" };
     }
     writeFileSync(staged, edited);
   }

@@ -7,7 +7,8 @@ import { type ClusterJob, type UploadJob, SOURCE_EMPTY } from "../../../kernel/c
 import type { SigningKey } from "../../keys/private.ts";
 import type { ClusterOptions } from "../words/cluster-options.ts";
 import { agrees, isTerminal } from "./editor.ts";
-import { NO_TRUST, read, readingSentence } from "./read.ts";
+import { read, readingSentence } from "./read.ts";
+import { NO_TRUST } from "./trust.ts";
 import { nameOf } from "../output/sentences.ts";
 import { quoted } from "../output/text.ts";
 import { type Ended, upload } from "./upload.ts";

@@ -1,6 +1,6 @@
 /** `ciruela history` and `ciruela diff`: the versions that servers have of a directory, and what differs between two of them. */
 import type { ImageId } from "../../../kernel/ids.ts";
-import { beforeIn } from "../../../kernel/client/releases.ts";
+import { beforeIn, RELEASE_END_MS } from "../../../kernel/client/releases.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { printPublicKey } from "../../keys/public.ts";
 import { SYSEXIT } from "../exit.ts";
@@ -13,7 +13,8 @@ import type { Teller } from "../output/teller.ts";
 import { formatBytes, printable, textOfPath } from "../output/text.ts";
 import { type Amounts, amountsOf, CHANGE_WORDS, type Changed, changesBetween } from "./changes.ts";
 import { failed } from "./look.ts";
-import { NO_TRUST, read, trustOf } from "./read.ts";
+import { read } from "./read.ts";
+import { NO_TRUST, trustOf } from "./trust.ts";
 import {
   chosenIn,
   type ShownVersion,
@@ -26,7 +27,7 @@ import {
 /** The exit status. */
 export async function history(command: HistoryCommand, tell: Teller): Promise<number> {
   const { path } = command;
-  const trust = await trustOf(command);
+  const trust = await trustOf(command, path);
   if (!trust.ok) return tell.fail("keys", trust.detail, SYSEXIT.config);
   const found = await versionsAt(path, command, trust.value);
   if (!found.ok) return tell.fail(found.code, versionsSentence(path, found), EXIT_OF[found.code]);
@@ -94,7 +95,9 @@ function tellVersion(
   const what = amounts === null ? "" : `  ${amountsSentence(amounts)}`;
   const where = `on ${on} of ${isPresent ? servers : telling} servers`;
   const back = isTakenBack ? "  taken back" : afterFailed ? "  `after` failed" : "";
-  const published = version.first === null ? "" : `  published ${signingSentence(version.first)}`;
+  // The last signature of a canary release is no second upload.
+  const isOnce = first.key === key && timestamp - first.timestamp <= RELEASE_END_MS;
+  const published = isOnce ? "" : `  published ${signingSentence(first)}`;
   tell.data(
     `${image}  ${isPresent ? "present" : "kept"}  ${signedSentence(version)}${what}  ${where}${back}${published}`,
     jsonObject("version of history", {

@@ -17,7 +17,8 @@ import type { LookCommand } from "../words/look-line.ts";
 import { originObject, originSentence } from "../output/origin.ts";
 import { type JsonObject, jsonObject, type Members, type Part } from "../output/objects.ts";
 import { createOutput } from "../output/output.ts";
-import { read, readingSentence, survey, type Trust, trustOf } from "./read.ts";
+import { read, readingSentence, survey } from "./read.ts";
+import { trustedKeysSentence, type Trust, trustOf } from "./trust.ts";
 import {
   nameOfServer,
   objectOfServer,
@@ -56,7 +57,7 @@ type Good = Extract<Reading, { ok: true }>;
 
 /** The exit status. */
 export async function look(command: LookCommand, tell: Teller, stop: AbortSignal): Promise<number> {
-  const trust = await trustOf(command);
+  const trust = await trustOf(command, command.path);
   if (!trust.ok) return tell.fail("keys", trust.detail, SYSEXIT.config);
   switch (command.kind) {
     case "ls":
@@ -92,7 +93,7 @@ async function list(
     const code = "no_such_file";
     return failed(tell, `${path} ${quoted(textOfPath(file))}`, { ok: false, code, detail: "" });
   }
-  tellOrigin(tell, path, reading);
+  tellOrigin(tell, path, reading, trust);
   for (const entry of entries) tell.data(lineOf(entry), objectOf(entry));
   return SYSEXIT.ok;
 }
@@ -105,7 +106,7 @@ async function cat(
   const { path, file } = command;
   const reading = await read(path, { kind: "file", file, mustExist: true }, command, trust);
   if (!reading.ok) return failed(tell, `${path} ${quoted(textOfPath(file))}`, reading);
-  tellOrigin(tell, path, reading);
+  tellOrigin(tell, path, reading, trust);
   const bytes = reading.file?.bytes ?? new Uint8Array();
   const { executable = false } = reading.file ?? {};
   const base64 = () => Buffer.from(bytes).toString("base64");
@@ -132,7 +133,7 @@ async function get(
   const reading = await read(path, wanted, command, trust, stop, (report) => progress.report(report));
   progress.end();
   if (!reading.ok) return failed(tell, path, reading);
-  tellOrigin(tell, path, reading);
+  tellOrigin(tell, path, reading, trust);
   const { totalBytes, entryCount, image } = reading.index;
   tell.data(
     `${quoted(output)}: ${entryCount} entries, ${formatBytes(totalBytes)}`,
@@ -232,7 +233,9 @@ function newestOf(servers: readonly Surveyed[]): ReadonlyMap<string, string> {
   return newest;
 }
 
-function tellOrigin(tell: Teller, path: string, { index, origin }: Good): void {
+function tellOrigin(tell: Teller, path: string, { index, origin }: Good, trust: Trust): void {
+  const message = origin.signers.length === 0 ? trustedKeysSentence(trust) : null;
+  if (message !== null) tell.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
   tell.note(
     originSentence(path, index.image, origin),
     jsonObject("image", { path, image: index.image, ...originObject(origin) }),

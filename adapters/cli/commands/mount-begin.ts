@@ -18,9 +18,10 @@ import {
   withOthers,
 } from "./mount-run.ts";
 import { show } from "./mount-show.ts";
+import { refusalOfMounted, signedOf } from "./mount-signer.ts";
 import { changesIn, failDamaged } from "./mount-upload.ts";
 import { versionsOf } from "./mount-versions.ts";
-import { trustOf } from "./read.ts";
+import { trustOf } from "./trust.ts";
 import { serversBeside } from "./servers-beside.ts";
 
 /** For a mount that was taken away just now, and may still upload. */
@@ -55,15 +56,26 @@ async function openFirst(command: MountCommand, wanted: Begin, place: Place, run
   const opened = await run.open(command, isWritable);
   if (!opened.ok)
     return tell.fail(opened.code, opened.detail, opened.code === "keys" ? SYSEXIT.config : SYSEXIT.usage);
-  const trust = await trustOf(command);
+  const trust = await trustOf(command, wanted.path, isWritable ? opened.value : undefined);
   if (!trust.ok) return tell.fail("keys", trust.detail, SYSEXIT.config);
   const versions = versionsOf(command, wanted.path, trust.value, wanted);
   const first = await (kept === null ? versions.newest() : versions.known(kept.record.image, kept.text));
   if (!first.ok) return failed(tell, wanted.path, { ok: false, code: first.code, detail: first.detail });
+  // A version that is opened by its id has no signatures: the record of its changes has them.
+  const signed =
+    kept === null
+      ? signedOf(first.value, command)
+      : { signedMs: kept.record.signedMs, unproved: kept.record.unproved };
+  const record = { path: wanted.path, image: first.value.index.image, ...signed };
+  const refusal = isWritable ? await refusalOfMounted(command, record, trust.value, run.view) : null;
+  if (refusal !== null) {
+    first.value.close();
+    return tell.fail("not_signed", refusal, SYSEXIT.data);
+  }
   const others = kept?.record.others ?? (await serversBeside(first.value.origin));
   const more = withOthers(command, others);
   const reaching = { versions: versionsOf(more, wanted.path, trust.value, wanted), uploading: more };
-  return show(first.value, { command, others, wanted, run, place, ...reaching });
+  return show(first.value, signed, { command, others, wanted, run, place, ...reaching });
 }
 
 /** Null when this process has it; else why not. */

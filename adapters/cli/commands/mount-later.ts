@@ -16,7 +16,7 @@ import { failed } from "./look.ts";
 import { type MountRun, type Place, placeFor, recalled } from "./mount-run.ts";
 import { changesIn, failDamaged, type Kept, keptSentence, keysFor, uploadChanges } from "./mount-upload.ts";
 import { settleTree, type Versions, versionsOf } from "./mount-versions.ts";
-import { NO_TRUST } from "./read.ts";
+import { NO_TRUST } from "./trust.ts";
 import { leaveAfter } from "./temporary.ts";
 
 const LOCK_AGAIN_MS = 100;

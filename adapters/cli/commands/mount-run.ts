@@ -89,7 +89,7 @@ export function recordOf(
   { clusters, port, redo, cluster, identityFiles, identityVariables, trustedKeys }: MountCommand,
   { isCommitOnly, cacheBytes }: Pick<MountRecord, "isCommitOnly" | "cacheBytes">,
   others: readonly string[],
-  own: Pick<MountRecord, "directory" | "path" | "isWritable" | "image" | "signedMs">,
+  own: Pick<MountRecord, "directory" | "path" | "isWritable" | "image" | "signedMs" | "unproved">,
 ): MountRecord {
   const entryPoints = clusters[0]?.entryPoints ?? [];
   const asked = { entryPoints, others, port, redo };

@@ -20,22 +20,25 @@ import { noteArrival } from "./mount-arrived.ts";
 import { follow, type Follower } from "./mount-follow.ts";
 import { endOf } from "./mount-end.ts";
 import { failState, recordOf, type Shown } from "./mount-run.ts";
+import { type Signed, signedOf } from "./mount-signer.ts";
 import { settleTree } from "./mount-versions.ts";
 
-export async function show(first: Version, shown: Shown): Promise<number> {
+export async function show(first: Version, signed: Signed, shown: Shown): Promise<number> {
   const { command, others, uploading, wanted, run, place, versions } = shown;
   const { tell, stop } = run;
   const { directory, folder } = place;
   const { path, way, accessMs, isShared } = wanted;
   const isWritable = way === "write";
   let version = first;
-  const noteOf = ({ index, origin, text }: Version): (() => void) => {
-    const own = { directory, path, isWritable, image: index.image, signedMs: origin.timestamp };
+  const noteWith = ({ index, text }: Version, signing: Signed): (() => void) => {
+    const own = { directory, path, isWritable, image: index.image, ...signing };
     return folder.prepare(recordOf(command, wanted, others, own), text);
   };
+  const noteOf = (next: Version): (() => void) => noteWith(next, signedOf(next, command));
+  const noteOwn = (next: Version): (() => void) => noteWith(next, { signedMs: next.origin.timestamp });
   let room: Room | null = null;
   try {
-    noteOf(version)();
+    noteWith(version, signed)();
     if (isWritable) room = openRoom(folder.path, version.text.length);
   } catch (error) {
     return failState(tell, folder, error);
@@ -54,7 +57,7 @@ export async function show(first: Version, shown: Shown): Promise<number> {
   };
   const settle = async (image: ImageId | null): Promise<Outdated> => {
     if (image === null) return discard();
-    const settled = await settleTree(tree, version.index.image, image, folder, versions, noteOf);
+    const settled = await settleTree(tree, version.index.image, image, folder, versions, noteOwn);
     version = settled.version;
     return settled.outdated;
   };
@@ -135,7 +138,7 @@ export async function show(first: Version, shown: Shown): Promise<number> {
   ended.abort();
   room?.close();
   takeRoom(folder.path);
-  const status = await endOf(tree, version, shown, () => isStopped, noteOf);
+  const status = await endOf(tree, version, shown, () => isStopped, noteOwn);
   tree.close();
   return status;
 }

@@ -9,11 +9,14 @@ import { readJournal } from "../../mount/tree/journal.ts";
 import { readDraft } from "../../mount/tree/read-draft.ts";
 import type { Version } from "../../mount/version.ts";
 import { SYSEXIT } from "../exit.ts";
+import type { Reason } from "../output/reasons.ts";
 import type { Teller } from "../output/teller.ts";
 import { quoted } from "../output/text.ts";
 import type { MountCommand } from "../words/mount-line.ts";
 import { indexOfText } from "./local-index.ts";
 import type { MountRun, Place } from "./mount-run.ts";
+import { refusalOfMounted } from "./mount-signer.ts";
+import { trustOf } from "./trust.ts";
 
 export type Kept = {
   readonly record: MountRecord;
@@ -70,9 +73,20 @@ export async function uploadChanges(
   keys: readonly SigningKey[],
   draft: Draft = readDraft(version.index, folder.changes),
 ): Promise<Uploaded> {
-  const cacheBytes = folder.read()?.record.cacheBytes ?? 0;
+  const record = folder.read()?.record;
+  const cacheBytes = record?.cacheBytes ?? 0;
   const { changes, sent } = folder;
   const kept = keptSentence({ directory, folder }, command.path);
+  const fail = (code: Reason, message: string, status: number): Uploaded => {
+    view.trouble(code, `${message}; ${kept}`);
+    return { status, image: null };
+  };
+  if (record?.unproved !== undefined) {
+    const trust = await trustOf(command, command.path, keys);
+    if (!trust.ok) return fail(trust.code, trust.detail, SYSEXIT.config);
+    const refusal = await refusalOfMounted(command, record, trust.value, view);
+    if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
+  }
   const mounted = { directory, kept, version, changes, draft, sent, cacheBytes };
   const end: CommitEnd = await commitChanges(command, mounted, { view, progressMs }, keys);
   return { status: end.status, image: end.kind === "made" ? end.image : null };

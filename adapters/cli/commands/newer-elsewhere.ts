@@ -4,11 +4,9 @@
  */
 import { setTimeout } from "node:timers/promises";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
-import { isPage, type Page, pageOf, textIn } from "../../../kernel/page.ts";
+import { isPage, type Page, textIn } from "../../../kernel/page.ts";
 import type { Reading } from "../../../kernel/client/reader.ts";
-import { createNames } from "../../net/names.ts";
-import { createPages } from "../../net/pages.ts";
-import { accessOfRun } from "../access.ts";
+import { createServerPages } from "./server-pages.ts";
 import { isLater, type There } from "./version-there.ts";
 
 type Origin = Extract<Reading, { ok: true }>["origin"];
@@ -25,17 +23,10 @@ export async function newerElsewhere(
   { timestamp, address: from }: Pick<Origin, "timestamp" | "address">,
   port: number,
 ): Promise<Address | null> {
-  const access = accessOfRun();
-  const names = access?.naming(createNames({ port })) ?? createNames({ port });
-  const pages = createPages({
-    localHost: "0.0.0.0",
-    ...(access === null ? {} : { dialler: access.dialler }),
-  });
+  const { get, resolve } = createServerPages(port);
   const here = { image, signed: timestamp ?? 0 };
-  const get = (address: Address, target: string): Promise<Page | null> =>
-    new Promise((done) => pages.get(address, target, (body) => done(pageOf(body))));
   const ask = async (name: string): Promise<Address | null> => {
-    const [address] = await new Promise<readonly Address[]>((done) => names.resolve(name, done));
+    const [address] = await resolve(name);
     if (address === undefined) return null;
     const there = versionIn(await get(address, `/overview/?path=${encodeURIComponent(path)}`), path);
     return there !== null && isLater(there, here) ? address : null;

@@ -22,6 +22,7 @@ import { streamOf } from "../../byte-stream.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { SYSEXIT } from "../exit.ts";
+import { refusalOfRead } from "./build-on.ts";
 import { CHANGE_WORDS } from "./changes.ts";
 import { indexOfDirectory, sealTree } from "./local-index.ts";
 import { EXIT_OF_READING } from "./look.ts";
@@ -31,8 +32,9 @@ import { type Change, type PatchCommand, parseChanges } from "../words/patch-lin
 import { jsonObject } from "../output/objects.ts";
 import { awaitedSentence, newestOf } from "../output/origin.ts";
 import { CHANGE_REASONS, READING_REASONS, type Reason, sentenceOf } from "../output/reasons.ts";
-import { atServers, type ForChange, readForChange, readingSentence, trustOf } from "./read.ts";
+import { atServers, type ForChange, readForChange, readingSentence } from "./read.ts";
 import { replaceVersion } from "./replace-version.ts";
+import { scopeOf, trustOf } from "./trust.ts";
 import type { Teller } from "../output/teller.ts";
 import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "./temporary.ts";
 import { printable, quoted, textOfPath } from "../output/text.ts";
@@ -63,7 +65,7 @@ export async function patch(
   if (typeof changes === "string") return fail("usage", changes, SYSEXIT.usage);
   const expanded = await expand(changes);
   if (!expanded.ok) return fail("source", expanded.detail, SYSEXIT.noInput);
-  const trust = await trustOf(command);
+  const trust = await trustOf(command, command.path, keys);
   if (!trust.ok) return fail("keys", trust.detail, SYSEXIT.config);
   const { path, port, features, clusters } = command;
   const entryPoints = clusters[0]?.entryPoints ?? [];
@@ -90,6 +92,8 @@ export async function patch(
       const message = `${path}: ${printChange(change)}: ${edited.code}: ${sentenceOf(CHANGE_REASONS[edited.code])}${advice}`;
       return fail(edited.code, message, edited.code === "no_such_entry" ? SYSEXIT.noInput : SYSEXIT.data);
     }
+    const refusal = await refusalOfRead(scopeOf(command, path), reading, trust.value, view);
+    if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
     const made = makeTemporary("ciruela-patch-");
     if (!made.ok) return fail(made.code, made.detail, SYSEXIT.local);
     const folder = made.value;

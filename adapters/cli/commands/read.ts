@@ -1,8 +1,6 @@
 /** Reads images and asks servers what they have, with the state machines of the kernel; and why that failed. */
 import { randomBytes } from "node:crypto";
-import { buffer } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
-import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import {
   createReader,
@@ -14,7 +12,6 @@ import {
   wakeAt,
 } from "../../../kernel/client/reader.ts";
 import type { Report } from "../../../kernel/report.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import {
   createSurvey,
   step as surveyStep,
@@ -22,12 +19,7 @@ import {
   surveyed,
   wakeAt as surveyAt,
 } from "../../../kernel/client/survey.ts";
-import { streamOf } from "../../byte-stream.ts";
 import { now } from "../../clock.ts";
-import { errnoOf } from "../../config/text-file.ts";
-import { printProblem } from "../../config/problem.ts";
-import { findPrivateKeys, type Means } from "../../keys/private.ts";
-import { parsePublicKeys } from "../../keys/public.ts";
 import { accessOfRun } from "../access.ts";
 import { newerElsewhere } from "./newer-elsewhere.ts";
 import { drive } from "./drive.ts";
@@ -36,12 +28,8 @@ import type { ReadOptions } from "../words/look-line.ts";
 import { sentenceOf } from "../output/reasons.ts";
 import { wordsOfReading } from "../output/unreachable.ts";
 import { createSourceStorage } from "./source-storage.ts";
-import { printable, quoted } from "../output/text.ts";
-
-/** Keys whose signatures are checked. */
-export type Trust = { readonly keys: readonly PublicKey[]; readonly mustBeSigned: boolean };
-
-export const NO_TRUST: Trust = { keys: [], mustBeSigned: false };
+import { printable } from "../output/text.ts";
+import type { Trust } from "./trust.ts";
 
 /** `asksOthers`: false to read from the named servers only. */
 export type From = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> & {
@@ -54,7 +42,7 @@ export async function read(
   path: VPath,
   wanted: Wanted,
   options: From,
-  { keys, mustBeSigned }: Trust,
+  trust: Trust,
   stop?: AbortSignal,
   report: (report: Report) => void = () => {},
 ): Promise<Reading> {
@@ -62,7 +50,7 @@ export async function read(
   const startedAt = performance.now();
   const seed = randomBytes(16).toString("hex");
   const from = { entryPoints, deadlineMs, asksOthers, features };
-  const config = { path, version, wanted, keys, mustBeSigned, ...from };
+  const config = { path, version, wanted, ...trust, ...from };
   const state = createReader(config, seed, now());
   await drive(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
@@ -78,7 +66,7 @@ export async function read(
   const reading = readingOf(state) ?? { ok: false, code: "unreachable", detail: "" };
   if (reading.ok || stop?.aborted === true) return reading;
   const reason = await reasonOf(reading, startedAt);
-  return reason ?? read(path, wanted, options, { keys, mustBeSigned }, stop, report);
+  return reason ?? read(path, wanted, options, trust, stop, report);
 }
 
 type Failed = Extract<Reading, { ok: false }>;
@@ -162,44 +150,6 @@ export async function survey(
   if (found.length > 0 && found.every(({ answered }) => answered)) return found;
   const wasHeldUp = (await accessOfRun()?.wasHeldUp(startedAt)) === true;
   return wasHeldUp ? survey(path, options, history) : found;
-}
-
-function nothingIsSigned(): never {
-  throw new Error("a reader signs nothing");
-}
-
-/** Reading needs only the public half of a key. */
-const PUBLIC_HALVES: Means = {
-  held: (publicKey) => ({ publicKey, sign: nothingIsSigned }),
-  ask: () => null,
-};
-
-/**
- * The keys of --trusted-keys, of which one must have signed; otherwise those of the user, which are only recognized. Keys
- * in the usual places that cannot be read are skipped, because nothing is signed.
- */
-export async function trustOf(
-  options: Pick<ReadOptions, "trustedKeys" | "identityFiles" | "identityVariables">,
-): Promise<Result<Trust, "keys">> {
-  const { trustedKeys, identityFiles, identityVariables } = options;
-  const choice = { files: identityFiles, variables: identityVariables };
-  const found = findPrivateKeys(choice, process.env, PUBLIC_HALVES);
-  const given = identityFiles.length > 0 || identityVariables.length > 0;
-  if (given && found.problems.length > 0) return refused("keys", found.problems.join("; "));
-  if (trustedKeys === null)
-    return accepted({ keys: found.keys.map(({ publicKey }) => publicKey), mustBeSigned: false });
-  let bytes: Buffer;
-  try {
-    bytes = await buffer(streamOf(trustedKeys));
-  } catch (error) {
-    return refused("keys", `--trusted-keys ${quoted(trustedKeys)} cannot be read (${errnoOf(error)})`);
-  }
-  const { keys: lasting, ending, problems } = parsePublicKeys(trustedKeys, bytes);
-  const keys = [...lasting, ...ending.map(({ key }) => key)]; // what it has signed stays signed
-  const [problem] = problems;
-  if (problem !== undefined) return refused("keys", printProblem(problem));
-  if (keys.length === 0) return refused("keys", `--trusted-keys ${quoted(trustedKeys)} has no key`);
-  return accepted({ keys, mustBeSigned: true });
 }
 
 /** Codes whose message has the details of the failure too. */

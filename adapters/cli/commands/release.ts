@@ -9,8 +9,16 @@ import { printable } from "../output/text.ts";
 import type { ReleaseCommand } from "../words/release-line.ts";
 import { withCanaries } from "./canary.ts";
 import { versionsSentence } from "./history.ts";
-import { failing, signAgain, situationOf, tellDryRun, type Telling } from "./sign-again.ts";
-import { chosenIn, signedSentence, type Versions } from "./versions.ts";
+import {
+  failing,
+  refusedIn,
+  signAgain,
+  type Situation,
+  situationOf,
+  tellDryRun,
+  type Telling,
+} from "./sign-again.ts";
+import { chosenIn, signedSentence } from "./versions.ts";
 
 /** The exit status. */
 export async function release(
@@ -20,14 +28,14 @@ export async function release(
 ): Promise<number> {
   const { path, wanted } = command;
   const fail = failing(telling, path);
-  const found = await situationOf(command, fail);
+  const found = await situationOf(command, keys, fail);
   if (typeof found === "number") return found;
   return wanted === "stop" ? stop(command, found, telling, keys) : retry(command, found, telling, keys);
 }
 
 async function stop(
   command: ReleaseCommand,
-  found: Versions,
+  found: Situation,
   telling: Telling,
   keys: readonly SigningKey[],
 ): Promise<number> {
@@ -41,13 +49,16 @@ async function stop(
       `${printable(path)}: all servers that answer show ${newest?.image ?? "nothing"}: there is nothing to stop; \`ciruela rollback\` returns to the version before`,
     );
   const stopped = takenBackBy(found, newest);
+  const before = beforeIn(found, newest);
+  const staying = stopped === null ? before : newest;
+  const refusal = staying === null ? null : refusedIn(command, found, staying.image, telling);
+  if (refusal !== null) return refusal;
   if (stopped !== null) {
     const sentence = `${printable(path)}: ${stopped.image} is taken back already, and ${newest.image} stays`;
     if (dryRun) return tellDryRun(telling, sentence, { path, image: newest.image, old_image: stopped.image });
     telling.view.note("release", sentence);
     return signAgain(command, newest.image, { signedAt: newest.timestamp }, telling, keys);
   }
-  const before = beforeIn(found, newest);
   if (before === null)
     return fail(
       "no_such_version",
@@ -61,7 +72,7 @@ async function stop(
 
 async function retry(
   command: ReleaseCommand,
-  found: Versions,
+  found: Situation,
   telling: Telling,
   keys: readonly SigningKey[],
 ): Promise<number> {
@@ -87,6 +98,8 @@ async function retry(
       "nothing_open",
       `${printable(path)}: no version was refused or taken back: there is nothing to try again`,
     );
+  const refusal = refusedIn(command, found, target.image, telling);
+  if (refusal !== null) return refusal;
   const present = found.versions.find(({ isPresent }) => isPresent) ?? null; // of a first version there is none
   const where = target === present && found.behind.length > 0 ? `, for ${namesOf(found.behind)}` : "";
   const sentence = `${printable(path)}: ${target.image}, ${signedSentence(target)}, is released again${where}`;
@@ -105,7 +118,12 @@ async function retry(
     newest: Math.max(target.timestamp, present?.timestamp ?? 0),
   };
   if (canary === null) return signAgain(command, target.image, job, telling, keys);
-  const jobs = await withCanaries({ ...command, uploads: [job] }, canary, view);
-  if (!jobs.ok) return fail(jobs.code, jobs.detail, jobs.code === "usage" ? EXIT.usage : EXIT.upload);
+  const jobs = await withCanaries({ ...command, uploads: [job] }, canary, keys, view);
+  if (!jobs.ok)
+    return fail(
+      jobs.code,
+      jobs.detail,
+      jobs.code === "usage" || jobs.code === "keys" ? EXIT.usage : EXIT.upload,
+    );
   return signAgain(command, target.image, jobs.value[0] ?? job, telling, keys);
 }

@@ -12,7 +12,7 @@ import type { RollbackCommand } from "../words/history-line.ts";
 import { amountsOf, changesBetween } from "./changes.ts";
 import { amountsSentence, readVersion, tellChanges, versionsSentence } from "./history.ts";
 import { readingSentence } from "./read.ts";
-import { failing, signAgain, situationOf, tellDryRun, type Telling } from "./sign-again.ts";
+import { failing, refusedIn, signAgain, situationOf, tellDryRun, type Telling } from "./sign-again.ts";
 import { chosenIn, type ShownVersion, signedSentence, type Versions } from "./versions.ts";
 
 /** The exit status. */
@@ -24,7 +24,7 @@ export async function rollback(
   const { path, dryRun } = command;
   const { view } = telling;
   const fail = failing(telling, path);
-  const found = await situationOf(command, fail);
+  const found = await situationOf(command, keys, fail);
   if (typeof found === "number") return found;
   const chosen = targetOf(found, command.to);
   if (!chosen.ok) return fail(chosen.code, versionsSentence(path, chosen));
@@ -43,6 +43,8 @@ export async function rollback(
     view.note("unchanged", `${printable(path)}: ${target.image} is the present version: nothing to do`);
     return EXIT.ok;
   }
+  const refusal = refusedIn(command, found, target.image, telling);
+  if (refusal !== null) return refusal;
   const sentence = isSame
     ? `${printable(path)}: ${target.image} once more, for ${namesOf(lacking)}; to return to another version, name it with --to`
     : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${signedSentence(target)}`;

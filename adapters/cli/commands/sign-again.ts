@@ -10,28 +10,45 @@ import type { Reason } from "../output/reasons.ts";
 import type { Teller } from "../output/teller.ts";
 import type { View } from "../output/view.ts";
 import type { ClusterOptions } from "../words/cluster-options.ts";
+import { refusalOf } from "./build-on.ts";
+import { endReleases } from "./end-release.ts";
 import { versionsSentence } from "./history.ts";
-import { trustOf } from "./read.ts";
+import { NO_SIGNER } from "./signer.ts";
+import { scopeOf, type Trust, trustOf } from "./trust.ts";
 import { upload } from "./upload.ts";
 import { type Versions, versionsAt } from "./versions.ts";
 
 const READ_MS = 60_000;
 
 export type Telling = { readonly view: View; readonly progressMs: number; readonly tell: Teller };
-export type AgainCommand = ClusterOptions & { readonly path: VPath; readonly trustedKeys: string | null };
+export type AgainCommand = ClusterOptions & { readonly path: VPath };
+export type Situation = Versions & { readonly trust: Trust };
 
 /** What all servers of the cluster have at the path; or the exit status, when that is not known. */
 export async function situationOf(
   command: AgainCommand,
+  keys: readonly SigningKey[],
   fail: ReturnType<typeof failing>,
-): Promise<Versions | number> {
+): Promise<Situation | number> {
   const { path, clusters, port, deadlineMs } = command;
-  const trust = await trustOf(command);
+  const trust = await trustOf(command, path, keys);
   if (!trust.ok) return fail("keys", trust.detail, EXIT.usage);
   const entryPoints = clusters[0]?.entryPoints ?? [];
   const from = { port, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
   const found = await versionsAt(path, from, trust.value);
-  return found.ok ? found.value : fail(found.code, versionsSentence(path, found));
+  return found.ok ? { ...found.value, trust: trust.value } : fail(found.code, versionsSentence(path, found));
+}
+
+/** Null when the image may be signed again, which the user may be warned of; else the exit status. */
+export function refusedIn(
+  command: AgainCommand,
+  { versions, trust }: Situation,
+  image: ImageId,
+  telling: Telling,
+): number | null {
+  const signer = versions.find((each) => each.image === image) ?? NO_SIGNER;
+  const why = refusalOf({ scope: scopeOf(command, command.path), image, signer, trust }, telling.view);
+  return why === null ? null : failing(telling, command.path)("not_signed", why);
 }
 
 /** The exit status. */
@@ -48,6 +65,7 @@ export async function signAgain(
   const told = (report: Report): Report =>
     report.type === "received" && report.hooks?.after !== "failed" ? { ...report, hooks: null } : report;
   const ended = await upload([job], command, progressMs, keys, (report) => view.report(told(report)));
+  await endReleases(ended, command, keys, view);
   return ended.succeeded ? EXIT.ok : EXIT.upload;
 }
 

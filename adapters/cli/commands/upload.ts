@@ -8,6 +8,7 @@ import {
   succeeded,
   UPLOADER_DEFAULTS,
   type UploaderConfig,
+  type UploaderState,
   type UploadJob,
   wakeAt,
 } from "../../../kernel/client/uploader.ts";
@@ -19,6 +20,7 @@ import type { ClusterOptions } from "../words/cluster-options.ts";
 import { drive } from "./drive.ts";
 import { NOT_TEXT, withoutOddNames } from "./old-servers.ts";
 import { createSourceStorage } from "./source-storage.ts";
+import { timeSignersOf } from "./trust.ts";
 
 const LOOK_MS = 2_000; // as long as a page may take
 
@@ -26,6 +28,8 @@ export type Ended = {
   readonly succeeded: boolean;
   /** A source could not be read; or not any more, when servers asked for its blocks. */
   readonly sourceFailed: boolean;
+  /** How each upload has ended, where any was begun. */
+  readonly transfers?: Readonly<UploaderState["transfers"]>;
 };
 
 export async function upload(
@@ -41,9 +45,11 @@ export async function upload(
     readonly storage?: (disk: Storage) => Storage;
   } = {},
 ): Promise<Ended> {
+  const jobs: UploadJob[] = [];
+  for (const job of uploads) jobs.push({ ...job, trusted: await timeSignersOf(options, job.path, keys) });
   const config: UploaderConfig = {
     ...UPLOADER_DEFAULTS,
-    uploads,
+    uploads: jobs,
     clusters: options.clusters,
     earlyMs: options.earlyMs,
     earlyShare: options.earlyShare,
@@ -76,5 +82,5 @@ export async function upload(
       },
     },
   );
-  return { succeeded: succeeded(state), sourceFailed };
+  return { succeeded: succeeded(state), sourceFailed, transfers: state.transfers };
 }

@@ -7,7 +7,7 @@ import type { VPath } from "../../../kernel/ids.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import type { ClusterOptions } from "../words/cluster-options.ts";
 import { oldServersAt } from "./old-servers.ts";
-import { NO_TRUST } from "./read.ts";
+import { NO_TRUST } from "./trust.ts";
 
 const BLOCKS_AT_ONCE = 64;
 

@@ -1,23 +1,17 @@
 /** The versions of a path that the servers of a cluster have, by their pages `/history/PATH/`. */
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import type { PublicKey } from "../../../kernel/signature/public-key.ts";
-import { fromHex } from "../../../kernel/text.ts";
 import type { ListedSigning, Surveyed } from "../../../kernel/client/survey.ts";
 import { type Releases, releasesAt } from "../../../kernel/client/releases.ts";
-import { parsePublicKeys, printPublicKey } from "../../keys/public.ts";
-import { createVerifier } from "../../verifier.ts";
+import { printPublicKey } from "../../keys/public.ts";
 import type { ReadOptions } from "../words/look-line.ts";
 import { quoted } from "../output/text.ts";
-import { survey, type Trust } from "./read.ts";
+import { survey } from "./read.ts";
+import { type Signer, signerOf } from "./signer.ts";
+import type { Trust } from "./trust.ts";
 
-/** A signing: when, in milliseconds since 1970, and by which key; null when no server knows it. */
-export type Signed = {
-  readonly timestamp: number;
-  readonly key: PublicKey | null;
-  /** Of that key, in the key files of a server. */
-  readonly comment: string | null;
-};
+/** A signing: when, in milliseconds since 1970, and by which key. */
+export type Signed = Signer & { readonly timestamp: number };
 
 /** With its last signing. */
 export type ShownVersion = Signed & {
@@ -63,7 +57,7 @@ export async function versionsAt(
   for (const { image, isPresent, isTakenBack, afterFailed, holders, shownBy, ...last } of found.versions) {
     const { first } = last;
     const signed = await signedBy(last, trust);
-    if (signed.key === null && trust.mustBeSigned) continue;
+    if (signed.trust !== "trusted" && trust.mustBeSigned) continue;
     const came = first === null ? null : await signedBy(first, trust);
     versions.push({ image, isPresent, isTakenBack, afterFailed, holders, shownBy, first: came, ...signed });
   }
@@ -86,32 +80,7 @@ export function chosenIn(
 }
 
 async function signedBy(signing: ListedSigning, trust: Trust): Promise<Signed> {
-  const key = await signerOf(signing, trust);
-  const comment = key !== null && key === keyIn(signing.key) ? signing.comment : null;
-  return { timestamp: signing.timestamp, key, comment };
-}
-
-/** A server may name any key: it counts when the signature is of that key. */
-function signerOf(
-  { payload, signatures, key }: ListedSigning,
-  { keys, mustBeSigned }: Trust,
-): Promise<PublicKey | null> {
-  const said = mustBeSigned ? null : keyIn(key);
-  const pairs = [...(said === null ? [] : [said]), ...keys].flatMap((each) =>
-    signatures.map((signature) => ({ key: each, signature })),
-  );
-  const checks = pairs.map((each) => ({
-    payload,
-    signature: each.signature,
-    publicKey: fromHex(each.key),
-  }));
-  return new Promise((done) => {
-    createVerifier().verify(checks, (holds) => done(pairs[holds.indexOf(true)]?.key ?? null));
-  });
-}
-
-function keyIn(text: string | null): PublicKey | null {
-  return text === null ? null : (parsePublicKeys("", Buffer.from(text)).keys[0] ?? null);
+  return { timestamp: signing.timestamp, ...(await signerOf(signing, trust)) };
 }
 
 /** `2026-12-21T18:00:00.000Z by deploy@build` */

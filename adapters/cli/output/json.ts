@@ -5,7 +5,7 @@ import { EXIT } from "../exit.ts";
 import { createFacts, type Facts, learn, tellOnce, type UploadFacts } from "./facts.ts";
 import { type JsonObject, jsonObject, lineOfObject, type Members, type Part } from "./objects.ts";
 import type { Output } from "./output.ts";
-import { type Reason, type WARNING_REASONS, wordsOf } from "./reasons.ts";
+import { type Reason, WARNING_REASONS, wordsOf } from "./reasons.ts";
 import {
   failureSentence,
   clocksSentence,
@@ -43,10 +43,10 @@ export function createJson({ version, stdout }: JsonOptions): View {
       say(objectOf(report, publicKeys));
     },
     trouble: fail,
-    note(code, message) {
+    note(code, message, more) {
       // The last line shows that nothing changed.
-      if (code === "new_cluster")
-        say(jsonObject("warning", { reason: code satisfies keyof typeof WARNING_REASONS, message }));
+      if (Object.hasOwn(WARNING_REASONS, code))
+        say(jsonObject("warning", { reason: code, message, ...more }));
       if (code === "text_kept") say(jsonObject("error", { reason: code satisfies Reason, message }));
     },
     interrupted(signal) {

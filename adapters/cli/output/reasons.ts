@@ -316,6 +316,18 @@ export const WARNING_REASONS = {
     "this is the first connection to a cluster that speaks TLS",
     "compare the fingerprint in the message with that of its operator",
   ],
+  untrusted_signer: [
+    "the command signs files of a version that no key which you trust has signed",
+    "if you know the key, add the line of the message to `trusted_keys`; `--trusted-keys` makes this a refusal",
+  ],
+  trusted_keys_wrong: [
+    "a line of `trusted_keys` cannot be read, and gives no trust",
+    "correct the named line",
+  ],
+  way_back_valid: [
+    "a canary release is complete, but the signature of its way back still counts",
+    "upload the same version again, without `--canary`",
+  ],
   silent_unknown: [
     "the servers are too old to report which servers of peers.txt are silent",
     "check by other means that no server is down",

@@ -128,11 +128,13 @@ export function uncheckedSentence(upload: UploadFacts): string | null {
 
 /** Servers accept signatures from some minutes ahead, so either of the two clocks may be the wrong one. */
 export function slowClockSentence(
-  { behindMs }: Extract<Report, { type: "slow_clock" }>,
+  { behindMs, isDoubted }: Extract<Report, { type: "slow_clock" }>,
   now: number = Date.now(),
 ): string {
   const times = `this machine ${timeOf(now)}, signature ${timeOf(now + behindMs)}`;
   const ahead = `the newest signature is at least ${formatClock(behindMs)} ahead of this machine's clock (${times})`;
+  if (isDoubted === true)
+    return `warning: ${ahead}, and no key that you trust has made it: the upload is signed for the time of this machine, and loses to that version; correct this clock if it is slow`;
   return `warning: ${ahead}: either this clock is slow, or that of the last uploader was fast; correct the wrong one`;
 }
 

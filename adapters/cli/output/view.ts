@@ -1,7 +1,7 @@
 /** What an uploading command reports to its user: as lines, as a picture at a terminal, or as JSON objects. */
 import type { Report } from "../../../kernel/report.ts";
 import type { Members } from "./objects.ts";
-import type { Reason } from "./reasons.ts";
+import type { Reason, WARNING_REASONS } from "./reasons.ts";
 
 export type ErrorDetails = Omit<Members<"error">, "reason" | "message">;
 
@@ -11,10 +11,10 @@ export type View = {
   report(report: Report): void;
   /** Why the command ends without an upload, or in the middle of one. Messages have one line. */
   trouble(code: Reason, message: string, more?: ErrorDetails): void;
-  /** Further information. */
+  /** Further information; with `--json` only warnings are printed. */
   note(
     code:
-      | "new_cluster"
+      | keyof typeof WARNING_REASONS
       | "unchanged"
       | "text_kept"
       | "arriving"
@@ -25,6 +25,7 @@ export type View = {
       | "rollback"
       | "release",
     message: string,
+    more?: Omit<Members<"warning">, "reason" | "message">,
   ): void;
   /** A signal ends the command. */
   interrupted(signal: string): void;

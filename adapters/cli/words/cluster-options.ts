@@ -14,6 +14,8 @@ export type ClusterOptions = {
   readonly cluster: string | null;
   readonly identityFiles: readonly string[];
   readonly identityVariables: readonly string[];
+  /** A file with the only keys whose versions the command builds on. */
+  readonly trustedKeys: string | null;
   readonly earlyMs: number;
   /** Of a thousand. */
   readonly earlyShare: number;

@@ -79,6 +79,7 @@ type ClusterValues = {
   readonly cluster?: string;
   readonly identity: readonly string[];
   readonly keyFromEnv: readonly string[];
+  readonly trustedKeys?: string;
   readonly earlyTimeout: number;
   readonly earlyFraction: number;
   readonly earlyHosts: number;
@@ -303,6 +304,7 @@ function optionsOf(globals: Globals, values: ClusterValues, clusters: readonly C
     cluster: values.cluster ?? null,
     identityFiles: values.identity,
     identityVariables: values.keyFromEnv,
+    trustedKeys: values.trustedKeys ?? null,
     earlyMs: values.earlyTimeout,
     earlyShare: values.earlyFraction,
     earlyHosts: values.earlyHosts,

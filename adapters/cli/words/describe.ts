@@ -75,6 +75,11 @@ const COMPLETION_HELP: Help = {
   ],
 };
 
+const TRUSTED_KEYS = [
+  "--trusted-keys <FILE>",
+  "change only an image that a key of this file has signed; its format is that of authorized_keys",
+] as const;
+
 export function describeClient(version: string, write: (text: string) => void): Command {
   const program = new Command("ciruela")
     .description("Upload directories to clusters of servers, which replace their copies atomically.")
@@ -120,6 +125,10 @@ export function describeClient(version: string, write: (text: string) => void): 
       ).argParser(canarySteps),
     )
     .option(
+      "--trusted-keys <FILE>",
+      "with --canary, sign the way back only to a version that a key of this file has signed",
+    )
+    .option(
       "--dry-run",
       "print what would be uploaded, how much of it is new, and what each server has; upload nothing",
     );
@@ -127,7 +136,8 @@ export function describeClient(version: string, write: (text: string) => void): 
     .requiredOption("-d, --dir <PATH>", "uploaded directory, such as /site/current")
     .requiredOption("-f, --file <PATH>", "file to edit, such as /data.json")
     .addOption(redoOption())
-    .option("-y, --yes", "upload without showing the difference and asking")
+    .option(...TRUSTED_KEYS)
+    .option("-y, --yes", "ask nothing: upload without showing the difference, and only warn of a new signer")
     .addOption(new Option("--editor <PROGRAM>", "accepted for scripts of 0.6.12, without effect").hideHelp());
   addUploadCommand(
     program,
@@ -140,7 +150,8 @@ export function describeClient(version: string, write: (text: string) => void): 
     .requiredOption("-s, --source <FILE>", "local file to upload")
     .addOption(otherName("--source-file <FILE>", "source"))
     .requiredOption("-f, --file <PATH>", "path of the file in the directory, such as /data.json")
-    .addOption(redoOption());
+    .addOption(redoOption())
+    .option(...TRUSTED_KEYS);
   addOldUploadOptions(
     addUploadCommand(
       program,

@@ -25,7 +25,6 @@ export type RollbackCommand = ClusterOptions & {
   readonly kind: "rollback";
   readonly path: VPath;
   readonly to: string | null;
-  readonly trustedKeys: string | null;
   readonly dryRun: boolean;
 };
 
@@ -117,7 +116,7 @@ export function decideHistory(
 
 export function decideRollback(
   optionsOf: (clusters: ClusterOptions["clusters"]) => ClusterOptions,
-  { dir, to, trustedKeys, dryRun }: Omit<HistoryValues, "deadline">,
+  { dir, to, dryRun }: Omit<HistoryValues, "deadline">,
   words: readonly string[],
 ): Result<RollbackCommand, Trouble> {
   const path = dirOf(dir ?? "");
@@ -133,7 +132,6 @@ export function decideRollback(
     kind: "rollback",
     path: path.value,
     to: to ?? null,
-    trustedKeys: trustedKeys ?? null,
     dryRun: dryRun === true,
     ...optionsOf(clusters.value),
   });

@@ -13,7 +13,6 @@ import { dirOf } from "./look-line.ts";
 
 export type MountCommand = ClusterOptions & {
   readonly kind: "mount";
-  readonly trustedKeys: string | null;
   /** Of uploads. */
   readonly redo: number;
   /** Also an upload without files. */
@@ -48,7 +47,6 @@ export type MountValues = {
   readonly commitOnly?: true;
   readonly redo?: true;
   readonly allowEmpty?: true;
-  readonly trustedKeys?: string;
   readonly deadline: number;
 };
 
@@ -133,9 +131,9 @@ export function decideMount(
     clusters: ClusterOptions["clusters"],
   ): Result<MountCommand, Trouble> => {
     const options = { ...optionsOf(clusters), ...ENOUGH };
-    const [redo, trustedKeys] = [values.redo === true ? REDO_MAX : 0, values.trustedKeys ?? null];
+    const redo = values.redo === true ? REDO_MAX : 0;
     const allowEmpty = values.allowEmpty === true;
-    return accepted({ kind: "mount", wanted, redo, trustedKeys, allowEmpty, ...options });
+    return accepted({ kind: "mount", wanted, redo, allowEmpty, ...options });
   };
   if (values.dir === undefined) {
     const verb = VERBS.find((name) => name === first);

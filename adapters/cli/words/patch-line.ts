@@ -32,7 +32,6 @@ export type PatchCommand = ClusterOptions & {
   readonly changesFile: string | null;
   readonly redo: number;
   readonly dryRun: boolean;
-  readonly trustedKeys: string | null;
 };
 
 type Written = { readonly at: number; readonly name: string; readonly text: string };
@@ -47,7 +46,6 @@ export type PatchValues = {
   readonly changes?: string;
   readonly redo?: number;
   readonly dryRun?: true;
-  readonly trustedKeys?: string;
 };
 
 export const PATCH_HELP: Help = {
@@ -130,7 +128,6 @@ export function decidePatch(
     changesFile: values.changes ?? null,
     redo: values.redo ?? 0,
     dryRun: values.dryRun === true,
-    trustedKeys: values.trustedKeys ?? null,
     ...options(clusters.value),
   });
 }

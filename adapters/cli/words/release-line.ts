@@ -14,7 +14,6 @@ export type ReleaseCommand = ClusterOptions & {
   readonly kind: "release";
   readonly wanted: (typeof VERBS)[number];
   readonly path: VPath;
-  readonly trustedKeys: string | null;
   readonly dryRun: boolean;
   /** Of `retry`: an image id or its beginning; null: the last one that was refused or taken back. */
   readonly to: string | null;
@@ -24,7 +23,6 @@ export type ReleaseCommand = ClusterOptions & {
 
 export type ReleaseValues = {
   readonly dir?: string;
-  readonly trustedKeys?: string;
   readonly dryRun?: true;
   readonly to?: string;
   readonly canary?: readonly CanaryStep[];
@@ -68,7 +66,7 @@ export function addReleaseOptions(command: Command): void {
 /** @param words  what is to be done, and hosts */
 export function decideRelease(
   optionsOf: (clusters: ClusterOptions["clusters"]) => ClusterOptions,
-  { dir, trustedKeys, dryRun, to, canary }: ReleaseValues,
+  { dir, dryRun, to, canary }: ReleaseValues,
   words: readonly string[],
 ): Result<ReleaseCommand, Trouble> {
   const [verb, ...hosts] = words.filter((word) => word !== "--");
@@ -87,7 +85,6 @@ export function decideRelease(
     kind: "release",
     wanted,
     path: path.value,
-    trustedKeys: trustedKeys ?? null,
     dryRun: dryRun === true,
     to: to ?? null,
     canary: canary ?? null,

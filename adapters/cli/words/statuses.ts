@@ -78,7 +78,7 @@ export const STATUS_ROWS: readonly StatusRow[] = [
   row(
     EXIT.destination,
     ["edit"],
-    "a path is not valid, temporary files cannot be written, the editor failed, or you declined the upload; your text is kept",
+    "a path is not valid, temporary files cannot be written, the editor failed, or you declined the signer or the upload; your text is kept",
   ),
   row(
     EXIT.destination,
@@ -106,22 +106,22 @@ export const STATUS_ROWS: readonly StatusRow[] = [
   row(
     EXIT.upload,
     ["sync"],
-    "an upload failed: a server refused it, no server answered, or the deadline passed; other uploads of the same command may have succeeded",
+    "an upload failed: a server refused it, no server answered, the deadline passed, or no key of `--trusted-keys` has signed the version before a canary release; other uploads of the same command may have succeeded",
   ),
   row(
     EXIT.upload,
     ["rollback"],
-    "no server has such a version, another upload came first, a server refused the version, no server answered, or the deadline passed",
+    "no server has such a version, no key of `--trusted-keys` has signed it, another upload came first, a server refused the version, no server answered, or the deadline passed",
   ),
   row(
     EXIT.upload,
     ["release"],
-    "there is nothing to stop or to try again, no server has the version that it takes, a server refused it, no server answered, or the deadline passed",
+    "there is nothing to stop or to try again, no server has the version that it takes, no key of `--trusted-keys` has signed it, a server refused it, no server answered, or the deadline passed",
   ),
   row(
     EXIT.upload,
     ["edit", "put-file"],
-    "the servers have no such directory or file, the path is a directory, another change was uploaded first, a server refused the upload, no server answered, or the deadline passed",
+    "the servers have no such directory or file, the path is a directory, no key of `--trusted-keys` has signed the image, another change was uploaded first, a server refused the upload, no server answered, or the deadline passed",
   ),
   row(
     SYSEXIT.usage,

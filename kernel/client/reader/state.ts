@@ -1,6 +1,7 @@
 /** The state of a reader: servers to ask, what was verified so far, and which blocks it has. */
 import { DEFAULT_LIMITS, type Limits } from "../../config.ts";
 import type { PublicKey } from "../../signature/public-key.ts";
+import type { Signers } from "../../signature/signers.ts";
 import type { Effect } from "../../effect.ts";
 import type { Features } from "../../features/feature.ts";
 import type { Address, ConnId, ImageId, MonoMs, Now, OpId, VPath } from "../../ids.ts";
@@ -15,16 +16,15 @@ import type { Hosts } from "../../wire/message.ts";
 import { operation } from "../../operations.ts";
 import { type Fetching, release, type Way } from "./slots.ts";
 
-export type ReaderConfig = {
+/** With the keys for which the client looks for signatures. */
+export type ReaderConfig = Signers & {
   readonly path: VPath;
   /** A version that servers keep there, whose index alone is wanted; null or missing: the present one. */
   readonly version?: ImageId | null;
   readonly wanted: Wanted;
   readonly entryPoints: readonly string[];
   readonly deadlineMs: number;
-  /** Public keys for which the client looks for signatures. */
-  readonly keys: readonly PublicKey[];
-  /** Is an image that none of them has signed no answer? */
+  /** Is an image that none of the keys has signed no answer? */
   readonly mustBeSigned: boolean;
   /** Whether it also asks servers that these name; false to learn what one server has. */
   readonly asksOthers: boolean;
@@ -74,6 +74,8 @@ export type Origin = {
   readonly address: Address | null;
   /** Of the newest signature, milliseconds since 1970; null when the server does not list the image. */
   readonly timestamp: number | null;
+  /** Those that were made then, by the word of the server. */
+  readonly signatures: readonly Uint8Array[];
   /** Those of our keys that have signed it then. */
   readonly signers: readonly PublicKey[];
   /** The other servers that are configured for the path, by what the server says. */
@@ -123,6 +125,7 @@ export type Waiting =
       readonly kind: "verify";
       readonly conn: ConnId;
       readonly timestamp: number;
+      readonly signatures: readonly Uint8Array[];
       readonly arriving: Newer | null;
     }
   | { readonly kind: "block"; readonly conn: ConnId; readonly block: number; readonly bytes: Uint8Array }

@@ -1,17 +1,19 @@
 /**
- * Looks up the newest signature of each path, so that the upload is signed later than that, whatever the clock shows. It
+ * Looks up the newest signature of each path, so that the upload is signed later than that, also where the clock is behind. It
  * reads status pages, which servers of 0.6.12 also have, usually while the sources are read, so that it costs no time. It does
  * not wait for servers that do not answer.
  *
- *   of each server:  base directories -> listings of those that ours go to -> done | failed (then another one is asked)
- *
- * Source: specification of behaviour, section 9.
+ *   of each server:  base directories -> listings of those that ours go to -> signatures of far times -> done | failed
  */
+import { versionOf, WAY_BACK_MS } from "../../catalog/version.ts";
 import type { Effect } from "../../effect.ts";
 import { type Address, joinVPath, type MonoMs, type Now, parentOf, type VPath } from "../../ids.ts";
 import { operation } from "../../operations.ts";
 import { isPage, listPagePath, type Page, pageOf, textIn } from "../../page.ts";
 import { parseRfc3339 } from "../../rfc3339.ts";
+import { uploadPayload } from "../../signature/payload.ts";
+import { checksBy, signedBy, type Signers } from "../../signature/signers.ts";
+import { signedStateIn } from "../arriving.ts";
 import type { Cluster, Look, Transfer, UploaderState, Waiting } from "./state.ts";
 
 /** Servers of a cluster that are asked at once: as many as it is uploaded to. */
@@ -20,6 +22,9 @@ const LOOKS_MAX = 3;
 const AHEAD_MS_MAX = 300_000;
 /** One has answered: what the others are waited for. */
 const LOOK_ON_MS = 250;
+/** The last moment that has a year of four digits: a page with a later one ends a server of 0.6.12. */
+const SIGNED_MS_MAX = 253_402_300_799_999;
+const NO_SIGNERS: Signers = { keys: [] };
 
 /** Asks a first server of each cluster, or another one after a failure; none for a source that does not exist. */
 export function look(state: UploaderState, now: Now, out: Effect[]): void {
@@ -28,7 +33,7 @@ export function look(state: UploaderState, now: Now, out: Effect[]): void {
   state.lookUntil ??= (now.mono + state.config.lookMs) as MonoMs;
   if (now.mono >= state.lookUntil) return;
   for (const cluster of state.clusters) {
-    if (pathsOf(state, cluster).length === 0) continue;
+    if (pathsOf(state, cluster, now).length === 0) continue;
     for (const address of cluster.initial) {
       if ([...cluster.looks.values()].filter(({ phase }) => phase !== "failed").length >= LOOKS_MAX) break;
       if (cluster.looks.has(address)) continue;
@@ -42,7 +47,7 @@ export function look(state: UploaderState, now: Now, out: Effect[]): void {
 /** Whether something may be learnt of a transfer that would change its signature. */
 export function isLooking(state: UploaderState, transfer: Transfer, now: Now): boolean {
   const { cluster } = transfer;
-  if (now.mono >= (state.lookUntil ?? 0) || !isUnknown(state, transfer)) return false;
+  if (now.mono >= (state.lookUntil ?? 0) || !isUnknown(state, transfer, now)) return false;
   if (cluster.resolving > 0) return true;
   const { answeredAt } = cluster;
   if (answeredAt !== null && now.mono >= answeredAt + LOOK_ON_MS) return false;
@@ -52,32 +57,68 @@ export function isLooking(state: UploaderState, transfer: Transfer, now: Now): b
 /** What a server has said, or that it has not. */
 export function looked(
   state: UploaderState,
-  { cluster, address, own, base }: Extract<Waiting, { kind: "page" }>,
+  waiting: Extract<Waiting, { kind: "page" }>,
   body: Uint8Array | null,
   now: Now,
   out: Effect[],
 ): void {
+  const { cluster, address, own, base } = waiting;
   const page = pageOf(body);
-  own.open -= 1;
   if (page === null) own.phase = "failed";
-  else if (base !== null) learn(state, cluster, own, base, page);
+  else if (base !== null) learn(state, { cluster, own, base }, page, now, out);
   else
-    for (const each of new Set(pathsOf(state, cluster).map(parentOf)))
+    for (const each of new Set(pathsOf(state, cluster, now).map(parentOf)))
       if (each !== null && Object.hasOwn(page, each)) askPage(state, cluster, address, own, each, out);
+  answered(cluster, own, now);
+}
+
+/** Whether a trusted key has signed a time far ahead. */
+export function verified(
+  { transfer, own, timestamp }: Extract<Waiting, { kind: "verify" }>,
+  holds: readonly boolean[],
+  now: Now,
+): void {
+  const { signers } = signedBy(transfer.job.trusted ?? NO_SIGNERS, timestamp, holds);
+  if (signers.length > 0) transfer.provedAt = Math.max(transfer.provedAt, timestamp);
+  answered(transfer.cluster, own, now);
+}
+
+function answered(cluster: Cluster, own: Look, now: Now): void {
+  own.open -= 1;
   if (own.open > 0 || own.phase === "failed") return;
   own.phase = "done";
   cluster.answeredAt ??= now.mono;
 }
 
+export type Moment = {
+  /** Milliseconds since 1970. */
+  readonly timestamp: number;
+  /** The latest time that a server has told, and that does not count; 0: none. */
+  readonly doubted: number;
+};
+
 /**
- * The newest time of signing at the destination. Pages are not signed, so a time far ahead of this clock counts only if two
- * servers have it or only one has answered: a single lying server cannot make clients sign for the future.
+ * When to sign: later than all that counts of these paths. A server could keep a signature for a far date, and make that version win
+ * when the date has come. So such a time counts only in a signature of a trusted key.
  */
-export function newestOf({ job, cluster, newest }: Transfer, now: Now): number {
-  const answers = [...cluster.looks.values()].filter(({ phase }) => phase === "done");
-  const times = answers.map((each) => each.newest.get(job.path) ?? 0).toSorted((a, b) => b - a);
-  const [first = 0, second = first] = times;
-  return Math.max(newest, first > now.wall + AHEAD_MS_MAX ? second : first);
+export function momentOf(transfers: readonly Transfer[], now: Now): Moment {
+  const provedAt = Math.max(0, ...transfers.map((each) => each.provedAt));
+  const counts = (time: number): boolean => time <= provedAt + WAY_BACK_MS || !isFar(time, now);
+  const wanted = transfers.find(({ job }) => job.signedAt !== undefined)?.job.signedAt;
+  if (wanted !== undefined && counts(wanted)) return { timestamp: wanted, doubted: 0 };
+  const told = [wanted ?? 0, ...transfers.flatMap(timesOf)].filter((time) => time < SIGNED_MS_MAX);
+  // The moment after a version is left to the way back from it.
+  const timestamp = Math.max(now.wall, ...told.filter(counts).map((time) => time + WAY_BACK_MS + 1));
+  return { timestamp, doubted: Math.max(0, ...told.filter((time) => !counts(time))) };
+}
+
+function timesOf({ job, cluster }: Transfer): readonly number[] {
+  const answers = [...cluster.looks.values()].filter(({ phase }) => phase !== "failed");
+  return [job.newest ?? 0, ...answers.map((each) => each.newest.get(job.path) ?? 0)];
+}
+
+function isFar(time: number, now: Now): boolean {
+  return time > now.wall + AHEAD_MS_MAX;
 }
 
 function askPage(
@@ -93,11 +134,29 @@ function askPage(
   out.push({ kind: "http_get", op, address, path: base === null ? "/base-dirs/" : listPagePath(base) });
 }
 
-function learn(state: UploaderState, cluster: Cluster, own: Look, base: VPath, page: Page): void {
+function learn(
+  state: UploaderState,
+  { cluster, own, base }: { readonly cluster: Cluster; readonly own: Look; readonly base: VPath },
+  page: Page,
+  now: Now,
+  out: Effect[],
+): void {
   const listed = new Map(Object.entries(page).map(([name, entry]) => [joinVPath(base, name), entry]));
   for (const transfer of state.transfers) {
-    const entry = transfer.cluster === cluster ? listed.get(transfer.job.path) : undefined;
-    if (isPage(entry)) own.newest.set(transfer.job.path, newestIn(entry));
+    const { path, trusted = NO_SIGNERS } = transfer.job;
+    const entry = transfer.cluster === cluster ? listed.get(path) : undefined;
+    if (!isPage(entry)) continue;
+    own.newest.set(path, newestIn(entry));
+    const signed = signedStateIn(entry);
+    const version = signed === null ? null : versionOf(signed);
+    if (version === null || !isFar(version.timestamp, now)) continue;
+    const { image, timestamp, signatures } = version;
+    own.open += 1;
+    out.push({
+      kind: "verify",
+      op: operation(state, { kind: "verify", transfer, own, timestamp }),
+      checks: checksBy(trusted, uploadPayload(path, image, timestamp), signatures),
+    });
   }
 }
 
@@ -108,13 +167,14 @@ function newestIn({ signatures }: Page): number {
   return Math.max(0, ...times);
 }
 
-function pathsOf(state: UploaderState, cluster: Cluster): readonly VPath[] {
+function pathsOf(state: UploaderState, cluster: Cluster, now: Now): readonly VPath[] {
   return state.transfers
-    .filter((transfer) => transfer.cluster === cluster && isUnknown(state, transfer))
+    .filter((transfer) => transfer.cluster === cluster && isUnknown(state, transfer, now))
     .map(({ job }) => job.path);
 }
 
-/** A caller that passes a time has read it from the first cluster. */
-function isUnknown(state: UploaderState, { job, cluster, signed }: Transfer): boolean {
-  return signed === null && (job.newest === undefined || cluster !== state.clusters[0]);
+/** A caller that passes a time has read it from the first cluster; one far ahead needs its signature. */
+function isUnknown(state: UploaderState, { job, cluster, signed }: Transfer, now: Now): boolean {
+  const isTold = job.newest !== undefined && !isFar(Math.max(job.newest, job.signedAt ?? 0), now);
+  return signed === null && (!isTold || cluster !== state.clusters[0]);
 }

@@ -15,7 +15,7 @@ import { uploadPayload } from "../../signature/payload.ts";
 import { WAY_BACK_MS } from "../../catalog/version.ts";
 import type { DiskValue } from "../../storage/request.ts";
 import { type ByteString, textOfByteString } from "../../text.ts";
-import { isLooking, newestOf } from "./newest.ts";
+import { isLooking, momentOf } from "./newest.ts";
 import { blocksIn, blocksOfRuns } from "./own-blocks.ts";
 import { report, type Source, type Transfer, type UploaderState, type Waiting } from "./state.ts";
 import { operation } from "../../operations.ts";
@@ -26,8 +26,6 @@ const DIGESTS_AT_ONCE = 8;
 const NAMES_MAX = 100;
 /** The code of a source that has neither file nor link, where an upload has asked for some. */
 export const SOURCE_EMPTY = "source_empty";
-/** The last moment that has a year of four digits: a page with a later one ends a server of 0.6.12. */
-const SIGNED_MS_MAX = 253_402_300_799_999;
 
 type Scanning = Extract<Waiting, { kind: "walk" | "seal" | "digest" }>;
 
@@ -209,11 +207,9 @@ export function planSign(state: UploaderState, source: Source, now: Now, out: Ef
   const transfers = state.transfers.filter((transfer) => transfer.source === source);
   if (transfers.some((transfer) => isLooking(state, transfer, now))) return;
   source.phase = "ready";
-  const seen = transfers.map((each) => newestOf(each, now)).filter((newest) => newest < SIGNED_MS_MAX);
-  const at = transfers.find(({ job }) => job.signedAt !== undefined)?.job.signedAt;
-  // The moment after a version is left to the way back from it.
-  const timestamp = at ?? Math.max(now.wall, ...seen.map((newest) => newest + WAY_BACK_MS + 1));
-  if (timestamp > now.wall) report(out, { type: "slow_clock", behindMs: timestamp - now.wall });
+  const { timestamp, doubted } = momentOf(transfers, now);
+  if (doubted > 0) report(out, { type: "slow_clock", behindMs: doubted - now.wall, isDoubted: true });
+  else if (timestamp > now.wall) report(out, { type: "slow_clock", behindMs: timestamp - now.wall });
   out.push({
     kind: "sign",
     op: operation(state, { kind: "sign", transfers }),

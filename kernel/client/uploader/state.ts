@@ -9,6 +9,7 @@ import type { PackedIndex } from "../../index/packed.ts";
 import type { Prng } from "../../prng.ts";
 import type { Report, Subject, Why } from "../../report.ts";
 import type { Links } from "../../rpc/links.ts";
+import type { Signers } from "../../signature/signers.ts";
 import type { RootName } from "../../storage/call.ts";
 import type { Known } from "../../storage/known-digests.ts";
 import type { ByteString } from "../../text.ts";
@@ -33,8 +34,10 @@ export type UploadJob = {
   readonly known?: ImageId;
   /** When it is to be signed, milliseconds since 1970: the moment after the version that it takes back. */
   readonly signedAt?: number;
-  /** Newest signature that was seen of the path, milliseconds since 1970: ours is made later, whatever the clock. */
+  /** Newest signature that a server has told of the path, milliseconds since 1970: ours is made later. */
   readonly newest?: number;
+  /** A time far ahead of the clock, also of `signedAt` and `newest`, counts only where servers list it with a signature of these. */
+  readonly trusted?: Signers;
   /** Servers that try it first, step by step, and the image that comes back when one of them has trouble. */
   readonly canary?: { readonly steps: CanaryPlan["steps"]; readonly before: ImageId | null };
 };
@@ -142,11 +145,11 @@ export type Cluster = {
   sharesFrom: number;
 };
 
-/** What a server is asked for its listings, and how many pages are still to come. */
+/** What a server is asked for its listings, and how many pages and checks of signatures are still to come. */
 export type Look = {
   phase: "asked" | "done" | "failed";
   open: number;
-  /** When what it lists at our paths was signed last. */
+  /** When what it lists at our paths was signed last, by its word. */
   readonly newest: Map<VPath, number>;
 };
 
@@ -164,8 +167,8 @@ export type Transfer = {
   readonly job: UploadJob;
   readonly cluster: Cluster;
   readonly source: Source;
-  /** Newest signature that was seen of the path; 0: none. */
-  newest: number;
+  /** The latest time far ahead of the clock that a trusted key has signed for the path; 0: none. */
+  provedAt: number;
   signed: {
     readonly timestamp: number;
     readonly signatures: readonly Uint8Array[];
@@ -233,6 +236,13 @@ export type Waiting =
       readonly address: Address;
       readonly own: Look;
       readonly base: VPath | null;
+    }
+  /** Whether a trusted key has signed a time that a server lists. */
+  | {
+      readonly kind: "verify";
+      readonly transfer: Transfer;
+      readonly own: Look;
+      readonly timestamp: number;
     }
   | {
       readonly kind: "around";

@@ -67,6 +67,7 @@ function readingOf(text: Uint8Array, signers: number, timestamp = 1): Reading {
     hosts: new Map(),
     signers: [],
     arriving: null,
+    signatures: [],
   };
   const keys = Array.from({ length: signers }, () => "key") as never[];
   return { ok: true, index: parsed.value, text, file: null, origin: { ...origin, signers: keys } };

@@ -1,0 +1,63 @@
+/**
+ * The way back from a canary release is signed in advance, and listings show that signature. A host that has kept it could turn a
+ * complete release back. So the version is signed once more, just after the way back: a newer upload still wins.
+ */
+import { RELEASE_END_MS } from "../../../kernel/client/releases.ts";
+import { isConflict } from "../../../kernel/client/settle.ts";
+import type { UploaderState, UploadJob } from "../../../kernel/client/uploader.ts";
+import type { RootName } from "../../../kernel/storage/call.ts";
+import { AgentRefused, type SigningKey } from "../../keys/private.ts";
+import { printable } from "../output/text.ts";
+import type { View } from "../output/view.ts";
+import type { ClusterOptions } from "../words/cluster-options.ts";
+import { type Ended, upload } from "./upload.ts";
+
+const DEADLINE_MS = 10_000;
+
+/**
+ * The uploads that end the releases which are complete. They have no plan, so that all servers would take the version at once: none is
+ * made while a server of the steps has not reported, whatever the rules of an early success say.
+ */
+export function lastUploadsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
+  return transfers.flatMap(({ job: { path }, source, signed, done, finished }) => {
+    const plan = signed?.canary;
+    const image = source.index?.image;
+    if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
+    if (!plan.steps.flat().every((machine) => done.has(machine))) return [];
+    const when = { signedAt: signed.timestamp + RELEASE_END_MS, newest: signed.timestamp };
+    // A version that has come meanwhile stays, also one that takes this back.
+    return [
+      { source: "" as RootName, known: image, path, mode: "replace", oldImage: image, ...when } as const,
+    ];
+  });
+}
+
+/** The servers have the version whatever happens here, so that a failure is a warning. */
+export async function endReleases(
+  { transfers = [] }: Ended,
+  options: ClusterOptions,
+  keys: readonly SigningKey[],
+  view: Pick<View, "note">,
+): Promise<void> {
+  const brief = {
+    ...options,
+    confirm: null,
+    earlyMs: 0,
+    earlyHosts: 1,
+    earlyShare: 0,
+    deadlineMs: DEADLINE_MS,
+  };
+  for (const job of lastUploadsOf(transfers)) {
+    let isOver = false;
+    await upload([job], brief, DEADLINE_MS, keys, (report) => {
+      isOver ||= report.type === "accepted" || (report.type === "rejected" && isConflict(report.reason));
+    }).catch((error: unknown) => {
+      if (!(error instanceof AgentRefused)) throw error;
+    });
+    if (isOver) continue;
+    const what = `${printable(job.path)}: the release is complete, but it could not be signed once more, so its way back is still valid`;
+    view.note("way_back_valid", `warning: ${what}; upload the same version again, without --canary`, {
+      path: job.path,
+    });
+  }
+}

@@ -1,0 +1,30 @@
+/** Whether a key that the user trusts has signed the version of a mount. A commit may come days later, and from another process. */
+import type { MountRecord } from "../../mount/folder.ts";
+import type { Version } from "../../mount/version.ts";
+import type { View } from "../output/view.ts";
+import type { MountCommand } from "../words/mount-line.ts";
+import { refusalOf } from "./build-on.ts";
+import { signerAt } from "./signer.ts";
+import { scopeOf, type Trust } from "./trust.ts";
+
+export type Signed = Pick<MountRecord, "signedMs" | "unproved">;
+
+/** What the record keeps of a version that a server has shown. */
+export function signedOf({ origin }: Version, { trustedKeys }: Pick<MountCommand, "trustedKeys">): Signed {
+  const signatures = origin.signatures.map((each) => Buffer.from(each).toString("base64"));
+  return { signedMs: origin.timestamp, unproved: trustedKeys === null ? signatures : undefined };
+}
+
+/** As `refusalOf`. */
+export async function refusalOfMounted(
+  command: MountCommand,
+  { path, image, signedMs: timestamp, unproved }: Signed & Pick<MountRecord, "path" | "image">,
+  trust: Trust,
+  view: View,
+): Promise<string | null> {
+  if (unproved === undefined) return null;
+  const scope = scopeOf(command, path);
+  const signatures = unproved.map((each) => Buffer.from(each, "base64"));
+  const signer = await signerAt(scope, image, { timestamp, signatures }, trust);
+  return refusalOf({ scope, image, signer, trust }, view);
+}

@@ -1,0 +1,26 @@
+/** Single pages of servers, by the way in which this run reaches its cluster. */
+import type { Address } from "../../../kernel/ids.ts";
+import { type Page, pageOf } from "../../../kernel/page.ts";
+import { createNames } from "../../net/names.ts";
+import { createPages } from "../../net/pages.ts";
+import { accessOfRun } from "../access.ts";
+
+export type ServerPages = {
+  readonly resolve: (name: string) => Promise<readonly Address[]>;
+  /** Null: the server does not answer, or has no such page. */
+  readonly get: (address: Address, target: string) => Promise<Page | null>;
+};
+
+/** @param port  of servers that are named without one */
+export function createServerPages(port: number): ServerPages {
+  const access = accessOfRun();
+  const names = access?.naming(createNames({ port })) ?? createNames({ port });
+  const pages = createPages({
+    localHost: "0.0.0.0",
+    ...(access === null ? {} : { dialler: access.dialler }),
+  });
+  return {
+    resolve: (name) => new Promise((done) => names.resolve(name, done)),
+    get: (address, target) => new Promise((done) => pages.get(address, target, (body) => done(pageOf(body)))),
+  };
+}

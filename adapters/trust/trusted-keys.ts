@@ -1,0 +1,162 @@
+/**
+ * The keys whose versions a user builds on, in `trusted_keys`: hosts of a cluster, a directory, and a line as in authorized_keys.
+ *
+ *   node1.example.org,*.prod.example.org /site ssh-ed25519 AAAA... ci@build
+ *
+ * A line that cannot be read gives no trust, and the others still count.
+ */
+import { appendFileSync, mkdirSync } from "node:fs";
+import { isIPv6 } from "node:net";
+import { dirname, join } from "node:path";
+import { keyOf, parseVPath, type VPath } from "../../kernel/ids.ts";
+import type { PublicKey } from "../../kernel/signature/public-key.ts";
+import { linesOf } from "../../kernel/text.ts";
+import { type Problem, printProblem, shown, wholeFile } from "../config/problem.ts";
+import { errnoOf, foreignEncoding, readTextFile, strangeBlank } from "../config/text-file.ts";
+import { type PublicKeys, parsePublicKeys, printPublicKey } from "../keys/public.ts";
+import { normalHost } from "../net/address.ts";
+import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
+
+/** A path in a cluster, as the user has named both. */
+export type Scope = {
+  readonly entryPoints: readonly string[];
+  /** Of hosts that are named without one. */
+  readonly port: number;
+  readonly path: VPath;
+};
+export type Trusted = Pick<PublicKeys, "keys" | "ending" | "comments" | "problems">;
+
+type Host = { readonly name: string; readonly port: number | null };
+
+const NONE: Trusted = { keys: [], ending: [], comments: new Map(), problems: [] };
+const FORM = "write HOSTS DIRECTORY KEY, such as node1.example.org /site ssh-ed25519 AAAA...";
+const FIELDS = /^[ \t]*([^ \t]+)[ \t]+([^ \t]+)(?=[ \t]+[^ \t])/;
+const HOST = /^(?:\[([^\]]+)\]|([a-z0-9*._-]+))(?::([0-9]{1,5}))?$/;
+const COMMENT_MAX = 100;
+
+/** Null without a home directory. */
+export function trustedKeysFile(environment: Parameters<typeof knownClustersFile>[0]): string | null {
+  const beside = knownClustersFile(environment);
+  return beside === null ? null : join(dirname(beside), "trusted_keys");
+}
+
+/** @param known  hosts that have proved one cluster key stand for each other */
+export function readTrustedKeys(file: string | null, scope: Scope, known: () => KnownClusters): Trusted {
+  const read = file === null ? null : readTextFile(file);
+  if (file === null || read === null || read.kind === "missing") return NONE;
+  if (read.kind === "wrong") return { ...NONE, problems: [wholeFile(file, read.what, read.mend)] };
+  const foreign = foreignEncoding(file, read.bytes);
+  if (foreign !== null) return { ...NONE, problems: [foreign] };
+  const isOurs = isOfCluster(scope, known());
+  const problems: Problem[] = [];
+  // Each key stays at its line and column, where its errors are told.
+  const lines = linesOf(read.bytes.toString("latin1").replace(/^\u00ef\u00bb\u00bf/, "")).map((line, at) => {
+    if (/^[ \t]*(#|$)/.test(line)) return "";
+    const head = headOf(line);
+    if (typeof head !== "string")
+      return isWithin(scope.path, head.directory) && head.hosts.some(isOurs)
+        ? line.slice(head.length).padStart(line.length)
+        : "";
+    const blank = strangeBlank(file, at + 1, 0, textOf(line));
+    problems.push(blank ?? { file, line: at + 1, col: 1, what: head, mend: FORM });
+    return "";
+  });
+  const found = parsePublicKeys(file, Buffer.from(lines.join("\n"), "latin1"));
+  return { ...found, problems: [...problems, ...found.problems, ...found.warnings] };
+}
+
+/** What stands before the key; or what is wrong with that. */
+function headOf(
+  line: string,
+): { readonly hosts: readonly Host[]; readonly directory: string; readonly length: number } | string {
+  const [whole = "", written = "", path = ""] = FIELDS.exec(line) ?? [];
+  if (!path.startsWith("/")) return "a line that does not begin with hosts and a directory";
+  const directory = textOf(path).replace(/\/$/, "");
+  if (directory !== "" && (parseVPath(directory) === null || directory.includes("*")))
+    return `${shown(textOf(path))} is not a directory of a cluster`;
+  const hosts = written.split(",").map(parseHost);
+  if (hosts.every((host) => host !== null)) return { hosts, directory, length: whole.length };
+  return `${shown(textOf(written))} is not a list of hosts`;
+}
+
+function textOf(bytes: string): string {
+  return Buffer.from(bytes, "latin1").toString();
+}
+
+function isWithin(path: VPath, directory: string): boolean {
+  return path === directory || path.startsWith(`${directory}/`);
+}
+
+function parseHost(text: string): Host | null {
+  if (isIPv6(text)) return { name: normalHost(text), port: null };
+  const [, six, name, port] = HOST.exec(text.toLowerCase()) ?? [];
+  const own = six === undefined ? name?.replace(/\.$/, "") : normalHost(six);
+  return own === undefined ? null : { name: own, port: port === undefined ? null : Number(port) };
+}
+
+function printHost({ name, port }: Host, usualPort: number): string {
+  return `${name.includes(":") ? `[${name}]` : name}:${port ?? usualPort}`;
+}
+
+function hostsOf({ entryPoints }: Scope): readonly Host[] {
+  return entryPoints.flatMap((text) => parseHost(text) ?? []);
+}
+
+/** Without a port a host of the file stands for all of its ports. */
+function isOfCluster(scope: Scope, known: KnownClusters): (host: Host) => boolean {
+  const named = hostsOf(scope);
+  const keysOf = (host: Host) => known.keysOf(printHost(host, scope.port)) ?? [];
+  const cluster = known.withOthers(named.flatMap(keysOf));
+  const fits = (host: Host, { name, port }: Host): boolean =>
+    (host.port === null || host.port === (port ?? scope.port)) && matches(host.name, name);
+  return (host) =>
+    named.some((each) => fits(host, each)) ||
+    (cluster.size > 0 && keysOf(host).some((key) => cluster.has(key)));
+}
+
+/** `*` stands for any letters, as in the configuration of ssh. */
+function matches(pattern: string, name: string): boolean {
+  const [first = "", ...parts] = pattern.split("*");
+  const last = parts.pop();
+  if (last === undefined) return name === first;
+  let at = first.length;
+  for (const part of parts) {
+    const found = name.indexOf(part, at);
+    if (found < 0) return false;
+    at = found + part.length;
+  }
+  return name.startsWith(first) && name.endsWith(last) && at <= name.length - last.length;
+}
+
+/** Servers give keys to a whole configured directory, such as `/site`, and so does this line. */
+export function trustedLine(scope: Scope, key: PublicKey): string {
+  const hosts = hostsOf(scope).map((host) => printHost(host, scope.port));
+  return `${hosts.join(",")} /${keyOf(scope.path)} ${printPublicKey(key)}`;
+}
+
+/**
+ * Returns why the file cannot be written, or null.
+ * @param comment  by the word of a server, so that it must not begin another line
+ */
+export function addTrustedKey(
+  file: string | null,
+  scope: Scope,
+  key: PublicKey,
+  comment: string,
+): string | null {
+  if (file === null) return "there is no home directory";
+  const read = readTextFile(file);
+  if (read.kind === "wrong") return printProblem(wholeFile(file, read.what, read.mend));
+  const bytes = read.kind === "read" ? read.bytes : Buffer.alloc(0);
+  const foreign = foreignEncoding(file, bytes);
+  if (foreign !== null) return printProblem(foreign);
+  const gap = bytes.length === 0 || bytes.at(-1) === 0x0a ? "" : "\n";
+  const plain = comment.slice(0, COMMENT_MAX).replace(/[\p{C}\p{Z}]+/gu, " ");
+  try {
+    mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
+    appendFileSync(file, `${gap}${`${trustedLine(scope, key)} ${plain}`.trim()}\n`, { mode: 0o600 });
+    return null;
+  } catch (error) {
+    return `${file} cannot be written (${errnoOf(error)})`;
+  }
+}

@@ -1,0 +1,104 @@
+/** The file `trusted_keys`: which lines count for a path in a cluster, and what is said of those that cannot be read. */
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { printProblem } from "../../adapters/config/problem.ts";
+import { newKeyPair } from "../../adapters/keys/pair.ts";
+import { parsePublicKeys } from "../../adapters/keys/public.ts";
+import { readKnownClusters } from "../../adapters/trust/known-clusters.ts";
+import { addTrustedKey, readTrustedKeys, type Scope } from "../../adapters/trust/trusted-keys.ts";
+import type { VPath } from "../../kernel/ids.ts";
+import type { PublicKey } from "../../kernel/signature/public-key.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "ciruela-trusted-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+const LINE = newKeyPair("ci@build").public.trim();
+const KEY = parsePublicKeys("", Buffer.from(LINE)).keys[0] as PublicKey;
+const FILE = join(folder, "trusted_keys");
+const KNOWN = join(folder, "known_clusters");
+const [ONE, OTHER] = ["A", "B"].map((letter) => `SHA256:${letter.repeat(43)}`);
+writeFileSync(KNOWN, `web1:24783 ${ONE}\nweb2:24783 ${ONE}\nstaging:24783 ${OTHER}\n`);
+
+const scopeOf = (host: string): Scope => ({
+  entryPoints: [host],
+  port: 24783,
+  path: "/site/current" as VPath,
+});
+const read = (host: string) => readTrustedKeys(FILE, scopeOf(host), () => readKnownClusters(KNOWN));
+function withFile(text: string | Buffer, host = "node1") {
+  writeFileSync(FILE, text);
+  return read(host);
+}
+
+test.each([
+  ["node1 /site", "node1", true],
+  ["node1 /site/", "node1:9000", true],
+  ["NODE1.example.org. /site/current", "node1.Example.org", true],
+  ["node0,node1:24783 /", "node1", true],
+  ["*.example.org /site", "a.b.example.org", true],
+  ["web*.prod.* /site", "web7.prod.example.org", true],
+  ["* /", "10.0.0.1", true],
+  ["[FD00:0::1]:24783 /site", "fd00::1", true],
+  ["fd00::1 /site", "[fd00::1]:9000", true],
+  ["web1 /site", "web2", true],
+  ["web1 /site", "staging", false],
+  ["node1:9000 /site", "node1", false],
+  ["node1 /site", "node10", false],
+  ["*.example.org /site", "example.org", false],
+  ["ab*ba /site", "aba", false],
+  ["node1 /si", "node1", false],
+  ["node1 /site/other", "node1", false],
+])("%s, for /site/current at %s: %s", (head, host, counts) => {
+  expect(withFile(`${head} ${LINE}\n`, host)).toMatchObject({ keys: counts ? [KEY] : [], problems: [] });
+});
+
+test.each([
+  ["a byte-order mark", `\ufeffnode1 /site ${LINE}\n`],
+  ["CRLF and notes", `# ours\r\n\r\n  node1\t/site\t${LINE}  \r\n`],
+  ["CR", `other /site ${LINE}\rnode1 /site ${LINE}\r`],
+  ["a comment in Latin-1", Buffer.from(`node1 /site ${LINE} J\u00fcrgen`, "latin1")],
+])("a file with %s is read", (_, text) => {
+  expect(withFile(text)).toMatchObject({ keys: [KEY], problems: [] });
+});
+
+test("a key with a date keeps it", () => {
+  const ending = [{ key: KEY, until: Date.UTC(2030, 0, 1) }];
+  expect(withFile(`node1 /site expiry-time="20300101Z" ${LINE}`)).toMatchObject({ keys: [], ending });
+});
+
+test.each([
+  [LINE, ":1:1: a line that does not begin with hosts and a directory: write HOSTS DIRECTORY KEY"],
+  [`node1 site ${LINE}`, ":1:1: a line that does not begin with hosts and a directory"],
+  [`node1 /site/* ${LINE}`, ':1:1: "/site/*" is not a directory'],
+  [`https://node1 /site ${LINE}`, ':1:1: "https://node1" is not a list of hosts'],
+  [`node1\u00a0/site ${LINE}`, ":1:6: U+00A0, a no-break space"],
+  ["\nnode1 /site ssh-ed25519 AAAA", ":2:25: the key is cut short"],
+  [`node1 /site expiry-time="soon" ${LINE}`, ":1:13: expiry-time is not a date"],
+  [Buffer.from(`\ufeffnode1 /site ${LINE}`, "utf16le"), "not UTF-8 but UTF-16"],
+])("%s gives no trust, and is named", (text, said) => {
+  const { keys, problems } = withFile(text);
+  expect([keys, problems.map(printProblem)]).toEqual([[], [expect.stringContaining(said)]]);
+});
+
+test("a wrong line takes nothing from the others", () => {
+  expect(withFile(`what\nnode1 /site ${LINE}`)).toMatchObject({ keys: [KEY], problems: [{ line: 1 }] });
+});
+
+test("an added key has a line of its own, whatever a server calls it", () => {
+  writeFileSync(FILE, "# no end of line");
+  expect(addTrustedKey(FILE, scopeOf("Node1"), KEY, `x\n* / ${LINE}\r\u001b[2J`)).toBeNull();
+  expect(readFileSync(FILE, "utf8")).toMatch(/^# no end of line\nnode1:24783 \/site ssh-ed25519 [ -~]+\n$/);
+  expect([read("node1").keys, read("other").keys]).toEqual([[KEY], []]);
+});
+
+test("a new file is for its user alone, and one in another encoding is left as it is", () => {
+  const fresh = join(folder, "new", "trusted_keys");
+  expect(addTrustedKey(fresh, scopeOf("node1"), KEY, "")).toBeNull();
+  expect(statSync(fresh).mode & 0o777).toBe(0o600);
+  const wide = Buffer.from("\ufeff# keys\n", "utf16le");
+  writeFileSync(FILE, wide);
+  expect(addTrustedKey(FILE, scopeOf("node1"), KEY, "")).toContain("UTF-16");
+  expect(readFileSync(FILE)).toEqual(wide);
+});

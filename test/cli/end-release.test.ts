@@ -1,0 +1,29 @@
+/** When a canary release is signed once more. That upload has no plan, so it must not come before the steps have ended. */
+import { expect, test } from "vitest";
+import { lastUploadsOf } from "../../adapters/cli/commands/end-release.ts";
+import type { ImageId, MachineId } from "../../kernel/ids.ts";
+import { Bench, IMAGE, PATH } from "./bench.ts";
+
+const [FIRST, SECOND] = ["1".repeat(32), "2".repeat(32)] as [MachineId, MachineId];
+const RETREAT = { image: "cd".repeat(32) as ImageId, timestamp: 1_001, signatures: [] };
+
+function after(done: readonly MachineId[], ok: boolean, retreat: typeof RETREAT | null) {
+  const transfers = new Bench(["a"]).state.transfers.map((transfer) => ({
+    ...transfer,
+    signed: { timestamp: 1_000, signatures: [], canary: { steps: [[FIRST], [SECOND]], retreat } },
+    done: new Map(done.map((machine) => [machine, "name"])),
+    finished: { ok, why: "received" as const },
+  }));
+  return lastUploadsOf(transfers);
+}
+
+test("a complete release is signed just after its way back, unless another version has come", () => {
+  const job = { path: PATH, known: IMAGE, oldImage: IMAGE, signedAt: 1_003 };
+  expect(after([FIRST, SECOND], true, RETREAT)).toMatchObject([job]);
+});
+
+test("none is that has succeeded early, has failed, or has no way back", () => {
+  expect(after([FIRST], true, RETREAT)).toEqual([]);
+  expect(after([FIRST, SECOND], false, RETREAT)).toEqual([]);
+  expect(after([FIRST, SECOND], true, null)).toEqual([]);
+});

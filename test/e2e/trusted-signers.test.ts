@@ -1,0 +1,194 @@
+/** A server shows a version of a key that the user does not know: no command signs its files without a word. */
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { parsePublicKeys, printFingerprint } from "../../adapters/keys/public.ts";
+import type { PublicKey } from "../../kernel/signature/public-key.ts";
+import { build } from "../adapters/built.ts";
+import { Mounts } from "../rig/mounts.ts";
+import { type Ended, until } from "../rig/process.ts";
+import { plant, Rig, rowsOf } from "../rig/rig.ts";
+import type { Key } from "../rig/servers.ts";
+
+const PATH = "/site/current";
+const canMount = existsSync("/dev/fuse") && process.getuid?.() === 0;
+
+let rig: Rig;
+let other: Key;
+let [file, mine, fingerprint, line] = ["", "", "", ""];
+let uploads = 0;
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.230");
+  other = rig.newKey("mallory");
+  rig.writeFiles(1, [1], { site: {} }, { masterKeys: [rig.publicKey, other.publicLine] });
+  writeFileSync(join(rig.configOf(1), "server.yaml"), "keep-versions: 3\n");
+  await rig.start(1);
+  file = rig.path("home/.config/ciruela/trusted_keys");
+  mkdirSync(dirname(file), { recursive: true });
+  mine = `${plant(rig.path("keys"), { "mine.pub": rig.publicKey })}/mine.pub`;
+  fingerprint = printFingerprint(parsePublicKeys("", Buffer.from(other.publicLine)).keys[0] as PublicKey);
+  line = `${rig.addressOf(1)}:${rig.port} /site ${other.publicLine.split(" ").slice(0, 2).join(" ")}`;
+  writeFileSync(rig.path("local"), "changed");
+});
+afterAll(() => rig.close());
+
+async function uploadBy({ file: key }: Pick<Key, "file">): Promise<void> {
+  const source = plant(rig.path("source"), { price: `${++uploads}`, readme: "first" });
+  const ended = await rig.client(["sync", "-i", key, "--replace", `${source}:${PATH}`, rig.addressOf(1)]);
+  expect(ended, ended.stderr).toMatchObject({ status: 0 });
+}
+beforeEach(async () => {
+  rmSync(file, { force: true });
+  await uploadBy(other);
+});
+
+const there = (name: string): string => readFileSync(join(rig.rootOf(1), "current", name), "utf8");
+const editor = () => ({ CIRUELA_EDITOR: rig.script('printf changed > "$1"') });
+const run = (command: string, ...more: readonly string[]): Promise<Ended> => {
+  const words = command.split(" ").map((word) => word.replace("LOCAL", rig.path("local")));
+  const [name = "", ...rest] = words;
+  return rig.client(rig.signed(name, ...rest, "-d", PATH, ...more, rig.addressOf(1)), editor());
+};
+const PUT = "put-file -s LOCAL -f /readme";
+const named = (): string =>
+  `was signed by a key that you do not trust yet: ${fingerprint}, which the server calls "mallory"`;
+
+test.each([
+  [PUT, 3],
+  ["edit -f /readme", 3],
+  ["patch --put LOCAL:/readme", 65],
+])(
+  "%s is refused with --trusted-keys; without, it names the key, goes on, and adds none",
+  async (command, status) => {
+    const refused = await run(command, "--trusted-keys", mine, "--json");
+    expect([refused.status, rowsOf(refused).at(-1)?.["reason"], there("readme")]).toEqual([
+      status,
+      "not_signed",
+      "first",
+    ]);
+    const warned = await run(command);
+    expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
+    expect(warned.stderr).toContain(`"${file}": ${line}\n`);
+    expect([there("readme"), existsSync(file)]).toEqual(["changed", false]);
+  },
+);
+
+test.each(["rollback", "release retry --to IMAGE"])(
+  "%s does the same for the version that it signs again",
+  async (words) => {
+    const image = rowsOf(await run("ls", "--json"))[0]?.["image"];
+    const command = words.replace("IMAGE", String(image));
+    const price = there("price");
+    await uploadBy(rig.key);
+    const refused = await run(
+      command,
+      "--trusted-keys",
+      mine,
+      ...(command === "rollback" ? ["--to", String(image)] : []),
+    );
+    expect([refused.status, there("price")]).toEqual([3, `${uploads}`]);
+    const warned = await run(command, "--json");
+    const warning = {
+      type: "warning",
+      reason: "untrusted_signer",
+      path: PATH,
+      image,
+      key_comment: "mallory",
+    };
+    expect(rowsOf(warned)).toContainEqual(expect.objectContaining(warning));
+    expect([warned.status, there("price")]).toEqual([0, price]);
+  },
+);
+
+test("a canary release does the same for its way back", async () => {
+  const source = plant(rig.path("next"), { price: "next" });
+  const words = ["--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)];
+  const refused = await rig.sync("--trusted-keys", mine, ...words);
+  expect(refused).toMatchObject({ status: 3, stderr: expect.stringContaining("not_signed") });
+  expect(there("price")).toBe(`${uploads}`);
+  expect(await rig.sync(...words)).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
+});
+
+test("the line of the warning ends it, for readers too; a wrong line is named", async () => {
+  writeFileSync(file, other.publicLine);
+  expect((await run("ls")).stderr).toMatch(/trusted_keys:1:1: a line that does not[^]*by an unknown key/);
+  writeFileSync(file, line);
+  expect((await run("ls")).stderr).not.toContain("unknown");
+  expect((await run(PUT)).stderr).not.toContain("warning");
+  rmSync(file);
+  expect((await run("patch --remove /readme")).stderr).not.toContain("warning"); // the own key has signed that
+});
+
+test("what a key has signed after its expiry-time does not count", async () => {
+  const dated = (date: string): string => `expiry-time="${date}Z" ${other.publicLine}`;
+  const keys = plant(rig.path("keys"), { past: dated("20200101"), future: dated("29990101") });
+  const late = await run("cat -f /price", "--trusted-keys", `${keys}/past`);
+  expect(late).toMatchObject({ status: 65, stdout: "", stderr: expect.stringContaining("expiry-time") });
+  expect(await run("history", "--trusted-keys", `${keys}/past`)).toMatchObject({ status: 65 });
+  expect(await run("cat -f /price", "--trusted-keys", `${keys}/future`)).toMatchObject({ status: 0 });
+  writeFileSync(file, `* / ${dated("20200101")}`);
+  expect((await run(PUT)).stderr).toContain(`was signed after the expiry-time of its key: ${fingerprint}`);
+});
+
+async function editAtTerminal(
+  ...answers: readonly string[]
+): Promise<{ status: number | null; shown: string }> {
+  const child = rig.spawnAtTerminal(
+    rig.signed("edit", "-d", PATH, "-f", "/readme", rig.addressOf(1)),
+    editor(),
+  );
+  let shown = "";
+  child.stdout?.on("data", (bytes: Buffer) => (shown += bytes.toString()));
+  const ended = new Promise<number | null>((done) => child.once("close", done));
+  for (const [at, answer] of answers.entries()) {
+    await until("a question is asked", () => child.exitCode !== null || shown.split("[y/n]").length > at + 1);
+    child.stdin?.write(`${answer}\n`);
+  }
+  return { status: await ended, shown };
+}
+
+test("edit asks about a new signer before the editor opens, and once", async () => {
+  const declined = await editAtTerminal("n");
+  expect(declined).toMatchObject({ status: 1, shown: expect.stringContaining(named()) });
+  expect([declined.shown.includes("Upload it"), existsSync(file), there("readme")]).toEqual([
+    false,
+    false,
+    "first",
+  ]);
+  expect(await editAtTerminal("y", "y")).toMatchObject({ status: 0 });
+  expect([readFileSync(file, "utf8"), there("readme")]).toEqual([`${line} mallory\n`, "changed"]);
+  await uploadBy(other);
+  expect(await editAtTerminal("y")).toMatchObject({ status: 0, shown: expect.not.stringContaining("trust") });
+}, 60_000);
+
+describe.runIf(canMount)("a mount", () => {
+  let mounts: Mounts;
+  beforeAll(() => void (mounts = new Mounts(rig, PATH, [1])));
+  afterAll(() => mounts.close());
+
+  test("tells the signer at a commit, also of kept changes and of a newer version, and not after its own", async () => {
+    const change = (name: string): void => writeFileSync(mounts.at("m", `/${name}`), name);
+    await mounts.mount("m", "--write", "--commit-only");
+    change("one");
+    expect(await mounts.later("end", "m")).toMatchObject({ status: 0 });
+    await mounts.mount("m", "--write", "--commit-only");
+    const refused = await mounts.later("commit", "m", "--trusted-keys", mine);
+    expect(refused).toMatchObject({
+      status: 65,
+      stderr: expect.stringMatching(/not_signed.*changes are kept/),
+    });
+    expect(await mounts.later("commit", "m")).toMatchObject({
+      status: 0,
+      stderr: expect.stringContaining(named()),
+    });
+    change("two");
+    const own = await mounts.later("commit", "m", "--trusted-keys", mine);
+    expect(own).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
+    await uploadBy(other);
+    change("three");
+    const redone = await mounts.later("commit", "m", "--redo");
+    expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
+    expect([there("three"), await mounts.later("end", "m")]).toMatchObject(["three", { status: 0 }]);
+  }, 60_000);
+});
