@@ -22,8 +22,13 @@ let made: Promise<FirstRelease> | undefined;
 
 /** Built once, however many rows ask. */
 export function firstRelease(): Promise<FirstRelease> {
-  made ??= make(COMMIT, CHECKOUT, shelf());
+  made ??= release(COMMIT);
   return made;
+}
+
+/** The programs of any release. */
+export function release(commit: string): Promise<FirstRelease> {
+  return make(commit, CHECKOUT, shelf());
 }
 
 /** @param shelf  folder that keeps builds, each by its commit */
