@@ -3,9 +3,10 @@
  * compiled code that V8 keeps of it. Users install no package but the native one.
  */
 import { createHash } from "node:crypto";
-import { mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { build, type Plugin } from "esbuild";
+import { billOf, licencesOf, packageAt, packagesIn } from "./packaging/contents.ts";
 
 const ROOT = import.meta.dirname;
 const DIST = join(ROOT, "dist");
@@ -48,18 +49,6 @@ const noEval: Plugin = {
     });
   },
 };
-
-/** The licences of packages whose code is in the files: each asks to be named with it. */
-async function licencesOf(sources: readonly string[]): Promise<string> {
-  const folders = sources.flatMap((source) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(source) ?? []);
-  const texts = [...new Set(folders)].toSorted().map(async (folder) => {
-    const names = (await readdir(join(ROOT, folder))).filter((name) => /^licen[cs]e/i.test(name));
-    const own = await Promise.all(names.map((name) => readFile(join(ROOT, folder, name), "utf8")));
-    const { name, version, license } = JSON.parse(await readFile(join(ROOT, folder, "package.json"), "utf8"));
-    return [`${name} ${version} (${license})`, ...own.map((text) => text.trim())].join("\n\n");
-  });
-  return `${(await Promise.all(texts)).join(`\n\n${"-".repeat(80)}\n\n`)}\n`;
-}
 
 /** The page for people: one file, whose program and style are named by their hashes. It may ask its own server alone. */
 async function peoplePage(): Promise<string> {
@@ -140,10 +129,14 @@ for (const [entry, code] of Object.entries(ENTRIES)) {
     : `module.exports = require("${start}").load(${file});\n`;
   await writeFile(join(young, `${entry}.js`), text, { mode: isProgram ? 0o755 : 0o644 });
 }
-const { version } = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8"));
+const own = await packageAt(ROOT);
+const { version } = own;
 await writeFile(join(young, "package.json"), `${JSON.stringify({ version, type: "commonjs" })}\n`);
 await mkdir(join(young, "adapters/page"), { recursive: true });
 await writeFile(join(young, "adapters/page/page.html"), await peoplePage());
-await writeFile(join(young, "LICENCES"), await licencesOf(Object.keys(metafile.inputs)));
+const inside = await packagesIn(ROOT, Object.keys(metafile.inputs));
+const beside = await packagesIn(ROOT, NATIVE.map((name) => `node_modules/${name}`));
+await writeFile(join(young, "LICENCES"), await licencesOf(inside));
+await writeFile(join(young, "sbom.cdx.json"), billOf(own, [...inside, ...beside]));
 await rm(DIST, { recursive: true, force: true });
 await rename(young, DIST);

@@ -8,6 +8,7 @@
 import { execFileSync } from "node:child_process";
 import { chmodSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, extname, join } from "node:path";
+import { withNode } from "./contents.ts";
 
 export const HOME = "/usr/lib/ciruela";
 const PROGRAMS = { ciruela: "dist/adapters/cli/main.js", "ciruela-server": "dist/adapters/daemon/main.js" };
@@ -51,6 +52,9 @@ export function layOut(root: string, node: string): void {
     recursive: true,
     filter: (file) => file !== "dist/cache" && !file.endsWith(".map"),
   });
+  const bill = join(home, "dist/sbom.cdx.json");
+  const version = execFileSync(node, ["--print", "process.versions.node"], { encoding: "utf8" }).trim();
+  writeFileSync(bill, withNode(readFileSync(bill, "utf8"), version));
   for (const each of ["koffi", `@koromix/koffi-linux-${process.arch}`])
     cpSync(join("node_modules", each), join(home, "node_modules", each), {
       recursive: true,

@@ -7,5 +7,7 @@ export function readPages(): readonly Page[] {
     .filter((name) => name.endsWith(".md"))
     .map((name) => `docs/${name}`)
     .toSorted((a, b) => (a < b ? -1 : 1));
-  return ["README.md", "CHANGELOG.md", ...names].map((path) => pageOf(path, readFileSync(path, "utf8")));
+  return ["README.md", "CHANGELOG.md", "SECURITY.md", ...names].map((path) =>
+    pageOf(path, readFileSync(path, "utf8")),
+  );
 }

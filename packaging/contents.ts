@@ -1,0 +1,64 @@
+/** The packages whose code is in the programs: their licences for people, and a list for scanners, which `npm audit` does not see. */
+import { readdir, readFile } from "node:fs/promises";
+import { join } from "node:path";
+
+export type Package = {
+  readonly folder: string;
+  readonly name: string;
+  readonly version: string;
+  readonly license: string;
+};
+
+export async function packageAt(folder: string): Promise<Package> {
+  const { name, version, license } = JSON.parse(
+    await readFile(join(folder, "package.json"), "utf8"),
+  ) as Package;
+  return { folder, name, version, license };
+}
+
+/** @param sources  files below `root` */
+export function packagesIn(root: string, sources: readonly string[]): Promise<readonly Package[]> {
+  const folders = sources.flatMap((source) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(source) ?? []);
+  return Promise.all([...new Set(folders)].toSorted().map((folder) => packageAt(join(root, folder))));
+}
+
+/** Each licence asks to be named with the code. */
+export async function licencesOf(packages: readonly Package[]): Promise<string> {
+  const texts = packages.map(async ({ folder, name, version, license }) => {
+    const names = (await readdir(folder)).filter((each) => /^licen[cs]e/i.test(each));
+    const own = await Promise.all(names.map((each) => readFile(join(folder, each), "utf8")));
+    return [`${name} ${version} (${license})`, ...own.map((text) => text.trim())].join("\n\n");
+  });
+  return `${(await Promise.all(texts)).join(`\n\n${"-".repeat(80)}\n\n`)}\n`;
+}
+
+/** A bill of materials in CycloneDX 1.5. It has no date, so that two builds of one commit are equal. */
+export function billOf(program: Package, packages: readonly Package[]): string {
+  const components = new Map(packages.map((each) => [purlOf(each), componentOf(each, "library")]));
+  const bill = {
+    bomFormat: "CycloneDX",
+    specVersion: "1.5",
+    version: 1,
+    metadata: { component: componentOf(program, "application") },
+    components: [...components.values()],
+  };
+  return `${JSON.stringify(bill, null, 2)}\n`;
+}
+
+/** The same for a package or an image that carries a Node of its own. */
+export function withNode(bill: string, version: string): string {
+  const before = JSON.parse(bill) as { readonly components: readonly object[] };
+  const cpe = `cpe:2.3:a:nodejs:node.js:${version}:*:*:*:*:*:*:*`;
+  const node = { type: "application", name: "node", version, purl: `pkg:generic/node@${version}`, cpe };
+  return `${JSON.stringify({ ...before, components: [...before.components, node] }, null, 2)}\n`;
+}
+
+function componentOf(own: Package, type: "application" | "library"): object {
+  const { name, version, license: expression } = own;
+  const purl = purlOf(own);
+  return { type, "bom-ref": purl, name, version, purl, licenses: [{ expression }] };
+}
+
+function purlOf({ name, version }: Package): string {
+  return `pkg:npm/${name.replace("@", "%40")}@${version}`;
+}
