@@ -101,7 +101,7 @@ export const PROBLEMS = {
   ],
   "hooks of PATH": [
     "a command of this server has refused a version, or failed after it; or the server cannot read from its database which commands have ended",
-    "read its last line there, and all of it in the log (`hook_failed`); after a refusal, mend the cause and use `ciruela release retry`. The problem ends with the next version, or when the database can be read",
+    "the log has all that the command printed (`hook_failed`). Upload a corrected version; after a refusal you can also mend the server and use `ciruela release retry`",
   ],
   "listing of PATH": ["a peer sends an invalid list of images for this path", "upgrade or restart that peer"],
 } as const satisfies Readonly<Record<string, readonly [happened: string, remedy: string]>>;

@@ -5,7 +5,10 @@ import { type ByteString, textOfByteString } from "../text.ts";
 type Words = readonly [what: string, remedy: string];
 
 const DISK_MAY_FAIL = "check the kernel's log (dmesg): the disk may be failing";
-const MOUNTED = "unmount it; to keep images on a volume of their own, mount that at the directory above them";
+const MOUNTED: Words = [
+  "a mount point or an overlay is in the way",
+  "unmount it; to keep images on a volume of their own, mount that at the directory above them",
+];
 
 /** `docs/operations.md` has the same table. */
 export const DISK_WORDS = {
@@ -28,8 +31,8 @@ export const DISK_WORDS = {
     "images from before num-levels was changed are in the place of this one, and are kept",
     "set num-levels back, or move their states out of the database",
   ],
-  busy: ["a mount point is in the way", MOUNTED],
-  other_device: ["a mount point or an overlay is in the way", MOUNTED],
+  busy: MOUNTED,
+  other_device: MOUNTED,
   catalog_full: ["the server has as many images as it can announce", "remove some, or use another directory"],
   name_too_long: [
     "the name of the image is too long for this file system",

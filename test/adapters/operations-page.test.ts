@@ -17,7 +17,9 @@ test("the page has every problem that a server can report in the words of the co
 });
 
 test("the page has every disk code in the words of the server's messages, and no other", () => {
-  const documented = tableBelow(PAGE, "Disk codes").map(([code, ...words]) => [...codeIn(code), ...words]);
+  const documented = tableBelow(PAGE, "Disk codes").flatMap(([codes, ...words]) =>
+    codeIn(codes).map((code) => [code, ...words]),
+  );
   expect(documented).toEqual(Object.entries(DISK_WORDS).map(([code, words]) => [code, ...words]));
 });
 
