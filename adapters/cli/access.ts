@@ -7,7 +7,7 @@ import { setTimeout } from "node:timers/promises";
 import type { Address } from "../../kernel/ids.ts";
 import type { KeyId } from "../../kernel/security.ts";
 import { type Result, accepted, refused } from "../../kernel/result.ts";
-import { readTextFile } from "../config/text-file.ts";
+import { readTextFile, wideEncoding } from "../config/text-file.ts";
 import { gatherKeys, usableKeys } from "../keys/gather.ts";
 import { type KeyChoice, KeysWrong, type SigningKey } from "../keys/private.ts";
 import { splitAddress, writtenAddress } from "../net/address.ts";
@@ -142,7 +142,11 @@ function fingerprintsOf(name: string, value: string): Result<readonly KeyId[], "
     return refused("usage", `${name} ${quoted(value)} is not a fingerprint; ${advice}`);
   const read = readTextFile(value);
   const wrong =
-    read.kind === "read" ? "has no fingerprint" : read.kind === "wrong" ? read.what : "no such file";
+    read.kind === "read"
+      ? (wideEncoding(value, read.bytes)?.what ?? "has no fingerprint")
+      : read.kind === "wrong"
+        ? read.what
+        : "no such file";
   const found = read.kind === "read" ? read.bytes.toString("utf8").match(IN_TEXT) : null;
   if (found === null) return refused("usage", `${name} ${quoted(value)}: ${wrong}; ${advice}`);
   return accepted(found as readonly string[] as readonly KeyId[]);

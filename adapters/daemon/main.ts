@@ -71,7 +71,8 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
   const sources = { path, options: read.security, isOpened: options.mode === "open" };
   const security = readSecurity({ ...sources, wall: wall() }, readMode(options.dbDir));
   const wrong = [...(read.ok ? [] : read.problems), ...problemsOf(security)];
-  if (!read.ok || wrong.length > 0) return refuse([...read.warnings, ...wrong]);
+  if (!read.ok || wrong.length > 0)
+    return refuse([...read.warnings, ...(read.ok ? read.doubts : []), ...wrong]);
   const { folder } = read;
   const warnings = [...read.warnings, ...rootWarnings(path, folder), ...hookWarnings(path, folder)];
   if (options.checkConfig) {

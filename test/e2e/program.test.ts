@@ -107,6 +107,18 @@ describe("before anything is touched", () => {
     },
   );
 
+  test("a start that lacks its cluster key names the file that was meant", async () => {
+    rig.configure(7, [7]);
+    writeFileSync(join(rig.configOf(7), "server.yaml"), "mode: closed\n");
+    writeFileSync(join(rig.configOf(7), "cluster.key.txt"), "");
+    const ended = await run(7);
+    rmSync(dirOf(7), { recursive: true });
+    expect(ended).toMatchObject({
+      status: 78,
+      stderr: expect.stringContaining("cluster.key.txt:1:1: ignored"),
+    });
+  });
+
   test("other users cannot open the lock, whether it is new or of an earlier release", async () => {
     rig.configure(8, [8]);
     const lock = join(rig.dbOf(8), "lock");
