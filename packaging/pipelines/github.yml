@@ -1,6 +1,8 @@
 # .github/workflows/deploy.yml: after each push to main, /site/current is replaced on all servers.
 # The runner has to reach TCP port 24783 of the server that is named in the last line.
 # Secret CIRUELA_KEY: the text of a private key, whose public key is in master.key of the servers.
+# Variable CIRUELA_CLUSTER: the fingerprint of the cluster key, SHA256:...; empty for an open cluster. Each runner is new,
+# so without it any machine on the way can answer in the place of the server, and gets the upload.
 # Variable CIRUELA_PACKAGE: the address of the file that npm pack makes of Ciruela.
 # With --confirm all the step fails after 30 minutes (--deadline) while a server is down; --confirm 2 is content with two servers.
 name: deploy
@@ -24,3 +26,4 @@ jobs:
       - run: ciruela sync --confirm all --replace ./build:/site/current node1.example.org
         env:
           CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
+          CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}

@@ -1,10 +1,14 @@
 # .gitlab-ci.yml: after each push to the default branch, /site/current is replaced on all servers.
 # The runner has to reach TCP port 24783 of the server that is named in the last line.
 # Variable CIRUELA_KEY, protected: the text of a private key, whose public key is in master.key of the servers.
+# Variable CIRUELA_CLUSTER: the fingerprint of the cluster key, SHA256:...; empty for an open cluster. Each runner is new,
+# so without it any machine on the way can answer in the place of the server, and gets the upload.
 # Variable CIRUELA_PACKAGE: the address of the file that npm pack makes of Ciruela.
 # With --confirm all the step fails after 30 minutes (--deadline) while a server is down; --confirm 2 is content with two servers.
 deploy:
   image: node:24
+  variables:
+    CIRUELA_CLUSTER: "" # write the fingerprint here, or set a variable of the project, which comes first
   rules:
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   # One upload at a time. GitLab starts waiting jobs in any order, and the last upload wins, even of an older commit.

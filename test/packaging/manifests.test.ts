@@ -114,6 +114,23 @@ test("pipelines and manifests use options that exist", () => {
     expect(wrongCommands([pageOf("a.md", `\`\`\`sh\n${line}\n\`\`\`\n`)], known)).toEqual([]);
 });
 
+test("both pipelines name the cluster to the client, and none by default", () => {
+  const read = (name: string): unknown => parse(readFileSync(`packaging/pipelines/${name}.yml`, "utf8"));
+  const upload = {
+    run: expect.stringMatching(/^ciruela sync /),
+    env: expect.objectContaining({ CIRUELA_CLUSTER: expect.stringContaining("vars.CIRUELA_CLUSTER") }),
+  };
+  expect(read("github")).toMatchObject({ jobs: { deploy: { steps: expect.arrayContaining([upload]) } } });
+  expect(read("gitlab-ci")).toMatchObject({ deploy: { variables: { CIRUELA_CLUSTER: "" } } });
+});
+
+test("unit and package close the database to other users, and leave the images open", () => {
+  expect(readFileSync("packaging/ciruela-server.service", "utf8")).toContain("\nStateDirectoryMode=0750\n");
+  const script = readFileSync("packaging/deb/postinst", "utf8");
+  expect(script).toMatch(/install -d .* -m 0750 \/var\/lib\/ciruela\n/);
+  expect(script).toMatch(/for folder in \/srv\/ciruela \S+; do\n.* -m 0755 /);
+});
+
 test("every file in packaging/ that is YAML is sound", () => {
   for (const file of [
     "kubernetes/ciruela.yaml",
