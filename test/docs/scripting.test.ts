@@ -12,6 +12,7 @@ import {
   SOURCE_REASONS,
   UPLOAD_REASONS,
   WARNING_REASONS,
+  WHY_AGAIN,
   WHY_WORDS,
   type Words,
 } from "../../adapters/cli/output/reasons.ts";
@@ -115,21 +116,31 @@ test.each<readonly [string, Readonly<Record<string, Words>>]>([
   ["Commands", COMMAND_REASONS],
   ["Warnings", WARNING_REASONS],
 ])("the reason codes of %s stand there with the words of the client", (title, table) => {
-  const rows = Object.entries(table).map(([code, words]) => [`\`${code}\``, ...words]);
+  const rows = Object.entries(table).map(([code, [means, todo, again = "no"]]) => [
+    `\`${code}\``,
+    means,
+    todo,
+    ...(table === WARNING_REASONS ? [] : [again]), // a warning ends no command
+  ]);
   expect(rowsOf(textOf(reasons, title))).toEqual(rows);
 });
 
 test("every result of an upload is explained", () => {
-  const codes = rowsOf(textOf(reasons, "Results of uploads")).flatMap(([code]) => codesIn(code));
-  expect(codes).toEqual([...Object.keys(WHY_WORDS), "unfinished"]);
+  const rows = rowsOf(textOf(reasons, "Results of uploads")).map(([code, , again]) => [
+    ...codesIn(code),
+    again,
+  ]);
+  const known: Table = { received: "-", ...WHY_AGAIN };
+  expect(rows).toEqual([...Object.keys(WHY_WORDS), "unfinished"].map((code) => [code, known[code] ?? "no"]));
 });
 
 test("the exit statuses of each command are those of its --help, and the server's those of its code", () => {
   const programs = sectionsOf(textOf(chapters, "Exit codes"), "### ");
-  const rows = STATUS_ROWS.map(({ status, commands, means }) => [
+  const rows = STATUS_ROWS.map(({ status, commands, means, again = "no" }) => [
     status.join(", "),
     commands.map((name) => (name === NO_COMMAND ? "no command" : `\`${name}\``)).join(", "),
     means,
+    status.includes(0) ? "-" : again,
   ]);
   expect(rowsOf(textOf(programs, "`ciruela`"))).toEqual(rows);
   const server = rowsOf(textOf(programs, "`ciruela-server`")).map(([status]) => Number(status));

@@ -5,7 +5,9 @@
 import type { EditRefusal } from "../../../kernel/index/edit.ts";
 import type { ReadingCode } from "../../../kernel/client/reader.ts";
 
-export type Words = readonly [means: string, todo: string];
+/** Whether a script should run the same command again, after a pause. Without it: no, a person has to look first. */
+export type Again = "yes" | `by ${string}`;
+export type Words = readonly [means: string, todo: string, again?: Again];
 
 /**
  * Why a server has refused an upload or given it up. Servers of 0.6.12 know the first seven. A code that is missing here
@@ -31,6 +33,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
   already_uploading_different_version: [
     "another image is being uploaded to this destination",
     "try again when that upload has ended",
+    "yes",
   ],
   dir_is_append_only: [
     "the server's configuration does not allow images here to be replaced",
@@ -73,13 +76,13 @@ export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
   stage_unsynced: ["the server's disk does not confirm what is written", "look at the server's log"],
   reserved_name: ["a part of the destination is a name that servers reserve", "use another name"],
   name_too_long: ["a part of the destination is too long", "use a shorter name"],
-  busy: ["the server has reached its upload limit", "try again later"],
-  too_many_requests: ["the server has reached its request limit", "try again later"],
+  busy: ["the server has reached its upload limit", "try again later", "yes"],
+  too_many_requests: ["the server has reached its request limit", "try again later", "yes"],
   too_many_watches: [
     "this connection watches as many destinations as the server allows",
     "upload fewer directories at once",
   ],
-  not_running: ["the server is starting or stopping", "try again in a few seconds"],
+  not_running: ["the server is starting or stopping", "try again in a few seconds", "yes"],
   superseded_by_newer: [
     "a newer image was uploaded to this destination meanwhile",
     "upload again if yours should replace it",
@@ -144,6 +147,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
   cluster_abort_no_file_source: [
     "some blocks are on no server, and the source cannot supply them because a file was changed or removed",
     "upload again, and do not change the source until the upload ends",
+    "yes",
   ],
 };
 
@@ -152,21 +156,24 @@ export const SOURCE_REASONS = {
   missing: [
     "a file or directory of the source was removed while it was read",
     "try again while the source does not change",
+    "by `message`",
   ],
   not_permitted: [
     "a file or directory of the source cannot be read",
     "give your user permission to read it, or remove it from the source",
   ],
   not_a_directory: ["the source is not a directory", "name a directory"],
-  is_a_link: ["a file became a link while it was read", "try again while the source does not change"],
+  is_a_link: ["a file became a link while it was read", "try again while the source does not change", "yes"],
   is_a_directory: [
     "a file became a directory while it was read",
     "try again while the source does not change",
+    "yes",
   ],
-  source_changed: ["a file changed while it was read", "try again while the source does not change"],
+  source_changed: ["a file changed while it was read", "try again while the source does not change", "yes"],
   changed_while_uploaded: [
     "a file changed before any server had all of it",
     "try again while the source does not change",
+    "yes",
   ],
   source_empty: [
     "the source has no files, and the image at the destination has some",
@@ -192,6 +199,7 @@ export const READING_REASONS: Readonly<Record<ReadingCode, Words>> = {
   unreachable: [
     "no server gave a usable answer",
     "check the hosts and the port, and that ciruela-server runs there",
+    "yes",
   ],
   may_not_read: [
     "the cluster is closed, and none of your keys may read this directory",
@@ -218,14 +226,15 @@ export const READING_REASONS: Readonly<Record<ReadingCode, Words>> = {
     "the index has a hash algorithm or block size that uploads do not use",
     "upload the whole directory",
   ],
-  gone: ["the image was replaced while it was read", "try again"],
+  gone: ["the image was replaced while it was read", "try again", "yes"],
   incomplete: [
     "a server lists the image but does not send all of it",
     "try again; if that does not help, upload the image again",
+    "yes",
   ],
   local_disk: ["the local disk cannot be written", "free space there, or choose another directory"],
-  deadline: ["the deadline passed before everything was read", "try again, or raise `--deadline`"],
-  stopped: ["the command was stopped before everything was read", "run it again"],
+  deadline: ["the deadline passed before everything was read", "try again, or raise `--deadline`", "yes"],
+  stopped: ["the command was stopped before everything was read", "run it again", "yes"],
 };
 
 /** Why `patch` cannot make a change. */
@@ -247,7 +256,11 @@ export const COMMAND_REASONS = {
   destination: ["a path on the command line is not valid, or `--output` exists already", "correct it"],
   keys: ["a key cannot be read or cannot sign", "correct what the message names"],
   source: ["a local file or directory cannot be read", "correct what the message names"],
-  remote: ["`edit`, `put-file`: the file cannot be read from the servers", "read the message"],
+  remote: [
+    "`edit`, `put-file`: the file cannot be read from the servers",
+    "read the message",
+    "by `message`",
+  ],
   other_cluster_key: [
     "a server was refused: it has another cluster key than `--cluster` or known_clusters",
     "check the host; ask the operator whether the key was replaced",
@@ -273,7 +286,11 @@ export const COMMAND_REASONS = {
     "see `ciruela history`; `ciruela rollback` returns to the version before",
   ],
   ambiguous: ["two versions begin with these digits", "write more of them"],
-  other_cluster: ["`audit`: the image of the `--against` cluster cannot be read", "read the message"],
+  other_cluster: [
+    "`audit`: the image of the `--against` cluster cannot be read",
+    "read the message",
+    "by `message`",
+  ],
   canary_unknown: [
     "`--canary`: a server cannot wait until others have tried the version",
     "install this version there, or leave out `--canary`",
@@ -288,7 +305,7 @@ export const COMMAND_REASONS = {
     "`mount`: the directory has changes that were not uploaded",
     "upload them with `ciruela mount commit`, or drop them with `ciruela mount discard`",
   ],
-  superseded: ["another change was uploaded first", "run the command again, or use `--redo`"],
+  superseded: ["another change was uploaded first", "run the command again, or use `--redo`", "yes"],
   conflict: [
     "`mount commit --redo`: another upload has changed the same files",
     "the message names them, and the directory that has your changes",
@@ -296,12 +313,13 @@ export const COMMAND_REASONS = {
   arriving: [
     "the change was refused because the servers are downloading a newer image",
     "run the command again when `ciruela status` shows it as complete",
+    "yes",
   ],
   text_kept: [
     "`edit` did not upload your text, or `mount` your changes",
     "the message names the file or directory that has them",
   ],
-  interrupted: ["a signal ended the command", "the message says what each upload had reached"],
+  interrupted: ["a signal ended the command", "the message says what each upload had reached", "yes"],
   bug: ["ciruela failed unexpectedly", "report the message"],
 } as const satisfies Readonly<Record<string, Words>>;
 
@@ -372,3 +390,12 @@ export const WHY_WORDS = {
   source: "the source no longer has all blocks",
   hook: "the servers have the version, and the command `after` of some has failed",
 } as const;
+
+/** For the `reason` of an upload in the last object. */
+export const WHY_AGAIN: Readonly<Partial<Record<keyof typeof WHY_WORDS | "unfinished", Again>>> = {
+  rejected: "by the codes in `rejected` and `aborted`",
+  deadline: "yes",
+  unreachable: "yes",
+  source: "yes",
+  unfinished: "yes",
+};

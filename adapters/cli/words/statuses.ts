@@ -3,6 +3,7 @@
  * rows. The numbers are those of `exit.ts`; scripts rely on them.
  */
 import { EXIT, SYSEXIT } from "../exit.ts";
+import type { Again } from "../output/reasons.ts";
 
 export type CommandName = (typeof COMMANDS)[number];
 export const COMMANDS = [
@@ -32,14 +33,26 @@ export type StatusRow = {
   readonly status: readonly number[];
   readonly commands: readonly (CommandName | typeof NO_COMMAND)[];
   readonly means: string;
+  readonly again: Again | undefined;
 };
 
 const READING = ["ls", "cat", "get"] as const;
 const VERSIONS = ["history", "diff"] as const;
 const SIGNALS = [EXIT.hungUp, EXIT.interrupted, EXIT.terminated];
 
+const BY_REASON = "by `reason`";
+/** Statuses whose cause may pass by itself. 69 also stands for a server with another cluster key, and 1 for a source that changed. */
+const AGAIN: ReadonlyMap<number, Again> = new Map([
+  [EXIT.destination, BY_REASON],
+  [EXIT.upload, BY_REASON],
+  [SYSEXIT.unreachable, BY_REASON],
+  [SYSEXIT.again, "yes"],
+  ...SIGNALS.map((status) => [status, "yes"] as const),
+]);
+
 function row(status: number | readonly number[], commands: StatusRow["commands"], means: string): StatusRow {
-  return { status: typeof status === "number" ? [status] : status, commands, means };
+  const all = typeof status === "number" ? [status] : status;
+  return { status: all, commands, means, again: AGAIN.get(all[0] ?? EXIT.ok) };
 }
 
 /** By status; each command at most once in the rows of one status. */
