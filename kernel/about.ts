@@ -6,10 +6,10 @@ import { keyOf, type VPath } from "./ids.ts";
  */
 export const PROBLEMS = {
   configuration: [
-    "after SIGHUP a file was wrong or the configuration folder was missing; the previous configuration, keys and peers stay active",
+    "after SIGHUP a file was wrong or the configuration folder was missing, and the previous configuration stays active; or the name of a file, or an option, is hardly meant",
     "fix the named file, then SIGHUP",
   ],
-  keys: ["a key file is wrong; the previous keys stay active, also removed ones", "fix the named line"],
+  keys: ["a key file is wrong; its previous keys stay active, also removed ones", "fix the named line"],
   peers: [
     "a line of `peers.txt` is no host, or `--host` cannot reach a peer",
     "fix the line; start with `--host ::` for IPv4 and IPv6",
