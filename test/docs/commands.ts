@@ -1,6 +1,6 @@
 /** Command lines of the documentation whose script, command, option or file does not exist. */
 import type { OptionRow, Table } from "../../adapters/cli/words/option-table.ts";
-import type { Page } from "./markdown.ts";
+import type { Code, Page } from "./markdown.ts";
 
 export type Known = {
   readonly client: Table;
@@ -33,17 +33,21 @@ const PROGRAMS = new Set(["ciruela", "ciruela-server", "npm", "tsx"]);
 /** Between two command lines, outside of quotes. */
 const SEPARATOR = /^(?:&&|\|\||[;|&()]|\$\()/;
 
+/** Whether a span or a block is read as command lines. */
+export function isShell({ language }: Code): boolean {
+  return language === null || SHELLS.has(language);
+}
+
 export function wrongCommands(pages: readonly Page[], known: Known): readonly string[] {
   return pages.flatMap((page) =>
-    page.code.flatMap(({ line, text, language }) => {
-      if (language !== null && !SHELLS.has(language)) return [];
-      return commandsOf(text).flatMap((command) => {
+    page.code.filter(isShell).flatMap(({ line, text }) =>
+      commandsOf(text).flatMap((command) => {
         const wrong = wrongIn(command.words, known);
         return wrong === null
           ? []
           : [`${page.path}:${line + command.line}: ${command.words.join(" ")}: ${wrong}`];
-      });
-    }),
+      }),
+    ),
   );
 }
 

@@ -1,0 +1,75 @@
+/** Each command line of the manual, read by the parser of its program. */
+import { expect, test } from "vitest";
+import { parseCommandLine } from "../../adapters/cli/words/command-line.ts";
+import { parseServerOptions } from "../../adapters/config/server-options.ts";
+import { commandsOf, isShell } from "./commands.ts";
+import { type Page, pageOf } from "./markdown.ts";
+import { readPages } from "./tree.ts";
+
+/** What a reader puts in. */
+const PLACEHOLDERS: Readonly<Record<string, string>> = {
+  COMMAND: "sync",
+  HOST: "node1",
+  PATH: "/site/current",
+};
+const REDIRECTION = /^\d?[<>]/;
+const HOST = /^(?:HOST|(?:node|mirror)\d.*|127\.0\.0\.1)$/;
+/** A sentence may name a command without all that it needs, as in `ciruela mount commit`; with a host it is one to type. */
+const INCOMPLETE =
+  /required option|missing required|argument missing|^no server|^nothing to |^name the uploaded|^no directory/;
+
+/** Why its program refuses a command line; null where it takes it. */
+function refusalOf([program, ...written]: readonly string[]): string | null {
+  const end = written.findIndex((word) => REDIRECTION.test(word));
+  const words = (end < 0 ? written : written.slice(0, end)).map((word) => PLACEHOLDERS[word] ?? word);
+  if (program === "ciruela") {
+    const parsed = parseCommandLine(words, "1.2.3");
+    return parsed.ok ? null : parsed.detail;
+  }
+  const parsed = parseServerOptions(words, { version: "1.2.3", machineIdFile: "/dev/null" });
+  return parsed.kind === "stop" && parsed.exit === 64 ? parsed.text : null;
+}
+
+function linesOf(pages: readonly Page[]) {
+  return pages.flatMap(({ path, code }) =>
+    code.filter(isShell).flatMap(({ line, text, language }) =>
+      commandsOf(text)
+        .filter(({ words }) => words[0]?.startsWith("ciruela"))
+        .map(({ line: below, words }) => ({
+          place: `${path}:${line + below}`,
+          words,
+          isWhole: language !== null || words.some((word) => HOST.test(word)),
+        })),
+    ),
+  );
+}
+
+function refusedIn(pages: readonly Page[]): readonly string[] {
+  return linesOf(pages).flatMap(({ place, words, isWhole }) => {
+    const refusal = refusalOf(words);
+    const isSound = refusal === null || (!isWhole && INCOMPLETE.test(refusal));
+    return isSound ? [] : [`${place}: ${words.join(" ")}: ${refusal}`];
+  });
+}
+
+test("both programs take each of their lines in the manual", () => {
+  const pages = readPages();
+  expect(linesOf(pages).filter(({ isWhole }) => isWhole).length).toBeGreaterThan(40);
+  expect(refusedIn(pages)).toEqual([]);
+});
+
+test.each([
+  "ciruela sync --replace --canary 1,all ./build:/site/current node1",
+  "ciruela rollback -d /site node1",
+  "ciruela ls node1",
+  "ciruela sync --replace ./build:/site/current --deadline soon node1",
+  "ciruela-server --keep-replaced 1ms",
+])("a line with known options that its program refuses is found: %s", (line) => {
+  for (const text of [`\`${line}\``, `\`\`\`\n${line}\n\`\`\``])
+    expect(refusedIn([pageOf("a.md", text)])).toHaveLength(1);
+});
+
+test("a sentence may name a part of a command, and a block may not", () => {
+  expect(refusedIn([pageOf("a.md", "`ciruela rollback`")])).toEqual([]);
+  expect(refusedIn([pageOf("a.md", "```\nciruela rollback\n```")])).toHaveLength(1);
+});
