@@ -1,5 +1,8 @@
 # Alerts for the servers of a cluster. Add this file to rule_files of Prometheus.
-# The job in CiruelaServerDown is the job_name of scrape_configs.
+# The job in up{job="ciruela"} is the job_name of scrape_configs.
+#
+# One cause fires one alert: a rule is quiet while another one explains what it sees. Links lead to the page of the cluster,
+# which names the cause and the remedy.
 groups:
   - name: ciruela
     rules:
@@ -12,52 +15,98 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "Read its log: journalctl -u ciruela-server -n 20"
 
+      # Servers that hear no other one, though some of the others run.
+      - record: instance:ciruela_cut_off:bool
+        expr: >-
+          max by (job, instance) (ciruela_problems{kind="network"} > 0)
+          unless on (job, instance)
+          (ciruela_silent_peers <= on (job) group_left () count by (job) (up{job="ciruela"} == 0))
+
+      # Servers that have an alert for their absence, which all others notice.
+      - record: job:ciruela_absent_servers:count
+        expr: count by (job) (up{job="ciruela"} == 0 or instance:ciruela_cut_off:bool)
+
+      # Servers with a problem that stops their downloads.
+      - record: instance:ciruela_hindered:bool
+        expr: >-
+          max by (job, instance)
+          (ciruela_problems{kind=~"space|disk|frozen_disk|network|connections"} > 0)
+
       - alert: CiruelaProblem
-        expr: ciruela_problems > 0
+        # First the kinds of one server, then what may follow from those, then the kinds that many servers see of one cause.
+        expr: >-
+          ciruela_problems{kind!~"peer|network|download|removal|cleanup|key|connections|listing|machine_id|num_levels|upload_keys|hooks"} > 0
+          or (ciruela_problems{kind="network"} and on (job, instance) instance:ciruela_cut_off:bool)
+          or (ciruela_problems{kind=~"removal|cleanup"} > 0 unless on (job, instance) instance:ciruela_hindered:bool)
+          or (ciruela_problems{kind="download"} > 0
+            unless on (job, instance) (instance:ciruela_hindered:bool or ciruela_stalled_downloads > 0))
+          or count by (job, kind) (ciruela_problems{kind=~"connections|listing|machine_id|num_levels|upload_keys|hooks"} > 0)
+          or (count by (job, kind) (ciruela_problems{kind="key"} > 0) unless on (job) job:ciruela_absent_servers:count)
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has a problem of the kind {{ $labels.kind }}"
-          description: "http://{{ $labels.instance }}/status/ has the cause and the remedy."
+          summary: >-
+            {{ with $labels.instance }}{{ . }} has{{ else }}{{ $value }} of the servers {{ if eq $value 1.0 }}has{{ else }}have{{ end }}{{ end }}
+            a problem of the kind {{ $labels.kind }}
+          # The page of the alert's server, or of any server of the job.
+          description: &page >-
+            {{ $server := printf "up{job=%q, instance=%q} == 1" $labels.job $labels.instance -}}
+            {{ if not $labels.instance }}{{ $server = printf "up{job=%q} == 1" $labels.job }}{{ end -}}
+            {{ with query $server }}{{ $host := . | sortByLabel "instance" | first | label "instance" -}}
+            http{{ if query (printf "ciruela_closed{instance=%q} == 1" $host) }}s{{ end }}://{{ $host }}/{{ end }}
+            has the cause and the remedy.
 
       - alert: CiruelaPeerSilent
-        expr: ciruela_silent_peers > 0
+        # More servers are missed than other alerts name: Prometheus does not read them, or only some servers miss them.
+        expr: >-
+          max by (job) (
+            (ciruela_silent_peers > 0 or ciruela_problems{kind="peer"} > 0)
+            unless on (job, instance) ciruela_problems{kind="network"} > 0
+          ) > on (job) (job:ciruela_absent_servers:count or 0 * count by (job) (ciruela_silent_peers))
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not hear {{ $value }} of the listed servers"
-          description: "peers.silent of http://{{ $labels.instance }}/status/ names them."
+          summary: "Servers of {{ $labels.job }} miss {{ $value }} of their listed peers"
+          description: *page
 
       - alert: CiruelaServerBehind
-        # Servers with the same images have the same value.
+        # Servers with the same images have the same time. One that lacks a single path may have it, too.
         expr: >-
-          ciruela_last_change_timestamp_seconds
-          < on (job, directory) group_left ()
-          max by (job, directory) (ciruela_last_change_timestamp_seconds)
+          (
+            ciruela_paths_behind > 0
+            or ciruela_last_change_timestamp_seconds
+              < on (job, directory) group_left () max by (job, directory) (ciruela_last_change_timestamp_seconds)
+          ) unless on (job, instance) (
+            instance:ciruela_hindered:bool
+            or ciruela_problems{kind=~"download|hooks|upload_keys|num_levels|directory|images|clocks_of_peers"} > 0
+          )
         for: 30m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} lacks the newest image of {{ $labels.directory }}"
-          description: "http://{{ $labels.instance }}/status/ lists its problems, and /downloading/ what it fetches."
+          summary: "{{ $labels.instance }} lacks the newest version of a path in {{ $labels.directory }}"
+          description: *page
 
       - alert: CiruelaDownloadStalled
         # Each has got nothing for five minutes by then.
-        expr: ciruela_stalled_downloads > 0
+        expr: ciruela_stalled_downloads > 0 unless on (job, instance) instance:ciruela_hindered:bool
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} gets nothing of {{ $value }} images"
-          description: "The problems of http://{{ $labels.instance }}/status/ have the cause and the remedy."
+          description: *page
 
       - alert: CiruelaUnlistedServer
-        expr: increase(ciruela_refused_datagrams_total{reason="unlisted"}[10m]) > 0
+        expr: count by (job) (increase(ciruela_refused_datagrams_total{reason="unlisted"}[10m]) > 0)
         for: 10m
         labels:
           severity: info
         annotations:
-          summary: "{{ $labels.instance }} drops datagrams of a server that its peers.txt does not list"
-          description: "datagrams_refused.from of http://{{ $labels.instance }}/status/ has the address."
+          summary: "{{ $value }} of the servers of {{ $labels.job }} drop datagrams of a server that their peers.txt does not list"
+          description: >-
+            {{ $drops := printf "increase(ciruela_refused_datagrams_total{job=%q, reason='unlisted'}[10m]) > 0" $labels.job -}}
+            {{ with query $drops }}{{ $host := . | sortByLabel "instance" | first | label "instance" -}}
+            datagrams_refused.from of /status/ of {{ $host }} has the address.{{ end }}

@@ -5,9 +5,14 @@ import { parse } from "yaml";
 export const ALERTS = "packaging/prometheus/alerts.yml";
 export const DASHBOARD = "packaging/prometheus/dashboard.json";
 
-type Rule = { readonly alert: string; readonly expr: string };
+type Rule = { readonly alert?: string; readonly record?: string; readonly expr: string };
 
-export function alertRules(): readonly Rule[] {
+export function alertRules(): readonly (Rule & { readonly alert: string })[] {
+  return allRules().flatMap(({ alert, expr }) => (alert === undefined ? [] : [{ alert, expr }]));
+}
+
+/** Also those that record a value for the alerts. */
+export function allRules(): readonly Rule[] {
   const { groups } = parse(readFileSync(ALERTS, "utf8")) as {
     readonly groups: readonly { readonly rules: readonly Rule[] }[];
   };

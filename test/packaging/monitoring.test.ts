@@ -9,7 +9,7 @@ import { type Metric, metricsOf } from "../../kernel/status.ts";
 import { createRig } from "../kernel/rig.ts";
 import { codeIn, tableBelow } from "../reference.ts";
 import { CLUSTER } from "../rig/closed.ts";
-import { alertRules, dashboardExpressions } from "./expressions.ts";
+import { alertRules, allRules, dashboardExpressions } from "./expressions.ts";
 
 const METRICS: readonly Metric[] = [
   ...metricsOf(createRig().node),
@@ -19,7 +19,7 @@ const METRICS: readonly Metric[] = [
 /** Prometheus makes it for each server that it reads. */
 const OWN = ["up"];
 /** Words of the query language, and labels behind `by` or `on`, are no metrics. */
-const METRIC_NAME = /\b(?:ciruela|process|nodejs|go)_\w+|\bup\b/g;
+const METRIC_NAME = /\b(?:\w+:)?(?:ciruela|process|nodejs|go)_[\w:]+|\bup\b/g;
 
 test("metrics keep the rules of names", () => {
   for (const { name, type, help, samples } of METRICS) {
@@ -35,8 +35,12 @@ test("metrics keep the rules of names", () => {
 });
 
 test("alerts and panels name only metrics and labels that exist", () => {
-  const expressions = [...alertRules().map(({ expr }) => expr), ...dashboardExpressions()];
-  const names = new Set([...METRICS.map(({ name }) => name), ...OWN]);
+  const expressions = [...allRules().map(({ expr }) => expr), ...dashboardExpressions()];
+  const names = new Set([
+    ...METRICS.map(({ name }) => name),
+    ...OWN,
+    ...allRules().flatMap(({ record }) => record ?? []),
+  ]);
   const labels = new Set(["job", "instance", ...METRICS.flatMap(labelsOf)]);
   for (const expression of expressions) {
     const used = expression.match(METRIC_NAME) ?? [];
@@ -46,6 +50,21 @@ test("alerts and panels name only metrics and labels that exist", () => {
     for (const [, list = ""] of expression.matchAll(/\b(?:by|on) \(([^)]*)\)/g))
       for (const label of list.split(/, ?/)) expect([...labels]).toContain(label);
   }
+});
+
+test("rules name only kinds of problems that exist, and each kind can fire an alert", () => {
+  const kinds = METRICS.flatMap(({ samples }) => samples.flatMap(({ labels }) => labels["kind"] ?? []));
+  const kindsIn = (text: string, operator: string): readonly string[] =>
+    [...text.matchAll(new RegExp(`kind${operator}"([^"]*)"`, "g"))].flatMap(([, list = ""]) =>
+      list.split("|"),
+    );
+  const all = allRules()
+    .map(({ expr }) => expr)
+    .join();
+  expect(kindsIn(all, "(?:=~?|!~)").filter((kind) => !kinds.includes(kind))).toEqual([]);
+  const { expr = "" } = alertRules().find(({ alert }) => alert === "CiruelaProblem") ?? {};
+  const apart = kindsIn(expr, "!~");
+  expect(apart.filter((kind) => !kindsIn(expr, "=~?").includes(kind))).toEqual(["peer"]); // CiruelaPeerSilent has it
 });
 
 function labelsOf({ samples }: Metric): readonly string[] {
