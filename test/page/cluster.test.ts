@@ -1,8 +1,12 @@
 import { expect, test } from "vitest";
-import { serversOf } from "../../adapters/page/browser/answers.ts";
+import { changesOf, serversOf } from "../../adapters/page/browser/answers.ts";
 import { createCluster } from "../../adapters/page/browser/cluster.ts";
+import { linkTo, urlOf } from "../../adapters/page/browser/place.ts";
+import { recentOf } from "../../adapters/page/browser/recent.ts";
+import { spreadWords } from "../../adapters/page/browser/spread.ts";
+import { summaryOf } from "../../adapters/page/browser/summary.ts";
 import { troublesOf } from "../../adapters/page/browser/trouble.ts";
-import { holdWords } from "../../adapters/page/browser/words.ts";
+import { fullTimeOf, holdWords, refusalWords, withLocalTimes } from "../../adapters/page/browser/words.ts";
 
 const PATH = "/site/x";
 const overview = (more: object) => ({
@@ -64,4 +68,166 @@ test("a server with an IPv4 and an IPv6 address is one, and so is one that answe
   expect(troublesOf(cluster.servers)).toMatchObject([
     { about: "no answer", what: expect.stringMatching(/^is heard over UDP, and does not answer over TCP/) },
   ]);
+});
+
+const dayOf = (day: number): string => `2026-01-0${day}T00:00:00.000Z`;
+const version = (day: number) => ({ image: `v${day}`, timestamp: dayOf(day) });
+const shows = (day: number) => ({ paths: { [PATH]: version(day) } });
+const gets = (day: number, timestamp: string | null = dayOf(day)) => ({
+  running: [{ path: PATH, image_id: `v${day}`, timestamp }],
+});
+
+/** The first one is the server of the page; a text is the state of a server that has told nothing. */
+function clusterOf(self: object, ...others: readonly (object | string)[]) {
+  const cluster = createCluster();
+  const servers = others.map((each, at) => {
+    const told =
+      typeof each === "string"
+        ? { state: each }
+        : { state: "answers", page: overview({ run: `r${at}`, ...each }) };
+    return { address: `10.0.0.${at + 2}:1`, name: `n${at + 2}`, heard: at, ...told };
+  });
+  cluster.take(serversOf({ now: 100, self: overview({ hostname: "n1", ...self }), servers }));
+  return cluster;
+}
+
+test.each([
+  [
+    "a server is stuck with a replaced version",
+    [shows(3), shows(3), { ...shows(1), ...gets(2) }],
+    "v3 on 2 of 3",
+  ],
+  ["the server of the page is stuck", [{ ...shows(1), ...gets(2) }, shows(3)], "v3 on 1 of 2"],
+  [
+    "a stuck server of an earlier release tells no time",
+    [shows(3), { ...shows(1), ...gets(2, null) }],
+    "v3 on 1 of 2",
+  ],
+  ["a new one has begun to travel", [shows(1), { ...shows(1), ...gets(2) }], "v2 on 0 of 2"],
+  [
+    "two travel",
+    [
+      { ...shows(1), ...gets(2) },
+      { ...shows(1), ...gets(3) },
+    ],
+    "v3 on 0 of 2",
+  ],
+  [
+    "a check has refused the one that travels",
+    [
+      { ...shows(1), refused: { [PATH]: version(2) } },
+      { ...shows(1), ...gets(2) },
+    ],
+    "v1 on 2 of 2",
+  ],
+  [
+    "a refused image was signed again",
+    [
+      { ...shows(1), refused: { [PATH]: version(2) } },
+      { ...shows(1), ...gets(2, dayOf(3)) },
+    ],
+    "v2 on 0 of 2",
+  ],
+  [
+    "one check has refused what another server shows",
+    [{ ...shows(1), refused: { [PATH]: version(2) } }, shows(2)],
+    "v2 on 1 of 2",
+  ],
+  ["servers were not asked for the path", [shows(1), {}, "unasked"], "v1 on 1, 2 not asked yet"],
+  ["a server of 0.6.12 does not tell", [shows(1), { run: undefined }], "v1 on 1 of 1, 1 unknown"],
+] as const)("the newest version is the last signed one: %s", (_, [self, ...others], expected) => {
+  const found = clusterOf(self, ...others).spreadOf(PATH);
+  expect(`${found.image} ${spreadWords(found)}`).toBe(expected);
+});
+
+test("a version has its own signed time, and a refusal is named until a newer version comes", () => {
+  const refusing = { ...shows(1), refused: { [PATH]: version(2) } };
+  const before = clusterOf(refusing, shows(1)).spreadOf(PATH);
+  expect([before.signed, refusalWords(before)]).toEqual([
+    Date.parse(dayOf(1)),
+    "the check of n1 has refused v2",
+  ]);
+  const after = clusterOf(refusing, { ...shows(1), ...gets(3) }).spreadOf(PATH);
+  expect([after.signed, refusalWords(after)]).toEqual([Date.parse(dayOf(3)), ""]);
+});
+
+const has = (...abouts: readonly string[]) => ({ problems: abouts.map((about) => ({ about, what: "so" })) });
+const rowsOf = ({ servers }: ReturnType<typeof clusterOf>) =>
+  troublesOf(servers).map((each) => `${each.servers.map(({ name }) => name).join()} ${each.about}`);
+
+test("a cause stands before what follows from it, and a server that hears no other is one row", () => {
+  const cluster = clusterOf(
+    has("peer 10.0.0.2:1", "download /site/x", "space in /srv"),
+    has("peer 10.0.0.1:1", "peer 10.0.0.3:1", "network"),
+    has("peer 10.0.0.2:1", "peer 10.0.0.4:1"),
+    "silent",
+  );
+  expect(rowsOf(cluster)).toEqual(["n2 network", "n4 no answer", "n1 space in /srv", "n1 download /site/x"]);
+  const many = clusterOf(has("clock"), "silent", "silent", "silent", "silent");
+  expect(rowsOf(many)).toEqual(["n2,n3,n4,n5 no answer", "n1 clock"]);
+});
+
+test("a problem of several servers lasts since the first one had it", () => {
+  const since = (day: number) => ({ problems: [{ about: "clock", what: "so", since: dayOf(day) }] });
+  expect(troublesOf(clusterOf(since(3), since(2), has("clock")).servers)).toMatchObject([
+    { since: Date.parse(dayOf(2)) },
+  ]);
+});
+
+test("a server whose packets still come is not to be started", () => {
+  const cluster = clusterOf({}, "silent");
+  const adviceAt = (now: number, heard: number) => {
+    cluster.take(serversOf({ now, self: overview({}), heard: { "10.0.0.2:1": heard } }));
+    return troublesOf(cluster.servers)[0]?.what;
+  };
+  expect(adviceAt(1_000, 50)).toContain("start it");
+  expect(adviceAt(2_000, 1_900)).not.toContain("start it");
+  expect(adviceAt(99_000, 1_900)).toContain("start it");
+});
+
+test("all is well only by a present answer", () => {
+  const { servers } = clusterOf({});
+  expect([summaryOf([], false), summaryOf([], true)]).toEqual(["no answer yet", "no answer yet"]);
+  expect([summaryOf(servers, false), summaryOf(servers, true)]).toEqual([
+    "1 server \u00b7 all well",
+    "1 server \u00b7 out of date",
+  ]);
+});
+
+test.each([
+  ["https://10.0.0.1:24783/", "https://10.0.0.1:24783/servers/", "https://10.0.0.2:24783/"],
+  ["https://a:token@n1:24783/#paths", "https://n1:24783/servers/", "https://10.0.0.2:24783/"],
+  ["http://proxy:24783/ciruela/", "http://proxy:24783/ciruela/servers/", null],
+  ["https://proxy/ciruela", "https://proxy/ciruela/servers/", null],
+  ["https://proxy/", "https://proxy/servers/", null],
+  ["http://localhost:24783/", "http://localhost:24783/servers/", null],
+])("the page at %s asks %s, and links to %s", (place, asked, link) => {
+  expect([urlOf(new URL(place), "/servers/"), linkTo(new URL(place), "10.0.0.2:24783")]).toEqual([
+    asked,
+    link,
+  ]);
+});
+
+test("times in problems are written like all others, and paths stay", () => {
+  const text = withLocalTimes(`/backup/${dayOf(1)} (last heard ${dayOf(2)})`);
+  expect(text).toBe(`/backup/${dayOf(1)} (last heard ${fullTimeOf(Date.parse(dayOf(2)))})`);
+});
+
+test("the changes of a period are counted by path, the last one first", () => {
+  const rows = [
+    [9, "/a", "given_up"],
+    [8, "/b", "removed"],
+    [7, "/a", "stored"],
+    [6, "/a", "stored"],
+    [4, "/c", "stored"],
+  ];
+  const changes = changesOf({ changes: rows.map(([at, path, what]) => ({ at, path, what })) }, "");
+  expect(recentOf(changes, 5)).toMatchObject({
+    words: "2 paths: 2 new versions, 1 removal, 1 download given up",
+    paths: [
+      { last: { at: 9, path: "/a" }, words: "2 new versions, 1 download given up" },
+      { last: { at: 8, path: "/b" }, words: "1 removal" },
+    ],
+  });
+  expect(recentOf(changes, 10)).toEqual({ words: "no changes", paths: [] });
 });

@@ -4,6 +4,10 @@ import { type Browser, chromium } from "playwright-core";
 
 const USUAL = ["/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
 
+/** Chromium asks hosts of its maker by itself: so only names of examples have an address, that of the loopback. */
+const NO_OTHER_HOSTS =
+  "--host-resolver-rules=MAP *.example.org 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE localhost";
+
 export async function launchChromium(): Promise<Browser> {
   const named = process.env["CHROMIUM"];
   const path = named ?? USUAL.find((each) => existsSync(each));
@@ -13,5 +17,8 @@ export async function launchChromium(): Promise<Browser> {
     );
   }
   // Root has no sandbox of Chromium's; the page is a file that was just written.
-  return await chromium.launch({ executablePath: path, args: ["--no-sandbox"] });
+  return await chromium.launch({
+    executablePath: path,
+    args: ["--no-sandbox", "--disable-quic", NO_OTHER_HOSTS],
+  });
 }

@@ -121,6 +121,7 @@ test("an upload is followed, and the killed server, the full disk and the key ar
     const row = page.locator(".rows-changes .row", { hasText: "/site/current" });
     await expect.poll(() => row.locator(".signer").textContent()).toBe(COMMENT);
     await expect.poll(() => page.locator(".rows-changes .name").first().textContent(), SOON).toBe(MARKUP);
+    expect(await textOf(page, "#recent h2")).toBe("2 paths: 2 new versions");
     await row.click();
     await expect.poll(() => textOf(page, "dialog"), SOON).toContain("No answern4");
     expect(await textOf(page, "dialog .signer")).toContain(COMMENT);

@@ -2,10 +2,12 @@
 import { type Contact, isContact } from "../../../kernel/contact.ts";
 
 export type Version = { readonly image: string; readonly signed: number | null };
-export type Problem = { readonly about: string; readonly what: string };
+export type Problem = { readonly about: string; readonly what: string; readonly since: number | null };
 export type Running = {
   readonly path: string;
   readonly image: string;
+  /** Null of earlier releases. */
+  readonly signed: number | null;
   /** Part of what is new to that server, from 0 to 1. */
   readonly share: number;
   readonly isStalled: boolean;
@@ -29,12 +31,16 @@ export type Overview = {
   /** The number of its last change; null of a server that keeps none. */
   readonly lastChange: number | null;
   readonly directories: readonly string[];
+  /** How many images it fetches: `running` has the first of them. */
+  readonly downloads: number;
   readonly running: readonly Running[];
   readonly problems: readonly Problem[];
   /** By address what is wrong with the way from that server to another one. */
   readonly contacts: ReadonlyMap<string, Contact>;
   /** Of the paths that were asked for; null: there is none here. */
   readonly paths: ReadonlyMap<string, Version | null>;
+  /** Of those paths the newer versions that its check has refused. */
+  readonly refused: ReadonlyMap<string, Version>;
 };
 
 export type ServerState = "unasked" | "answers" | "silent" | "self";
@@ -102,6 +108,7 @@ function runningOf(value: unknown): Running {
   return {
     path: textOf(path),
     image: textOf(image),
+    signed: timeOf(members["timestamp"]),
     share: Math.min(1, Math.max(0, share)),
     isStalled: stalled === true,
     isChecked: members["is_checked"] === true,
@@ -123,10 +130,11 @@ function overviewOf(value: unknown): Overview | null {
     images: numberOf(page["images"]),
     lastChange: numberOf(page["last_change"]),
     directories: listOf(page["directories"]).map(textOf),
+    downloads: numberOf(page["downloads"]) ?? 0,
     running: listOf(page["running"]).map(runningOf),
     problems: listOf(page["problems"]).map((each) => {
-      const { about, what } = membersOf(each);
-      return { about: textOf(about), what: textOf(what) };
+      const { about, what, since } = membersOf(each);
+      return { about: textOf(about), what: textOf(what), since: timeOf(since) };
     }),
     contacts: new Map(
       Object.entries(membersOf(membersOf(page["peers"])["contacts"])).flatMap(([address, each]) =>
@@ -134,6 +142,7 @@ function overviewOf(value: unknown): Overview | null {
       ),
     ),
     paths: new Map(Object.entries(membersOf(page["paths"])).map(([path, each]) => [path, versionOf(each)])),
+    refused: new Map(pathsOf(page["refused"])),
   };
 }
 

@@ -1,7 +1,9 @@
 /** What the page knows of the cluster. It grows by answers, and forgets what servers do not tell any more. */
 import type { Contact } from "../../../kernel/contact.ts";
+import { causesFirst } from "../../../kernel/echoes.ts";
 import { unmetServers } from "../../../kernel/shared-name.ts";
-import type { Change, Overview, Problem, Running, ServersAnswer, Told, Version } from "./answers.ts";
+import type { Change, Overview, Problem, ServersAnswer, Told, Version } from "./answers.ts";
+import { type Spread, spreadOf } from "./spread.ts";
 
 export type Server = {
   /** Empty for this server, as long as it has not heard itself. */
@@ -14,24 +16,8 @@ export type Server = {
   readonly overview: Overview | null;
   /** Of one that is silent, what the server of this page has found out. */
   readonly contact: Contact;
-  /** Its own, and none that only say that another one is silent: that server says it here. */
+  /** Its own, causes first. None only says that a silent or cut-off server is not heard: that server's row says it. */
   readonly problems: readonly Problem[];
-};
-
-export type Spread = {
-  readonly path: string;
-  /** The newest version that any server has or fetches. */
-  readonly image: string;
-  readonly signed: number | null;
-  readonly holders: readonly Server[];
-  /** Servers that fetch it, and how much of it they have. */
-  readonly fetching: readonly (readonly [server: Server, share: number])[];
-  /** Why a server that has all of it does not show it. */
-  readonly hold: Running | null;
-  /** Servers of the directory with another version or none. */
-  readonly lacking: readonly Server[];
-  /** Servers that have not told it yet. */
-  readonly unknown: number;
 };
 
 /** `source`: the address of the server that has told it, as of changes. */
@@ -47,6 +33,8 @@ export type Source = {
 
 const CHANGES_MAX = 10_000;
 const SOURCES_MAX = 4;
+/** So long a packet shows that its server runs. */
+const HEARD_MS = 30_000;
 /** As people count: n2 before n10. */
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 
@@ -69,6 +57,8 @@ export type Cluster = {
 
 export function createCluster(): Cluster {
   const told = new Map<string, Told>();
+  /** By address, when the page has learnt that a server does not answer. */
+  const silentSince = new Map<string, number>();
   /** Until the next answer. */
   const spreads = new Map<string, Spread>();
   let epoch = "";
@@ -81,19 +71,23 @@ export function createCluster(): Cluster {
     take(answer: ServersAnswer): void {
       if (answer.epoch !== epoch) told.clear();
       epoch = answer.epoch;
-      for (const each of answer.servers) told.set(each.address, each);
+      for (const each of answer.servers) {
+        told.set(each.address, each);
+        if (each.state !== "silent") silentSince.delete(each.address);
+        else if (!silentSince.has(each.address)) silentSince.set(each.address, answer.now);
+      }
       for (const [address, heard] of answer.heard) {
         const known = told.get(address);
         if (known !== undefined) told.set(address, { ...known, heard });
       }
       cluster.self = answer.self;
       spreads.clear();
-      cluster.servers = sorted(withProblems(serversOf(told, answer)));
+      cluster.servers = sorted(withProblems(serversOf(told, answer, silentSince)));
     },
     takePaths({ address, directories }: Source, found: readonly (readonly [string, Version])[]): void {
       for (const [path, version] of found)
         if (isOf(directories, path)) cluster.paths.set(path, { ...version, source: address });
-      cluster.revision += 1;
+      revised();
     },
     takeChanges({ address, directories }: Source, found: readonly Change[]): void {
       const before = cluster.changes.filter(({ source }) => source === address);
@@ -109,12 +103,12 @@ export function createCluster(): Cluster {
       cluster.changes = [...cluster.changes, ...fresh]
         .sort((a, b) => b.at - a.at || b.number - a.number)
         .slice(0, CHANGES_MAX);
-      cluster.revision += 1;
+      revised();
     },
     forget({ address }: Source): void {
       for (const [path, { source }] of cluster.paths) if (source === address) cluster.paths.delete(path);
       cluster.changes = cluster.changes.filter(({ source }) => source !== address);
-      cluster.revision += 1;
+      revised();
     },
     sources(): readonly Source[] {
       const own = cluster.self;
@@ -125,11 +119,15 @@ export function createCluster(): Cluster {
       ];
     },
     spreadOf(path: string): Spread {
-      const known = spreads.get(path) ?? spreadOf(cluster.servers, path);
+      const known = spreads.get(path) ?? spreadOf(cluster.servers, path, cluster.paths.get(path) ?? null);
       spreads.set(path, known);
       return known;
     },
   };
+  function revised(): void {
+    cluster.revision += 1;
+    spreads.clear();
+  }
   return cluster;
 }
 
@@ -159,7 +157,13 @@ function otherSources(servers: readonly Server[], own: Overview): readonly Sourc
 function serversOf(
   told: ReadonlyMap<string, Told>,
   { self, now }: ServersAnswer,
+  silentSince: ReadonlyMap<string, number>,
 ): readonly Omit<Server, "problems">[] {
+  /** Until the server of this page has found the cause: a server whose packets still come needs no start. */
+  const guess = (address: string, heard: number | null): Contact =>
+    heard !== null && heard > (silentSince.get(address) ?? now) && now - heard < HEARD_MS
+      ? "slow"
+      : "unreachable";
   const own = [...told.values()].find(({ state }) => state === "self");
   const others = onceEach([...told.values()]).filter(({ state }) => state !== "self");
   return [
@@ -179,7 +183,7 @@ function serversOf(
       isSelf: false,
       heard,
       overview,
-      contact: self.contacts.get(address) ?? ("unreachable" as const),
+      contact: self.contacts.get(address) ?? guess(address, heard),
     })),
   ];
 }
@@ -200,16 +204,22 @@ function onceEach(all: readonly Told[]): readonly Told[] {
 }
 
 function withProblems(servers: readonly Omit<Server, "problems">[]): readonly Server[] {
-  const silent = new Set(
-    servers.filter(({ state }) => state === "silent").map(({ address }) => `peer ${address}`),
+  const isDeaf = ({ state, overview }: Omit<Server, "problems">): boolean =>
+    state !== "silent" && overview?.problems.some(({ about }) => about === "network") === true;
+  const explained = new Set(
+    servers.filter((each) => each.state === "silent" || isDeaf(each)).map(({ address }) => `peer ${address}`),
   );
   return servers.map((server) => {
     // What a silent server told last may be solved, and it fetches nothing.
-    const isSilent = server.state === "silent";
-    const overview =
-      isSilent && server.overview !== null ? { ...server.overview, running: [] } : server.overview;
-    const problems = isSilent ? [] : (overview?.problems ?? []);
-    return { ...server, overview, problems: problems.filter(({ about }) => !silent.has(about)) };
+    if (server.state === "silent") {
+      const overview = server.overview && { ...server.overview, downloads: 0, running: [] };
+      return { ...server, overview, problems: [] };
+    }
+    const missesAll = isDeaf(server);
+    const problems = (server.overview?.problems ?? []).filter(
+      ({ about }) => !explained.has(about) && !(missesAll && about.startsWith("peer ")),
+    );
+    return { ...server, problems: causesFirst(problems) };
   });
 }
 
@@ -221,38 +231,4 @@ function sorted(servers: readonly Server[]): readonly Server[] {
 function rankOf({ state, problems }: Server): number {
   if (state === "silent") return 0;
   return problems.length > 0 ? 1 : 2;
-}
-
-function spreadOf(servers: readonly Server[], path: string): Spread {
-  const directory = path.split("/")[1] ?? "";
-  let newest: Version | null = null;
-  let coming: string | null = null;
-  for (const { overview } of servers) {
-    const version = overview?.paths.get(path) ?? null;
-    if (version !== null && (newest === null || (version.signed ?? 0) > (newest.signed ?? 0)))
-      newest = version;
-    coming ??= overview?.running.find((each) => each.path === path)?.image ?? null;
-  }
-  // What is being fetched replaces what is there, and is the newest by that.
-  const image = coming ?? newest?.image ?? "";
-  const holders: Server[] = [];
-  const fetching: (readonly [Server, number])[] = [];
-  let hold: Running | null = null;
-  const lacking: Server[] = [];
-  let unknown = 0;
-  for (const server of servers) {
-    const { overview, state } = server;
-    const isConcerned =
-      overview === null || overview.directories.length === 0 || overview.directories.includes(directory);
-    if (!isConcerned) continue;
-    const running = overview?.running.find((each) => each.path === path && each.image === image);
-    if (running !== undefined && (running.waitsFor.length > 0 || running.isChecked)) hold ??= running;
-    if (image !== "" && overview?.paths.get(path)?.image === image) holders.push(server);
-    else if (running !== undefined) fetching.push([server, running.share]);
-    // A silent server has it only if it has said so.
-    else if (state === "silent" || overview?.paths.has(path) === true) lacking.push(server);
-    else unknown += 1;
-  }
-  const signed = newest?.image === image ? newest.signed : null;
-  return { path, image, signed, holders, fetching, hold, lacking, unknown };
 }

@@ -1,8 +1,20 @@
 /** What is known of one server or one path, in a dialog over the page; it follows like the rest. */
 import type { Cluster, Server } from "./cluster.ts";
 import { fill, h } from "./dom.ts";
-import { signerOf, sourceOf, spreadBar, spreadWords, stateOf } from "./views.ts";
-import { ago, counted, fullTimeOf, holdWords, percent, shortImage, timeOf } from "./words.ts";
+import { linkTo } from "./place.ts";
+import { spreadWords } from "./spread.ts";
+import { signerOf, sourceOf, spreadBar, stateOf } from "./views.ts";
+import {
+  ago,
+  counted,
+  fullTimeOf,
+  holdWords,
+  percent,
+  refusalWords,
+  shortImage,
+  timeOf,
+  withLocalTimes,
+} from "./words.ts";
 
 const NAMES_MAX = 100;
 const CHANGES_MAX = 50;
@@ -74,13 +86,12 @@ function serverParts(cluster: Cluster, address: string, now: number): readonly H
   if (server === null) return [h("p", {}, "This server is not in the peer list any more.")];
   const { overview, heard, state, problems } = server;
   const running = overview?.running ?? [];
+  const unheard = state === "silent" ? "not since the server of this page started" : "";
+  const href = linkTo(location, address);
   return [
     facts([
       ["State", stateOf(server)],
-      [
-        "Last heard",
-        state === "unasked" ? "" : `${ago(heard, now)} ${heard === null ? "" : `(${fullTimeOf(heard)})`}`,
-      ],
+      ["Last heard", heard === null ? unheard : `${ago(heard, now)} (${fullTimeOf(heard)})`],
       ["Address", address],
       ["Version", overview?.version ?? ""],
       ["Machine id", overview?.machine ?? ""],
@@ -90,7 +101,15 @@ function serverParts(cluster: Cluster, address: string, now: number): readonly H
     ]),
     ...listed(
       "Problems",
-      problems.map(({ about, what }) => h("li", { class: "warn" }, h("b", {}, about), h("span", {}, what))),
+      problems.map(({ about, what, since }) =>
+        h(
+          "li",
+          { class: "warn" },
+          h("b", {}, about),
+          since === null ? null : h("span", { class: "quiet" }, `since ${fullTimeOf(since)}`),
+          h("span", {}, withLocalTimes(what)),
+        ),
+      ),
     ),
     ...listed(
       "Fetches",
@@ -100,9 +119,9 @@ function serverParts(cluster: Cluster, address: string, now: number): readonly H
         return h("li", {}, h("b", {}, path), h("span", {}, words.filter((text) => text !== "").join(", ")));
       }),
     ),
-    ...(address === ""
+    ...(href === null
       ? []
-      : [h("p", {}, h("a", { href: `//${address}/`, rel: "noreferrer" }, "Open the page of this server"))]),
+      : [h("p", {}, h("a", { href, rel: "noreferrer" }, "Open the page of this server"))]),
   ];
 }
 
@@ -112,7 +131,6 @@ function listed(title: string, items: readonly HTMLElement[]): readonly HTMLElem
 
 function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
   const spread = cluster.spreadOf(path);
-  const version = cluster.paths.get(path);
   const groups = new Map<string, string[]>();
   for (const server of spread.lacking) {
     const other = server.overview?.paths.get(path)?.image;
@@ -127,14 +145,16 @@ function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
   const changes = cluster.changes.filter((each) => each.path === path).slice(0, CHANGES_MAX);
   return [
     facts([
-      ["Image", spread.image === "" ? (version?.image ?? "") : spread.image],
-      ["Signed", fullTimeOf(spread.signed ?? version?.signed ?? null)],
+      ["Image", spread.image],
+      ["Signed", fullTimeOf(spread.signed)],
       ["Servers", spreadWords(spread)],
       ["Have it", namesOf(spread.holders.map(({ name }) => name))],
       ["Fetch it", namesOf(spread.fetching.map(([{ name }, share]) => `${name} ${percent(share)}`))],
       ["Release", holdWords(spread.hold)],
       ...Array.from(groups, ([words, names]) => [words, namesOf(names)] as const),
-      ["Not asked yet", spread.unknown === 0 ? "" : counted(spread.unknown, "server")],
+      ["Refused", refusalWords(spread)],
+      ["Not asked yet", spread.unasked.length === 0 ? "" : counted(spread.unasked.length, "server")],
+      ["Too old to tell", namesOf(spread.untold.map(({ name }) => name))],
     ]),
     spreadBar(spread),
     ...listed(

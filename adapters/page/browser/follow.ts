@@ -1,6 +1,7 @@
 /** Follows the cluster: asks the server of this page, as often as it allows, while the page is shown. */
 import { changesOf, isLater, pathsOf, serversOf } from "./answers.ts";
 import type { Cluster, Source } from "./cluster.ts";
+import { urlOf } from "./place.ts";
 
 /** What the page shows just now: of that the newest is wanted. */
 export type Wanted = { readonly sees: readonly string[]; readonly paths: readonly string[] };
@@ -8,6 +9,8 @@ export type Wanted = { readonly sees: readonly string[]; readonly paths: readonl
 export type Following = {
   /** Since when the server of this page does not answer; null while it does. */
   readonly lostSince: number | null;
+  /** The HTTP status with which it, or a proxy, has refused last; null where nothing has answered. */
+  readonly lostStatus: number | null;
   readonly answeredAt: number | null;
   /** How far the clock of the server is ahead of the browser's. */
   readonly aheadMs: number;
@@ -28,8 +31,11 @@ const LATER_MAX = 30;
 const QUERY_CHARACTERS_MAX = 6_000;
 
 async function ask(path: string): Promise<unknown> {
-  const answer = await fetch(path, { signal: AbortSignal.timeout(ANSWER_MS), cache: "no-store" });
-  if (!answer.ok) throw new Error(`${path}: ${answer.status}`);
+  const answer = await fetch(urlOf(location, path), {
+    signal: AbortSignal.timeout(ANSWER_MS),
+    cache: "no-store",
+  });
+  if (!answer.ok) throw new Error(`${path}: ${answer.status}`, { cause: answer.status });
   return await answer.json();
 }
 
@@ -49,7 +55,12 @@ type Reading = { last: number | null; hasAll: boolean; isBusy: boolean };
 
 export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => void): Following {
   const viewer = Math.random().toString(36).slice(2, 12);
-  const state = { lostSince: null as number | null, answeredAt: null as number | null, aheadMs: 0 };
+  const state = {
+    lostSince: null as number | null,
+    lostStatus: null as number | null,
+    answeredAt: null as number | null,
+    aheadMs: 0,
+  };
   const readings = new Map<string, Reading>();
   let epoch = "";
   let number = -1;
@@ -67,6 +78,8 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
     state.aheadMs = answer.now - Date.now();
     state.answeredAt = Date.now();
     state.lostSince = null;
+    // A load balancer has chosen another server, which numbers its changes differently.
+    if (answer.self.machine !== cluster.self?.machine) readings.clear();
     cluster.take(answer);
     changed();
     const [own, ...others] = cluster.sources();
@@ -131,8 +144,9 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
       let wait = FAILED_MS;
       try {
         wait = await turn();
-      } catch {
+      } catch (error) {
         state.lostSince ??= Date.now();
+        state.lostStatus = error instanceof Error && typeof error.cause === "number" ? error.cause : null;
         changed();
       }
       await pause(wait);
@@ -152,7 +166,7 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
             cluster.takeChanges(source, changesOf(page, source.address));
             changed();
           },
-          () => (reading.hasAll = false),
+          () => setTimeout(() => (reading.hasAll = false), FAILED_MS),
         );
       }
     },

@@ -1,10 +1,25 @@
 /** The part of the page that is always there: the cluster in a line, what needs an operator, and what is on its way. */
-import type { Cluster, Server, Spread } from "./cluster.ts";
+import type { Cluster, Server } from "./cluster.ts";
 import { fill, h } from "./dom.ts";
 import type { Following } from "./follow.ts";
+import { linkTo } from "./place.ts";
+import { type Spread, spreadWords } from "./spread.ts";
+import { summaryOf } from "./summary.ts";
 import { troublesOf } from "./trouble.ts";
-import { spreadBar, spreadWords } from "./views.ts";
-import { ago, counted, holdWords, percent, shortImage, timeOf } from "./words.ts";
+import { spreadBar } from "./views.ts";
+import {
+  counted,
+  fewNames,
+  heardWords,
+  holdWords,
+  percent,
+  refusalWords,
+  shortImage,
+  sinceWords,
+  timeOf,
+  withLocalTimes,
+  zonedTimeOf,
+} from "./words.ts";
 
 const TROUBLES_SHOWN = 6;
 const SPREADS_MAX = 8;
@@ -24,26 +39,21 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
   const drawn = { troubles: "", ways: "" };
 
   function drawSummary(now: number): void {
-    const { servers } = cluster;
-    const silent = servers.filter((each) => each.state === "silent").length;
-    const unasked = servers.filter((each) => each.state === "unasked").length;
-    const ill = servers.filter((each) => each.problems.length > 0).length;
-    const parts = [
-      counted(servers.length, "server"),
-      silent > 0 ? `${silent} without an answer` : "",
-      ill > 0 ? `${ill} with problems` : "",
-      unasked > 0 ? `${unasked} not asked yet` : "",
-      silent + ill + unasked === 0 ? "all well" : "",
-    ];
-    fill(summary, parts.filter((part) => part !== "").join(" \u00b7 "));
-    const { lostSince, answeredAt, aheadMs } = following();
+    const { lostSince, lostStatus, answeredAt, aheadMs } = following();
     const isLost = lostSince !== null;
+    fill(summary, summaryOf(cluster.servers, isLost));
     state.classList.toggle("lost", isLost);
     const of = cluster.self?.hostname ?? location.host;
-    const links = isLost ? linksTo(servers) : [];
-    const words = isLost
-      ? `${of} has not answered since ${timeOf(lostSince + aheadMs)}. This is what it said ${ago(answeredAt, now - aheadMs)}. Open another server: `
-      : `seen from ${of}, ${timeOf(now)}`;
+    const links = isLost ? linksTo(cluster.servers) : [];
+    const status = lostStatus === null ? "" : ` (HTTP status ${lostStatus})`;
+    const sentences = isLost
+      ? [
+          `${of} has not answered since ${zonedTimeOf(lostSince + aheadMs)}${status}.`,
+          answeredAt === null ? "" : `The page shows its answer of ${timeOf(answeredAt + aheadMs)}.`,
+          links.length === 0 ? "" : "Open another server: ",
+        ]
+      : [`seen from ${of}, ${zonedTimeOf(now)}`];
+    const words = sentences.filter((each) => each !== "").join(" ");
     if (state.dataset["text"] === words) return;
     state.dataset["text"] = words;
     fill(state, words, ...links);
@@ -53,20 +63,17 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
     const all = troublesOf(cluster.servers);
     troubles.hidden = all.length === 0;
     const shown = isOpen ? all.slice(0, 200) : all.slice(0, TROUBLES_SHOWN);
-    const rows = shown.map(({ servers, tone, about, what }) => {
-      const [first] = servers;
-      const names =
-        servers.length > 3
-          ? `${first?.name} and ${servers.length - 1} others`
-          : servers.map(({ name }) => name).join(", ");
-      const since = first?.state === "silent" ? `no answer; last heard ${ago(first.heard, now)}` : about;
-      return { first, tone, names, since, what };
+    const rows = shown.map(({ servers, tone, about, what, since }) => {
+      const when = tone === "bad" ? heardWords(since, now) : sinceWords(since, now);
+      return { first: servers[0], tone, names: fewNames(servers), about, when, what: withLocalTimes(what) };
     });
     const text = JSON.stringify([
       all.length,
       isOpen,
-      rows.map(({ names, since, what }) => [names, since, what]),
+      rows.map(({ names, about, what }) => [names, about, what]),
     ]);
+    // Times change every second; buttons stay, and keep the focus.
+    for (const [at, each] of troubles.querySelectorAll(".since").entries()) fill(each, rows[at]?.when ?? "");
     if (drawn.troubles === text) return;
     drawn.troubles = text;
     const more = all.length > TROUBLES_SHOWN;
@@ -76,7 +83,7 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
       h(
         "ul",
         {},
-        ...rows.map(({ first, tone, names, since, what }) =>
+        ...rows.map(({ first, tone, names, about, when, what }) =>
           h(
             "li",
             { class: tone },
@@ -85,7 +92,7 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
               { type: "button", class: "link", onclick: () => first !== undefined && open.server(first) },
               names,
             ),
-            h("b", {}, since),
+            h("div", {}, h("b", {}, about), h("div", { class: "since quiet" }, when)),
             h("span", {}, what),
           ),
         ),
@@ -106,17 +113,23 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
   }
 
   function drawWays(now: number): void {
-    const paths = pathsOnTheirWay(cluster, now).slice(0, SPREADS_MAX);
-    const spreads = paths.map((path) => cluster.spreadOf(path)).filter(({ image }) => image !== "");
+    const paths = pathsOnTheirWay(cluster, now);
+    const spreads = paths
+      .slice(0, SPREADS_MAX)
+      .map((path) => cluster.spreadOf(path))
+      .filter(({ image, refusal }) => image !== "" || refusal !== null);
     ways.hidden = spreads.length === 0;
-    const text = JSON.stringify(spreads.map(wayText));
+    const coming = countOnTheirWay(cluster.servers);
+    const text = JSON.stringify([coming, spreads.map(wayText)]);
     if (drawn.ways === text) return;
     drawn.ways = text;
-    const isOver = spreads.every(({ fetching }) => fetching.length === 0);
     fill(
       ways,
-      h("h2", {}, isOver ? "New" : "On its way"),
+      h("h2", {}, coming === 0 ? "New" : "On its way"),
       h("ul", {}, ...spreads.map((spread) => way(spread, open))),
+      coming > SPREADS_MAX
+        ? h("p", { class: "quiet" }, `and ${counted(coming - SPREADS_MAX, "more path")}`)
+        : null,
     );
   }
 
@@ -147,17 +160,24 @@ export function pathsOnTheirWay({ servers, changes }: Cluster, now: number): rea
   return [...new Set([...running, ...fresh])];
 }
 
-function wayText({ path, image, holders, fetching, hold, lacking, unknown }: Spread): unknown {
+/** A server names only the first of its downloads, and counts all. */
+function countOnTheirWay(servers: readonly Server[]): number {
+  const overviews = servers.flatMap(({ overview }) => overview ?? []);
+  const named = new Set(overviews.flatMap(({ running }) => running.map(({ path }) => path)));
+  return Math.max(named.size, ...overviews.map(({ downloads }) => downloads));
+}
+
+function wayText(spread: Spread): unknown {
+  const { path, image, holders, fetching, lacking, unasked, untold } = spread;
   const shares = fetching.map(([{ name }, share]) => [name, percent(share)]);
-  return [
-    path,
-    image,
-    holders.map(({ name }) => name),
-    shares,
-    holdWords(hold),
-    lacking.map(({ name, state }) => [name, state]),
-    unknown,
-  ];
+  const others = [holders, lacking, unasked, untold].map((all) =>
+    all.map(({ name, state }) => [name, state]),
+  );
+  return [path, image, shares, others, noteOf(spread)];
+}
+
+function noteOf(spread: Spread): string {
+  return [holdWords(spread.hold), refusalWords(spread)].filter((each) => each !== "").join("; ");
 }
 
 function way(spread: Spread, open: Open): HTMLElement {
@@ -166,17 +186,20 @@ function way(spread: Spread, open: Open): HTMLElement {
     {},
     h("button", { type: "button", class: "link", onclick: () => open.path(spread.path) }, spread.path),
     h("span", { class: "image", title: spread.image }, shortImage(spread.image)),
-    h("span", { class: "count" }, spreadWords(spread)),
+    h("span", { class: spread.unasked.length > 0 ? "count unasked" : "count" }, spreadWords(spread)),
     spreadBar(spread),
-    spread.hold === null ? null : h("span", { class: "quiet" }, holdWords(spread.hold)),
+    noteOf(spread) === "" ? null : h("span", { class: "quiet" }, noteOf(spread)),
   );
 }
 
 /** Other servers have the same page. */
 function linksTo(servers: readonly Server[]): readonly HTMLElement[] {
   return servers
-    .filter(({ state, isSelf, address }) => state === "answers" && !isSelf && address !== "")
+    .filter(({ state, isSelf }) => state === "answers" && !isSelf)
     .toSorted((a, b) => a.problems.length - b.problems.length)
     .slice(0, 3)
-    .map(({ address, name }) => h("a", { href: `//${address}/`, rel: "noreferrer" }, name));
+    .flatMap(({ address, name }) => {
+      const href = linkTo(location, address);
+      return href === null ? [] : [h("a", { href, rel: "noreferrer" }, name)];
+    });
 }

@@ -5,20 +5,30 @@ import { createDetail } from "./detail.ts";
 import { fill, h } from "./dom.ts";
 import { type Following, follow, type Wanted } from "./follow.ts";
 import { createHead, pathsOnTheirWay } from "./head.ts";
+import { createRecentCard } from "./recent-card.ts";
 import { createRows } from "./rows.ts";
 import { changeRow, pathRow, serverRow, signerOf } from "./views.ts";
+import { timeOf } from "./words.ts";
 
 const TABS = ["servers", "paths", "changes"] as const;
 type Tab = (typeof TABS)[number];
 const TITLES: Readonly<Record<Tab, string>> = { servers: "Servers", paths: "Paths", changes: "Changes" };
 const SECOND_MS = 1_000;
+/** Servers without an answer that count as on the screen, since "Needs attention" has them. */
+const SILENT_MAX = 6;
 
 const cluster = createCluster();
-const idle: Following = { lostSince: null, answeredAt: null, aheadMs: 0, wantAllChanges: () => {} };
+const idle: Following = {
+  lostSince: null,
+  lostStatus: null,
+  answeredAt: null,
+  aheadMs: 0,
+  wantAllChanges: () => {},
+};
 let following = idle;
 let tab: Tab = TABS.find((each) => `#${each}` === location.hash) ?? "servers";
 let isDue = false;
-/** By path, of the newest change that names one. */
+/** By image and path, of the newest change that names one. */
 let signers: ReadonlyMap<string, string> = new Map();
 let signersOf = -1;
 
@@ -30,6 +40,7 @@ const open = {
   path: (path: string) => detail.open({ kind: "path", path }),
 };
 const head = createHead(cluster, () => following, open);
+const recent = createRecentCard(cluster, open.path, draw);
 const lists = {
   servers: createRows<Server>({
     label: "Servers",
@@ -40,7 +51,7 @@ const lists = {
   paths: createRows<string>({
     label: "Paths",
     kind: "paths",
-    row: (path) => pathRow(path, cluster, signers.get(path) ?? ""),
+    row: (path) => pathRow(path, cluster, (image) => signers.get(`${image} ${path}`) ?? ""),
     open: open.path,
   }),
   changes: createRows<Change>({
@@ -73,7 +84,12 @@ const buttons = TABS.map((each) =>
 );
 const nothing = h("p", { class: "quiet nothing", role: "status" });
 const panels = TABS.map((each) =>
-  h("div", { role: "tabpanel", id: `panel-${each}`, "aria-labelledby": `tab-${each}` }, lists[each].element),
+  h(
+    "div",
+    { role: "tabpanel", id: `panel-${each}`, "aria-labelledby": `tab-${each}` },
+    each === "changes" ? recent.element : null,
+    lists[each].element,
+  ),
 );
 
 function choose(next: Tab): void {
@@ -83,7 +99,7 @@ function choose(next: Tab): void {
 }
 
 function searched(): void {
-  if (tab === "changes" || search.value !== "") following.wantAllChanges();
+  if (search.value !== "") following.wantAllChanges();
   draw();
 }
 
@@ -107,6 +123,20 @@ function pathsFound(word: string): readonly string[] {
   return found.paths;
 }
 
+const foundChanges: { of: string; changes: readonly Change[] } = { of: "", changes: [] };
+
+/** Also by their times as the list writes them. */
+function changesFound(word: string): readonly Change[] {
+  const of = `${cluster.revision} ${word}`;
+  if (word === "") return cluster.changes;
+  if (foundChanges.of === of) return foundChanges.changes;
+  foundChanges.of = of;
+  foundChanges.changes = cluster.changes.filter((each) =>
+    has(word, [each.path, each.comment, each.key, each.image, each.client, timeOf(each.at)]),
+  );
+  return foundChanges.changes;
+}
+
 function has(word: string, texts: readonly (string | undefined)[]): boolean {
   return word === "" || texts.some((text) => text?.toLowerCase().includes(word) === true);
 }
@@ -120,7 +150,7 @@ function draw(): void {
       cluster.changes
         .filter(({ what }) => what === "stored")
         .toReversed()
-        .map((each) => [each.path, signerOf(each)]),
+        .map((each) => [`${each.image} ${each.path}`, signerOf(each)]),
     );
   }
   for (const [at, each] of TABS.entries()) {
@@ -142,9 +172,10 @@ function show(word: string): number {
     return paths.length;
   }
   if (tab === "changes") {
-    const changes = cluster.changes.filter((each) =>
-      has(word, [each.path, each.comment, each.key, each.image, each.client]),
-    );
+    following.wantAllChanges(); // also when the page was opened at this tab
+    recent.element.hidden = word !== "" || cluster.changes.length === 0;
+    recent.draw(nowThere());
+    const changes = changesFound(word);
     lists.changes.show(changes);
     return changes.length;
   }
@@ -164,7 +195,8 @@ function later(): void {
 /** Servers and paths on the screen, for which newer answers are worth the most. */
 function wanted(): Wanted {
   const subject = detail.subject();
-  const sees = lists.servers.visible().map(({ address }) => address);
+  const silent = cluster.servers.filter(({ state }) => state === "silent").slice(0, SILENT_MAX);
+  const sees = [...new Set([...silent, ...lists.servers.visible()].map(({ address }) => address))];
   const shown = subject?.kind === "path" ? [subject.path] : [];
   const paths = [...shown, ...pathsOnTheirWay(cluster, nowThere()).slice(0, 8), ...lists.paths.visible()];
   return {

@@ -46,7 +46,8 @@ export function createRows<T>(options: {
     if (isNew) height = Number.parseFloat(getComputedStyle(body).getPropertyValue("--row")) || height;
     const top = -body.getBoundingClientRect().top;
     const from = Math.max(0, Math.floor(top / height) - SPARE);
-    const to = Math.min(items.length, Math.ceil((top + innerHeight) / height) + SPARE);
+    // A list below the screen has its first rows, so that the Tab key reaches it.
+    const to = Math.min(items.length, Math.max(0, Math.ceil((top + innerHeight) / height)) + SPARE);
     body.style.height = `${items.length * height}px`;
     for (const [at, { holder }] of elements) {
       if (at >= from && at < to) continue;

@@ -1,9 +1,10 @@
 /** The three lists: servers, paths and changes, as rows. */
 import type { Change } from "./answers.ts";
-import { type Cluster, compareNames, type Server, type Spread } from "./cluster.ts";
+import { type Cluster, compareNames, type Server } from "./cluster.ts";
 import { h } from "./dom.ts";
 import type { Row } from "./rows.ts";
-import { ago, counted, fullTimeOf, percent, shortImage, timeOf } from "./words.ts";
+import { type Spread, spreadWords } from "./spread.ts";
+import { ago, counted, fullTimeOf, percent, refusalWords, shortImage, timeOf } from "./words.ts";
 
 const cell = (kind: string, text: string, title = ""): HTMLElement =>
   h("span", { class: kind, title: title === "" ? null : title }, text);
@@ -22,14 +23,18 @@ function toneOf({ state, problems }: Server): "bad" | "warn" | "plain" {
 
 export function serverRow(server: Server, now: number): Row {
   const { name, address, overview, heard } = server;
-  const running = overview?.running.length ?? 0;
+  const running = overview?.downloads ?? 0;
   const images = overview?.images ?? null;
   const holds = images === null ? "" : counted(images, "image");
   const doing = running > 0 ? `${holds}, fetches ${running}` : holds;
   const words = [
     cell("name", name, name),
-    cell("state", stateOf(server)),
-    cell("heard", server.state === "unasked" ? "" : `heard ${ago(heard, now)}`, fullTimeOf(heard)),
+    cell(server.state === "unasked" ? "state unasked" : "state", stateOf(server)),
+    cell(
+      "heard",
+      heard !== null ? `heard ${ago(heard, now)}` : server.state === "silent" ? "not heard" : "",
+      fullTimeOf(heard),
+    ),
     cell("holds", doing),
     cell("quiet address", server.isSelf ? `${address} this page` : address),
     cell("quiet version", overview?.version ?? ""),
@@ -37,28 +42,17 @@ export function serverRow(server: Server, now: number): Row {
   return { cells: words, text: textOf(words), tone: toneOf(server) };
 }
 
-/** How far a version has come, in words and as a bar. */
-export function spreadWords({ holders, fetching, lacking, unknown }: Spread): string {
-  const all = holders.length + fetching.length + lacking.length + unknown;
-  if (all === unknown) return "";
-  return `on ${holders.length} of ${all}`;
-}
-
-export function pathRow(path: string, cluster: Cluster, signer: string): Row {
+/** @param signerAt  whose key has signed an image at this path */
+export function pathRow(path: string, cluster: Cluster, signerAt: (image: string) => string): Row {
   const spread = cluster.spreadOf(path);
-  const version = cluster.paths.get(path);
-  const image = version?.image ?? spread.image;
-  const isWhole = spread.fetching.length + spread.lacking.length === 0;
+  const { image, signed, fetching, lacking, unasked } = spread;
+  const kind = unasked.length > 0 ? "unasked" : fetching.length + lacking.length > 0 ? "partly" : "";
   const words = [
     cell("name", path, path),
-    cell(isWhole ? "state" : "state partly", spreadWords(spread)),
+    cell(`state ${kind}`, spreadWords(spread), refusalWords(spread)),
     cell("image", shortImage(image), image),
-    cell(
-      "quiet signed",
-      version?.signed == null ? "" : timeOf(version.signed),
-      fullTimeOf(version?.signed ?? null),
-    ),
-    cell("quiet signer", signer, signer),
+    cell("quiet signed", signed === null ? "" : timeOf(signed), fullTimeOf(signed)),
+    cell("quiet signer", signerAt(image), signerAt(image)),
   ];
   return { cells: words, text: textOf(words) };
 }
@@ -96,24 +90,28 @@ function textOf(words: readonly HTMLElement[]): string {
 
 /** A cell for each server, filled as far as it has the image; one bar when there are too many. */
 export function spreadBar(spread: Spread): HTMLElement {
-  const { holders, fetching, lacking, unknown } = spread;
+  const { holders, fetching, lacking, unasked, untold } = spread;
   const CELLS_MAX = 60;
-  const all = holders.length + fetching.length + lacking.length;
-  const shares: (readonly [Server, number])[] = [
-    ...holders.map((server) => [server, 1] as const),
-    ...fetching,
-    ...lacking.map((server) => [server, 0] as const),
+  const known = (server: Server, share: number) =>
+    server.state === "silent"
+      ? { server, share, words: "no answer", kind: "cell silent" }
+      : { server, share, words: percent(share), kind: "cell" };
+  const unknown = (words: string) => (server: Server) => ({ server, share: 0, words, kind: "cell unasked" });
+  const all = [
+    ...holders.map((server) => known(server, 1)),
+    ...fetching.map(([server, share]) => known(server, share)),
+    ...lacking.map((server) => known(server, 0)),
+    ...unasked.map(unknown("not asked yet")),
+    ...untold.map(unknown("unknown")),
   ];
-  const sum = shares.reduce((total, [, share]) => total + share, 0) / Math.max(1, all + unknown);
-  if (all > CELLS_MAX)
-    return h("div", { class: "spread", role: "img", "aria-label": percent(sum) }, filled(sum, ""));
-  const cells = shares
-    .toSorted(([a], [b]) => compareNames(a.name, b.name))
-    .map(([server, share]) => {
-      const label =
-        server.state === "silent" ? `${server.name}: no answer` : `${server.name}: ${percent(share)}`;
-      return filled(share, label, server.state === "silent" ? "cell silent" : "cell");
-    });
+  const sum = all.reduce((total, { share }) => total + share, 0) / Math.max(1, all.length);
+  if (all.length > CELLS_MAX) {
+    const whole = filled(sum, "", unasked.length > 0 ? "cell unasked" : "cell");
+    return h("div", { class: "spread", role: "img", "aria-label": percent(sum) }, whole);
+  }
+  const cells = all
+    .toSorted((a, b) => compareNames(a.server.name, b.server.name))
+    .map(({ server, share, words, kind }) => filled(share, `${server.name}: ${words}`, kind));
   const label = cells.map(({ title }) => title).join(", ");
   return h("div", { class: "spread", role: "img", "aria-label": label }, ...cells);
 }

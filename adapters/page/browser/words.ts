@@ -1,13 +1,15 @@
 /** How times, images and keys are written on the page. */
 import type { Running } from "./answers.ts";
+import type { Spread } from "./spread.ts";
 
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
 const day = new Intl.DateTimeFormat(undefined, { day: "numeric", month: "short" });
 const full = new Intl.DateTimeFormat(undefined, {
   dateStyle: "medium",
-  timeStyle: "medium",
+  timeStyle: "long", // with the time zone
   hourCycle: "h23",
 });
+const zoned = new Intl.DateTimeFormat(undefined, { timeStyle: "long", hourCycle: "h23" });
 
 const SECOND = 1_000;
 const STEPS = [
@@ -30,6 +32,39 @@ export function timeOf(time: number): string {
   const date = new Date(time);
   const isToday = date.toDateString() === new Date().toDateString();
   return isToday ? clock.format(date) : `${day.format(date)}, ${clock.format(date)}`;
+}
+
+/** The time of day with the browser's time zone, in which all times of the page are. */
+export function zonedTimeOf(time: number): string {
+  return zoned.format(new Date(time));
+}
+
+export function sinceWords(since: number | null, now: number): string {
+  return since === null ? "" : `since ${timeOf(since)} (${ago(since, now)})`;
+}
+
+export function heardWords(heard: number | null, now: number): string {
+  return heard === null
+    ? "not heard since the server of this page started"
+    : `last heard ${timeOf(heard)} (${ago(heard, now)})`;
+}
+
+/** Servers write times in UTC. A time that is part of a path stays. */
+export function withLocalTimes(text: string): string {
+  return text.replace(/(?<= )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g, (time) =>
+    Number.isNaN(Date.parse(time)) ? time : fullTimeOf(Date.parse(time)),
+  );
+}
+
+export function fewNames(servers: readonly { readonly name: string }[]): string {
+  const names = servers.map(({ name }) => name);
+  return names.length > 3 ? `${names[0]} and ${names.length - 1} others` : names.join(", ");
+}
+
+export function refusalWords({ refusal }: Spread): string {
+  return refusal === null
+    ? ""
+    : `the check of ${fewNames(refusal.servers)} has refused ${shortImage(refusal.image)}`;
 }
 
 export function fullTimeOf(time: number | null): string {

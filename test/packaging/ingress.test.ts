@@ -1,0 +1,39 @@
+/** The recipes for proxies, as far as they can be checked without them. `test/system/browsers.system.ts` runs the one for nginx. */
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { parseAllDocuments } from "yaml";
+import { parseServerFile } from "../../adapters/config/server-file.ts";
+import { manifests } from "./kubernetes.ts";
+
+const INGRESS = "packaging/kubernetes/ingress.yaml";
+
+/** Of the line for `server.yaml` that a comment of the file has. */
+function pageNamesIn(file: string): readonly string[] {
+  const [line = ""] = /page-names: .*/.exec(readFileSync(file, "utf8")) ?? [];
+  const read = parseServerFile("server.yaml", Buffer.from(line));
+  return read.ok ? read.security.pageNames : [];
+}
+
+test("the ingress leads to the port of the servers, under a name that they answer", () => {
+  const documents = parseAllDocuments(readFileSync(INGRESS, "utf8"));
+  const [service, ingress] = Array.from(documents, (each): unknown => each.toJS());
+  const { set, service: headless } = manifests();
+  const { namespace } = headless.metadata;
+  expect(set.spec.template.spec.containers[0].ports).toContainEqual(
+    expect.objectContaining({ name: "tcp", protocol: "TCP" }),
+  );
+  expect(service).toMatchObject({
+    metadata: { name: "ciruela-page", namespace },
+    spec: { selector: set.spec.template.metadata.labels, ports: [{ name: "page", targetPort: "tcp" }] },
+  });
+  const backend = { service: { name: "ciruela-page", port: { name: "page" } } };
+  const hosts = pageNamesIn(INGRESS);
+  expect(ingress).toMatchObject({
+    metadata: { namespace },
+    spec: { tls: [{ hosts }], rules: hosts.map((host) => ({ host, http: { paths: [{ backend }] } })) },
+  });
+});
+
+test("the recipe for nginx has a valid line for server.yaml", () => {
+  expect(pageNamesIn("packaging/nginx/ciruela.conf")).toEqual(["www.example.org"]);
+});

@@ -1,0 +1,148 @@
+/**
+ * Unchanged browsers and nginx meet real servers: no option lets a browser ignore an error. Needs Debian's packages chromium,
+ * firefox-esr and nginx.
+ */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import type { Browser } from "playwright-core";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { pageToken } from "../../adapters/trust/page-token.ts";
+import { build } from "../adapters/built.ts";
+import { CLUSTER, closeServer } from "../rig/closed.ts";
+import { freePort } from "../rig/place.ts";
+import { until } from "../rig/process.ts";
+import { Rig } from "../rig/rig.ts";
+import { launchChromium } from "./chromium.ts";
+import { launchFirefox } from "./firefox.ts";
+
+const CLOSED = [1, 2];
+const OPEN = 3;
+const SOON = { timeout: 60_000 };
+const SIGNED_IN = { httpCredentials: { username: "any", password: pageToken(CLUSTER) } };
+const BOTH_WELL = "2 servers \u00b7 all well";
+
+let rig: Rig;
+let chromium: Browser;
+const hostOf = (server: number): string => `${rig.addressOf(server)}:${rig.port}`;
+
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.122");
+  for (const each of [...CLOSED, OPEN]) {
+    rig.configure(each, each === OPEN ? [] : CLOSED);
+    if (each !== OPEN) closeServer(rig.configOf(each));
+    appendFileSync(`${rig.configOf(each)}/server.yaml`, "page-names: [www.example.org]\n");
+  }
+  await rig.startAll(OPEN);
+  chromium = await launchChromium();
+});
+afterAll(async () => {
+  await chromium?.close();
+  await rig?.close();
+});
+
+async function restart(server: number): Promise<void> {
+  await rig.stop(server);
+  await rig.start(server);
+}
+
+test("Chromium opens the pages of two closed servers after its warning, and does not warn again after a restart", async () => {
+  const page = await chromium.newPage(SIGNED_IN);
+  for (const server of CLOSED) {
+    await expect(page.goto(`https://${hostOf(server)}/`)).rejects.toThrow("ERR_CERT_AUTHORITY_INVALID");
+    await page.click("#details-button");
+    await page.click("#proceed-link");
+    await expect.poll(() => page.textContent("#summary"), SOON).toBe(BOTH_WELL);
+    expect(await page.textContent("#following")).toContain(`seen from n${server}`);
+  }
+  await restart(1);
+  await page.locator(".rows-servers .row", { hasText: hostOf(1) }).click();
+  await page.click("dialog a");
+  await expect.poll(() => page.textContent("#following"), SOON).toContain("seen from n1");
+  await page.close();
+});
+
+/** Firefox has its warning in a shadow tree in newer versions, with other ids. */
+const buttonOf = (...ids: readonly string[]): string => `
+  const root = document.querySelector("net-error-card")?.shadowRoot ?? document;
+  return [...root.querySelectorAll("${ids.map((id) => `#${id}`).join()}")].find((each) => each.checkVisibility() && !each.disabled) ?? null;`;
+
+test("Firefox does the same", async () => {
+  const firefox = await launchFirefox(rig.path("firefox"));
+  onTestFinished(() => firefox.close());
+  const textOf = (id: string) => () => firefox.run(`return document.getElementById("${id}")?.textContent`);
+  const urlOf = (server: number): string => `https://any:${pageToken(CLUSTER)}@${hostOf(server)}/`;
+  for (const server of CLOSED) {
+    await expect(firefox.goto(urlOf(server))).rejects.toThrow("insecure certificate");
+    for (const button of [
+      buttonOf("advanced-button", "advancedButton"),
+      buttonOf("exception-button", "exceptionDialogButton"),
+    ]) {
+      await expect.poll(() => firefox.run(button), SOON).not.toBeNull();
+      await firefox.click(button);
+    }
+    await expect.poll(textOf("summary"), SOON).toBe(BOTH_WELL);
+    expect(await textOf("following")()).toContain(`seen from n${server}`);
+  }
+  await restart(1);
+  await firefox.goto(urlOf(1));
+  await expect.poll(textOf("following"), SOON).toContain("seen from n1");
+});
+
+/** Runs nginx with the recipe until the test ends; its port. */
+async function proxyTo(upstream: string): Promise<number> {
+  const port = await freePort("127.0.0.1");
+  const folder = rig.path(`nginx-${port}`);
+  mkdirSync(folder);
+  const recipe = readFileSync("packaging/nginx/ciruela.conf", "utf8").replace(
+    "http://127.0.0.1:24783",
+    upstream,
+  );
+  const places = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
+    (each) => `${each}_temp_path ${each};`,
+  );
+  const site = `server { listen 127.0.0.1:${port}; location / { return 404; }\n${recipe} }`;
+  const text = `daemon off; master_process off; pid pid; events {} http { access_log off; ${places.join(" ")} ${site} }`;
+  writeFileSync(`${folder}/nginx.conf`, text);
+  const nginx = spawn("nginx", ["-p", folder, "-c", "nginx.conf", "-e", "stderr"], { stdio: "ignore" });
+  await once(nginx, "spawn");
+  onTestFinished(() => void nginx.kill());
+  await until("nginx listens", () =>
+    fetch(`http://127.0.0.1:${port}/`).then(
+      () => true,
+      () => false,
+    ),
+  );
+  return port;
+}
+
+test.each([
+  ["an open", "http", OPEN, "1 server \u00b7 all well"],
+  ["a closed", "https", 1, BOTH_WELL],
+])(
+  "nginx shows the page of %s cluster below /ciruela/, and nothing leaves that prefix",
+  async (_, scheme, server, summary) => {
+    const place = `http://www.example.org:${await proxyTo(`${scheme}://${hostOf(server)}`)}/ciruela`;
+    const page = await chromium.newPage(SIGNED_IN);
+    const asked: string[] = [];
+    page.on("request", (request) => asked.push(request.url()));
+    await page.goto(place);
+    await expect.poll(() => page.textContent("#summary"), SOON).toBe(summary);
+    await page.locator(".rows-servers .row").last().click();
+    expect(await page.locator("a[href]").count()).toBe(0);
+    await page.goto(`${place}/status`);
+    expect(await page.textContent("body")).toContain(`"hostname":"n${server}"`);
+    expect(asked.filter((url) => !url.startsWith(place) && !url.endsWith("/favicon.ico"))).toEqual([]);
+    await page.close();
+  },
+);
+
+test("a page whose first question fails at the proxy does not say that all is well", async () => {
+  const page = await chromium.newPage();
+  await page.route(/\/servers\//, (route) => route.fulfill({ status: 502 }));
+  await page.goto(`http://${hostOf(OPEN)}/`);
+  await expect.poll(() => page.textContent("#following"), SOON).toMatch(/has not answered since .*502\)\.$/);
+  expect(await page.textContent("#summary")).toBe("no answer yet");
+  await page.close();
+});
