@@ -56,7 +56,7 @@ async function warnOfKeys({ identityFiles, identityVariables }: SyncCommand, tel
     process.env,
   )) {
     const message = `the upload would fail: ${problem}`;
-    tell.note(`warning: ${message}`, null);
+    tell.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
   }
 }
 

@@ -346,6 +346,7 @@ export const WARNING_REASONS = {
     "a canary release is complete, but the signature of its way back still counts",
     "upload the same version again, without `--canary`",
   ],
+  unusable_key: ["a dry run has found a key with which the upload would fail", "follow the message"],
   silent_unknown: [
     "the servers are too old to report which servers of peers.txt are silent",
     "check by other means that no server is down",
