@@ -186,12 +186,13 @@ function peersIn(path: string, log: Log, rubbish: Problem[]): FoundPeers {
   }
   const { peers, warnings } = parsePeers(file, linesOf(read.bytes.toString("utf8")).join("\n"));
   log.warnings.push(...warnings);
-  if (peers.length === 0 && warnings.length > 0)
+  const [first] = warnings;
+  if (peers.length === 0 && first !== undefined)
     rubbish.push(
       wholeFile(
         file,
         "none of its lines is a host",
-        "fix them, or empty the file if there are no other servers",
+        `fix them, or empty the file if there are no other servers (line ${first.line}: ${first.what})`,
       ),
     );
   return { peers, skipped: warnings };

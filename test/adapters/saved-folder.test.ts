@@ -197,6 +197,11 @@ test("a padded address that is added takes no peer away from a running server", 
   expect(page).toEqual([expect.stringMatching(/zeros in front .*the previous peers stay/)]);
 });
 
+test("with padded addresses alone a server starts, and its page names the cause", () => {
+  write("peers.txt", "127.0.0.010\n");
+  expect(running()()).toMatchObject({ peers: [], page: [expect.stringContaining("zeros in front")] });
+});
+
 test("a mistake in the file of a directory is not blamed on server.yaml", () => {
   write("server.yaml", "directories: {site: {keep-versions: 1}}\nenforce-download-keys: [site]\n");
   write("configs/site.yaml", site("auto-clean: perhaps"));
