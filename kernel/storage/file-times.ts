@@ -34,7 +34,7 @@ const WAIT_SECONDS_MAX = 5;
 const SET_BACK_SECONDS_MAX = 600;
 const COPY_BYTES = 1024 * 1024;
 
-/** Seconds since 1970, but for the first one. */
+/** Seconds since 1970, where the name has no other unit. */
 export type FileTimes = {
   /** Of the signature, in milliseconds. */
   readonly signedMs: number;
@@ -46,6 +46,8 @@ export type FileTimes = {
   readonly bound: number;
   /** The latest in the stage, so far. */
   latest: number;
+  /** The latest of its linked files, which have the milliseconds of another signature. */
+  linkedMs: number;
 };
 
 /**
@@ -60,7 +62,7 @@ export function timesOf(signedMs: number, wallMs: number, seen: number): FileTim
   if (ahead > 0 && ahead <= WAIT_SECONDS_MAX)
     refuse("clock_behind", `${ahead} s until files can be later than those of the version before`);
   const fresh = ahead > SET_BACK_SECONDS_MAX ? near : later;
-  return { signedMs, seen, fresh, bound: Math.max(fresh, near), latest: fresh };
+  return { signedMs, seen, fresh, bound: Math.max(fresh, near), latest: fresh, linkedMs: 0 };
 }
 
 /** What has the same name in the image that is replaced. `folder` is null where that image has no such folder. */
@@ -88,7 +90,7 @@ export function takeFresh(times: FileTimes, before: FileStat | null): number {
 
 /** That of the image's folder, which is not older than any file that was dated with it. */
 export function latestOf(times: FileTimes): number {
-  return msOf(times, times.latest);
+  return Math.max(msOf(times, times.latest), times.linkedMs);
 }
 
 function msOf({ signedMs }: FileTimes, seconds: number): number {
@@ -100,7 +102,8 @@ export function takeShared(times: FileTimes, file: FileStat, before: FileStat | 
   const isSame = file.identity === before?.identity;
   const isLater = file.modified > Math.max(times.seen, before?.modified ?? 0);
   if (!isSame && !(isLater && file.modified <= times.bound)) return false;
-  noted(times, file.modified);
+  if (noted(times, file.modified) === file.modified)
+    times.linkedMs = Math.max(times.linkedMs, Math.floor(file.modifiedMs));
   return true;
 }
 
