@@ -4,12 +4,14 @@ import { pathOf } from "../../kernel/index/view.ts";
 import type { Subtree } from "../disk/trees.ts";
 import { Violation } from "./violation.ts";
 
+/** @param isClockSet  a folder does not follow files that were dated before the clock of its server was set far back */
 export function judgeTimes(
   client: string,
   host: string,
   index: PackedIndex,
   times: Float64Array,
   { entries }: Subtree,
+  isClockSet: boolean,
 ): void {
   let latest = 0;
   for (const [entry, told] of times.entries()) {
@@ -25,7 +27,7 @@ export function judgeTimes(
     );
   }
   const [root = 0] = times;
-  if (root < latest)
+  if (root < latest && !isClockSet)
     throw new Violation(
       "wrong_reading",
       `${client} is told by ${host} of a folder that is older than its files`,

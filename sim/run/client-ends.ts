@@ -21,6 +21,7 @@ type Cluster = {
   readonly hostile: ReadonlySet<string>;
   readonly damaged: ReadonlySet<string>;
   readonly refused: ReadonlyMap<string, string>;
+  readonly givenUp: Set<string>;
   readonly disturbedAt: ReadonlyMap<string, number>;
   readonly signedBy: (client: string) => Signed | null;
 };
@@ -29,13 +30,18 @@ const ENDS_WITHIN = 5 * SECOND;
 
 export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: TraceFields): void {
   const { clients, world, hostile, script, disturbedAt } = cluster;
+  const placeOf = (image: unknown): string => `${server.name} ${String(fields["path"])} ${String(image)}`;
+  if (mark === "download_started") cluster.givenUp.delete(placeOf(fields["image"]));
   if (!["download_done", "download_superseded", "download_aborted"].includes(mark)) return;
-  if (mark === "download_aborted" && fields["reason"] !== "canary_failed") return;
+  if (mark === "download_aborted" && fields["reason"] !== "canary_failed")
+    return void cluster.givenUp.add(placeOf(fields["image"]));
   if (hostile.size > 0) return;
   const since = world.timeline.now();
   for (const spec of clients.values()) {
     const client = world.host(spec.name);
     if (client === undefined || !hasGivenWay(cluster, spec, mark, fields)) continue;
+    // The server has told its end already, and the client waits for those of others.
+    if (cluster.givenUp.has(placeOf(cluster.signedBy(spec.name)?.image))) continue;
     const process = client.machine();
     const isWell = (): boolean =>
       client.state() === "running" &&

@@ -60,6 +60,8 @@ export type Cluster = {
   readonly misheard: Set<string>;
   /** By `CLIENT ADDRESS` of each server that has refused an upload, the reason. */
   readonly refused: Map<string, string>;
+  /** `SERVER PATH IMAGE` of each download that a server has given up for a reason of its own. */
+  readonly givenUp: Set<string>;
   /** Clients with an image that a server has given up, or left for a newer one: it tells them once. */
   readonly deserted: Set<string>;
   /** Servers from which an image was deleted since they started. */
@@ -294,6 +296,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
     misheard,
     deserted,
     refused,
+    givenUp: new Set(),
     robbed,
     peerFiles,
     peerNames: new Map(),

@@ -18,6 +18,7 @@ import { OF_THE_IMAGE } from "../oracle/readings.ts";
 import { judgeTimes } from "../oracle/told-times.ts";
 import { insideOf } from "../oracle/trees.ts";
 import type { Subtree } from "../disk/trees.ts";
+import { deedOf, type Script } from "../script/script.ts";
 import type { ReadVerb } from "../script/read-line.ts";
 import { COPY } from "./reader.ts";
 import type { Cast, NodeSpec, ReaderSpec, Told } from "./participants.ts";
@@ -42,6 +43,7 @@ const HARMLESS: readonly Mishap["kind"][] = ["retransmit", "tail"];
 
 /** The cluster that they read from. */
 type Cluster = {
+  readonly script: Script;
   readonly world: World;
   readonly nodes: ReadonlyMap<string, Pick<NodeSpec, "security" | "settings">>;
   readonly oracle: Oracle;
@@ -207,7 +209,12 @@ export function createReaders(): Readers {
     const sender = origin.address === null ? undefined : world.network.stationAt(origin.address)?.name;
     const tree = sender === undefined ? undefined : client.trees.get(sender);
     const isSame = tree !== undefined && sender !== undefined && treeAt(cluster, sender, verb) === tree;
-    if (times !== null && isSame && tree !== null && !isDamaged) judgeTimes(name, sender, index, times, tree);
+    const isClockSet = cluster.script.lines.some((line) => {
+      const deed = deedOf(line.verb);
+      return deed.kind === "clock" && deed.host === sender;
+    });
+    if (times !== null && isSame && tree !== null && !isDamaged)
+      judgeTimes(name, sender, index, times, tree, isClockSet);
     client.blocks = createWantedBlocks({
       client: name,
       index,
