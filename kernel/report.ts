@@ -116,6 +116,9 @@ export type Missing = ServerName & {
   readonly share?: number;
 };
 
+/** Of the options `--early-*`. */
+export type EarlyRule = "hosts" | "fraction" | "timeout";
+
 export type Progress = {
   /** Block payload that servers have fetched from us. */
   readonly bytes: number;
@@ -126,6 +129,8 @@ export type Progress = {
   /** Servers that hold the image, and those that lack it, each by one name in all of a run. */
   readonly holders?: readonly ServerName[];
   readonly missing?: readonly Missing[];
+  /** Rules that keep the upload from succeeding with the servers that have the image now. */
+  readonly unmet?: readonly EarlyRule[];
   /** Percent of what is new that the servers have together; null before that is known. */
   readonly held?: number | null;
   /** Over the last seconds. */

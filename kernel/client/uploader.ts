@@ -281,7 +281,7 @@ function wake(state: UploaderState, now: Now, out: Effect[]): void {
   for (const transfer of state.transfers) {
     const subject = subjectOf(transfer);
     if (subject !== null && transfer.signed !== null && transfer.finished === null) {
-      report(out, { type: "progress", ...subject, ...progressOf(transfer) });
+      report(out, { type: "progress", ...subject, ...progressOf(state, transfer) });
     }
   }
 }

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import type { Address, MachineId } from "../../kernel/ids.ts";
 import { UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
+import { unmetRules } from "../../kernel/client/uploader/verdict.ts";
 import { ADDRESSES, Bench, IMAGE, PATH } from "./bench.ts";
 
 test("a question for a server is answered with an error, and the upload goes on", () => {
@@ -115,4 +116,25 @@ test("after the early time as many are enough as were asked for, and not one mor
   expect([bench.stopped, UPLOADER_DEFAULTS.earlyHosts]).toEqual([false, 3]);
   bench.receipt(asked.conn, 3, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
+});
+
+test.each([
+  [2, 3, {}, ["hosts", "fraction"]],
+  [3, 4, {}, []],
+  [2, 3, { earlyHosts: 2, earlyShare: 600 }, []],
+  [2, 3, { earlyHosts: 2 }, ["fraction"]],
+  [2, 3, { earlyShare: 600 }, ["hosts"]],
+  [3, 4, { deadlineMs: 10_000 }, ["timeout"]],
+  [2, 3, { confirm: "all" }, []],
+  [0, 3, {}, []],
+] as const)("with %i of %i servers and %j these rules are not met: %j", (done, known, more, unmet) => {
+  expect(unmetRules({ ...new Bench(["a"]).state.config, ...more }, done, known)).toEqual(unmet);
+});
+
+test("progress names the rules that are not met", () => {
+  const bench = new Bench(["a"]);
+  bench.receipt(bench.accept(0), 1, null);
+  bench.accept(1);
+  bench.wait(UPLOADER_DEFAULTS.deadlineMs);
+  expect(bench.reports.at(-1)).toMatchObject({ why: "deadline", unmet: ["hosts", "fraction"] });
 });

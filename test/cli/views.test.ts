@@ -92,17 +92,24 @@ test("an upload that failed says why and how far it came", () => {
 });
 
 test("at the deadline it is said who was still waited for", () => {
-  const late = { ...finished(false), why: "deadline", waitingFor: ["n3"], known: 3 } as Report;
+  const late = {
+    ...finished(false),
+    why: "deadline",
+    waitingFor: ["n3"],
+    known: 3,
+    unmet: ["hosts", "fraction"],
+  } as Report;
   expect(linesOf([SCANNED, late]).err.at(-1)).toBe(
     "Upload error: network error: deadline reached. Overall progress: n1.example.org:/site/current: fetched from n1, n2 (out of 3 hosts), 1 servers left: n3 in 1.2s; to succeed with fewer servers, lower --early-hosts and --early-fraction",
   );
-  const nobody = linesOf([SCANNED, { ...late, received: [] } as Report]).err.at(-1);
+  const nobody = linesOf([SCANNED, { ...late, received: [], unmet: [] } as Report]).err.at(-1);
   expect(nobody).toMatch(/, 1 servers left: n3 in 1.2s$/);
 });
 
 test("while nothing moves and some have it, it is said before the deadline how fewer are enough", () => {
-  const still = progress({ received: ["n1"], waitingFor: ["n3"], bytesPerSecond: 0, remainingMs: null });
-  const { err } = linesOf([SCANNED, still]);
+  const still = { received: ["n1"], waitingFor: ["n3"], bytesPerSecond: 0, remainingMs: null };
+  expect(linesOf([SCANNED, progress({ ...still, unmet: [] })]).err.at(-1)).toMatch(/left: n3$/);
+  const { err } = linesOf([SCANNED, progress({ ...still, unmet: ["hosts", "fraction"] })]);
   expect(err.at(-1)).toMatch(
     /, 1 servers left: n3; to succeed with fewer servers, lower --early-hosts and --early-fraction$/,
   );

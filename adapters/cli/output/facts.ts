@@ -1,7 +1,7 @@
 /** What the reports of a run have told so far, for each upload to each cluster; and the words of the last line. */
 import type { HookReport } from "../../../kernel/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
-import type { Missing, Report, ServerName, Why } from "../../../kernel/report.ts";
+import type { EarlyRule, Missing, Report, ServerName, Why } from "../../../kernel/report.ts";
 
 export type UploadFacts = {
   readonly cluster: string;
@@ -25,6 +25,7 @@ export type UploadFacts = {
   /** The same servers by address and host name, also those that lack the image and that the upload does not wait for. */
   holders: readonly ServerName[];
   missing: readonly Missing[];
+  unmet: readonly EarlyRule[];
   /** Addresses of servers that say themselves that they hold it; how many servers these are. */
   readonly confirmed: string[];
   /** Addresses of servers that have all blocks, whether or not they show them. */
@@ -108,6 +109,7 @@ export function learn(facts: Facts, report: Report): UploadFacts | null {
       upload.waitingFor = report.waitingFor;
       upload.holders = report.holders ?? [];
       upload.missing = report.missing ?? [];
+      upload.unmet = report.unmet ?? [];
       if (report.type === "finished") upload.finished = report;
       break;
   }
@@ -137,6 +139,7 @@ function factsOf(
     waitingFor: [],
     holders: [],
     missing: [],
+    unmet: [],
     confirmed: [],
     whole: new Set(),
     servers: 0,

@@ -75,7 +75,15 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
       return jsonObject("scan", { done: true, ...rest, ...sizes });
     }
     case "progress": {
-      const { bytesTotal, bytesPerSecond: rate, remainingMs, waitingFor, held = null, ...rest } = report;
+      const {
+        bytesTotal,
+        bytesPerSecond: rate,
+        remainingMs,
+        waitingFor,
+        held = null,
+        unmet: _,
+        ...rest
+      } = report;
       const measured = {
         bytes_total: bytesTotal,
         percent: held,

@@ -300,12 +300,11 @@ function waitingOf(upload: UploadFacts): string {
 }
 
 /** A cluster of three needs all three by default: with one down, the upload cannot succeed. */
-function fewerFor({ finished, received, waitingFor, servers, bytesPerSecond }: UploadFacts): string {
+function fewerFor({ finished, waitingFor, unmet, bytesPerSecond }: UploadFacts): string {
   const isStuck =
     finished === null ? bytesPerSecond === 0 && waitingFor.length > 0 : finished.why === "deadline";
-  return isStuck && received.length > 0 && servers === 0
-    ? "; to succeed with fewer servers, lower --early-hosts and --early-fraction"
-    : "";
+  const options = unmet.map((rule) => `--early-${rule}`).join(" and ");
+  return isStuck && unmet.length > 0 ? `; to succeed with fewer servers, lower ${options}` : "";
 }
 
 function hostsOf(names: readonly string[], known: number): string {

@@ -2,7 +2,7 @@
 import { assert } from "../../assert.ts";
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
-import type { Progress, Why } from "../../report.ts";
+import type { EarlyRule, Progress, Why } from "../../report.ts";
 import { plainName } from "../told-name.ts";
 import { mayNameOthers } from "./around.ts";
 import { reportBehind } from "./behind.ts";
@@ -39,11 +39,11 @@ export function judge(state: UploaderState, transfer: Transfer, now: Now, out: E
     known: knownServers(transfer),
     elapsedMs: now.mono - transfer.startedAt,
     ...subject,
-    ...progressOf(transfer),
+    ...progressOf(state, transfer),
   });
 }
 
-export function progressOf(transfer: Transfer): Progress {
+export function progressOf({ config }: UploaderState, transfer: Transfer): Progress {
   const bytesTotal = transfer.source.index?.totalBytes ?? 0;
   const servers = { holders: holdersOf(transfer), missing: withShares(transfer, missingOf(transfer)) };
   return {
@@ -53,10 +53,31 @@ export function progressOf(transfer: Transfer): Progress {
     received: [...transfer.done.values()],
     waitingFor: waitingFor(transfer),
     ...servers,
+    unmet: unmetRules(config, transfer.done.size, knownServers(transfer)),
     held: heldOf(transfer, servers),
     bytesPerSecond: bytesPerSecond(transfer.meter),
     remainingMs: remainingMs(transfer.meter, bytesTotal),
   };
+}
+
+/** None while no server has the image, and with `--confirm`, which knows no early success. */
+export function unmetRules(
+  config: UploaderState["config"],
+  done: number,
+  known: number,
+): readonly EarlyRule[] {
+  if (config.confirm !== null || done === 0) return [];
+  const late: readonly EarlyRule[] = config.earlyMs > config.deadlineMs ? ["timeout"] : [];
+  return [...unmetCounts(config, done, known), ...late];
+}
+
+function unmetCounts(
+  { earlyHosts, earlyShare }: UploaderState["config"],
+  done: number,
+  known: number,
+): readonly EarlyRule[] {
+  const least = { hosts: earlyHosts, fraction: Math.ceil((known * earlyShare) / 1000) };
+  return (["hosts", "fraction"] as const).filter((rule) => done < Math.min(known, least[rule]));
 }
 
 /** Names of servers of which something more is expected. */
@@ -117,9 +138,8 @@ function isReceived({ config }: UploaderState, transfer: Transfer, elapsed: numb
   }
   if (elapsed < config.earlyMs) return false;
   const known = knownServers(transfer);
-  const share = Math.ceil((known * config.earlyShare) / 1000);
-  const need = Math.min(known, Math.max(config.earlyHosts, share));
-  return need > 0 && transfer.done.size >= need;
+  const isAnyNeeded = known > 0 && Math.max(config.earlyHosts, config.earlyShare) > 0;
+  return isAnyNeeded && unmetCounts(config, transfer.done.size, known).length === 0;
 }
 
 function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null {
