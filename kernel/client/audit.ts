@@ -78,6 +78,24 @@ export function judged(
   return { kind: "arriving", detail: `other servers download ${elsewhere.image}` };
 }
 
+/** The image that a server downloads although one of its problems keeps it away. */
+export function stalledAt({ holdings, problems }: Surveyed): ImageId | null {
+  const stands = ({ path, state }: Holding): boolean =>
+    state === "downloading" && problems.some(({ about }) => about === `download ${path}`);
+  return holdings.find(stands)?.image ?? null;
+}
+
+/** Why there is nothing to compare: no server that answers has or downloads an image, or serves the directory. */
+export function nowhere(
+  rows: readonly { readonly server: Surveyed; readonly finding: Finding | null }[],
+): "absent" | "not_configured" | null {
+  const heard = rows.filter(({ finding }) => finding?.kind !== "silent");
+  const serving = heard.filter(({ finding }) => finding?.kind !== "not_configured");
+  if (serving.some(({ server, finding }) => finding?.kind !== "absent" || stalledAt(server) !== null))
+    return null;
+  return serving.length > 0 ? "absent" : heard.length > 0 ? "not_configured" : null;
+}
+
 const MAY_ARRIVE: readonly Finding["kind"][] = ["wrong_image", "not_as_listed", "absent"];
 
 /** It lists nothing, or only what was signed before that. */

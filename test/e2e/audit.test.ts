@@ -154,3 +154,11 @@ test("what cannot be asked or read has its own status", async () => {
   expect((await audit("--expect", "abc", rig.addressOf(1))).status).toBe(64);
   expect((await audit("--against", "127.0.29.99", "-t", "2s", rig.addressOf(1))).status).toBe(69);
 });
+
+test.each([
+  ["/site/curent", "no server has an image at this path"],
+  ["/stie/current", "no server is configured for this path"],
+])("of the mistyped path %s it is said: %s", async (path, words) => {
+  const { status, stderr } = await rig.client(["audit", "-d", path, rig.addressOf(1)]);
+  expect([status, stderr]).toEqual([2, expect.stringContaining(`${path}: ${words}: check the path`)]);
+});

@@ -8,9 +8,11 @@ import {
   findingOf,
   mayBeChanging,
   judged,
+  nowhere,
+  stalledAt,
 } from "../../../kernel/client/audit.ts";
 import { contactWords } from "../../../kernel/contact.ts";
-import type { ImageId } from "../../../kernel/ids.ts";
+import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { entryOf } from "../../../kernel/index/view.ts";
 import type { Reading } from "../../../kernel/client/reader.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
@@ -72,6 +74,7 @@ export async function audit(command: AuditCommand, tell: Teller): Promise<number
     return tell.fail("unreachable", message, SYSEXIT.unreachable);
   }
   for (const each of found) tellCompared(each, tell);
+  tellNowhere(command.path, found[0]?.rows ?? [], tell);
   tellUncounted(
     (found[0]?.rows ?? []).map(({ server }) => server),
     tell,
@@ -188,10 +191,22 @@ function tellCompared({ expected, rows }: Compared, tell: Teller): void {
   for (const row of rows) tellRow(row, expected, tell);
 }
 
+function tellNowhere(path: VPath, rows: readonly Row[], tell: Teller): void {
+  const why = nowhere(rows);
+  if (why === null) return;
+  const none = rows.some(({ finding }) => finding?.kind === "silent")
+    ? "no server that answers"
+    : "no server";
+  const what = why === "absent" ? "has an image at this path" : "is configured for this path";
+  tell.note(`${printable(path)}: ${none} ${what}: check the path; \`ciruela status\` lists all images`, null);
+}
+
 function tellRow({ server, reading, finding }: Row, expected: Expected | null, tell: Teller): void {
   const { address, problems } = server;
   const state = finding?.kind ?? "ok";
-  const detail = finding !== null && "detail" in finding ? finding.detail : "";
+  const stalled = finding === null ? null : stalledAt(server);
+  const standing = stalled === null ? "" : `its download of ${stalled} stands still`;
+  const detail = finding !== null && "detail" in finding ? finding.detail : standing;
   const image = reading.ok ? reading.index.image : null;
   const said = reading.ok ? `  ${originSentence("sent", reading.index.image, reading.origin)}` : "";
   const reasons = finding === null ? [] : problems; // a server that does not answer says none
@@ -203,7 +218,8 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, t
   const why = [about, isSilent || !server.isHeard ? silence : "", problemsSentence(reasons)]
     .filter((each) => each !== "")
     .join("; ");
-  const line = `${nameOfServer(server)}  ${state}${said}${why === "" ? "" : `  (${why})`}`;
+  const word = state === "absent" && stalled !== null ? "stalled" : state;
+  const line = `${nameOfServer(server)}  ${word}${said}${why === "" ? "" : `  (${why})`}`;
   const object = jsonObject("server of audit", {
     ...objectOfServer(server),
     state,

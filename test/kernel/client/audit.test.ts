@@ -1,6 +1,6 @@
 /** What differs between servers while a new version comes, and what does not. */
 import { expect, test } from "vitest";
-import { type Finding, judged, mayBeChanging } from "../../../kernel/client/audit.ts";
+import { type Finding, judged, mayBeChanging, nowhere, stalledAt } from "../../../kernel/client/audit.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import type { Holding, Surveyed } from "../../../kernel/client/survey.ts";
 
@@ -79,4 +79,23 @@ test("servers that disagree are looked at again, and those that agree are not", 
   expect(mayBeChanging([wrong(OLD), { kind: "not_configured" }])).toBe(false);
   expect(mayBeChanging([null, null])).toBe(false);
   expect(mayBeChanging([null, corrupt])).toBe(false);
+});
+
+const STUCK = server(FETCHING.holdings, {
+  problems: [{ about: "download /site/current", what: "nothing has arrived" }],
+});
+
+test("a download stands still where its server has a problem of that path", () => {
+  expect([STUCK, FETCHING, FULL].map(stalledAt)).toEqual([NEW, null, null]);
+});
+
+test.each([
+  [["absent", "not_configured", "silent"], EMPTY, "absent"],
+  [["not_configured", "silent"], EMPTY, "not_configured"],
+  [["absent", "arriving"], EMPTY, null],
+  [["absent", null], EMPTY, null],
+  [["absent"], STUCK, null],
+] as const)("of the findings %j it is said that no server has the path: %#", (kinds, each, expected) => {
+  const findings = kinds.map((kind): Finding | null => kind && { kind, detail: "" });
+  expect(nowhere(findings.map((finding) => ({ server: each, finding })))).toBe(expected);
 });
