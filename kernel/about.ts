@@ -55,11 +55,11 @@ export const PROBLEMS = {
     "`rm /etc/machine-id; systemd-machine-id-setup` on the copy, then restart the server",
   ],
   network: [
-    "no other server is heard",
-    "open the UDP port in both directions; check the `peers.txt` of the others",
+    "no other server is heard, or none answers over TCP; those that run have no problem `peer` then",
+    "open the port of this server for UDP and TCP in both directions; check the `peers.txt` of the others",
   ],
   "peer ADDRESS": [
-    "a listed server is silent for a minute, or a name has no address",
+    "a listed server is silent for a minute; or it is heard, and three questions over TCP had no answer; or a name has no address",
     "start that server; open TCP and UDP; list this server in its `peers.txt`",
   ],
   "key of ADDRESS": [
@@ -70,13 +70,16 @@ export const PROBLEMS = {
     "a listed server answers, but for five minutes none of its large packets or no connection for images came through",
     "let ICMP pass, or set a smaller MTU; let proxies pass WebSocket",
   ],
-  "space in PLACE": ["less room than the reserve is free; new uploads are refused", "make room"],
+  "space in PLACE": [
+    "less room than the reserve is free; uploads are refused unless they free room",
+    "make room",
+  ],
   "disk of PLACE": [
     "the server cannot write there; mostly the file system has become read-only after an error",
     "see Disk codes; the problem ends by itself",
   ],
   "frozen disk PLACE": [
-    "a disk has not answered for five minutes",
+    "a disk has not answered for a minute, also while the server is idle",
     "check the kernel's log (dmesg); thaw the file system (`fsfreeze --unfreeze`)",
   ],
   "start: PATH": [
@@ -84,7 +87,7 @@ export const PROBLEMS = {
     "follow the message; mostly another server brings the image again",
   ],
   "download PATH": [
-    "an image of another server cannot be stored here",
+    "an image cannot be stored here, or nothing of it has arrived for five minutes",
     "see Disk codes; the server retries automatically",
   ],
   "removal of PATH": [

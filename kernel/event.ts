@@ -95,6 +95,8 @@ export type Space = {
   readonly freeBytes: number;
   /** Device and inode of the directory: another one has been put in its place, or mounted over it, when it differs. */
   readonly identity?: string;
+  /** A try to write there has waited for a minute. */
+  readonly isFrozen?: true;
   /** Why the server cannot write there. */
   readonly refusal?: { readonly code: FsCode; readonly detail: string };
 };

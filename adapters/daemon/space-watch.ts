@@ -3,6 +3,7 @@ import { stat, statfs } from "node:fs/promises";
 import type { Space } from "../../kernel/event.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { deviceName, refusalBy, refusalOf, refusalOfStopped, stoppedDevices } from "../disk/refusal.ts";
+import { createFreezeWatch, type FreezeWatch } from "./freeze-watch.ts";
 
 const AGAIN_MS = 5_000; // 100 MB/s fill two reserves meanwhile
 
@@ -10,20 +11,39 @@ export type SpaceWatchOptions = {
   readonly db: RootName;
   readonly roots: () => readonly RootName[];
   readonly found: (places: readonly Space[]) => void;
+  readonly freeze?: FreezeWatch;
 };
 
-export function createSpaceWatch({ db, roots, found }: SpaceWatchOptions): { close(): void } {
+export function createSpaceWatch({
+  db,
+  roots,
+  found,
+  freeze = createFreezeWatch(() => performance.now()),
+}: SpaceWatchOptions): { close(): void } {
   let looking = false;
   let closed = false;
 
+  let last: readonly Space[] = [];
+
+  function withFrozen(place: Space): Space {
+    const [device] = place.identity?.split(":") ?? [];
+    return device !== undefined && freeze.isFrozen(device, place.root ?? db)
+      ? { ...place, isFrozen: true }
+      : place;
+  }
+
   async function look(): Promise<void> {
-    if (looking) return;
+    if (looking) {
+      // A disk behind a network that is gone does not tell its room either.
+      const places = last.map(withFrozen);
+      return places.some(({ isFrozen }) => isFrozen) ? found(places) : undefined;
+    }
     looking = true;
     const wanted = [null, ...new Set(roots())];
     const stopped = await stoppedDevices();
-    const places = await Promise.all(wanted.map((root) => placeOf(root, root ?? db, stopped)));
+    last = await Promise.all(wanted.map((root) => placeOf(root, root ?? db, stopped)));
     looking = false;
-    if (!closed) found(places);
+    if (!closed) found(last.map(withFrozen));
   }
 
   const timer = setInterval(() => void look(), AGAIN_MS);

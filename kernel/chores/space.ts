@@ -19,7 +19,7 @@ export function isShort({ totalBytes, freeBytes }: Space): boolean {
   return freeBytes < reserveOf(totalBytes);
 }
 
-function reserveOf(totalBytes: number): number {
+export function reserveOf(totalBytes: number): number {
   return Math.min(RESERVE_BYTES_MAX, Math.floor(totalBytes * RESERVE_PART));
 }
 
@@ -33,7 +33,7 @@ export function spaceFound(node: NodeState, places: readonly Space[], now: Now, 
   for (const { root, totalBytes } of places) {
     if (!node.chores.fullRoots.has(root)) continue;
     const mib = Math.ceil(reserveOf(totalBytes) / 2 ** 20);
-    const what = `less than ${mib} MiB are free, so that new uploads are refused: make room`;
+    const what = `less than ${mib} MiB are free, so that uploads are refused unless they free room: make room`;
     problem(node, aboutSpace(root), what);
   }
 }

@@ -1,5 +1,7 @@
 /** What is to go from the disks of a server, the room on them, and what the server writes down of itself. */
+import type { Rank } from "../catalog/version.ts";
 import type { DirectoryConfig, Limits } from "../config.ts";
+import type { Space } from "../event.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
 import { type CollectState, createCollect } from "../retention/indexes.ts";
 import type { Removal } from "../retention/retention.ts";
@@ -13,6 +15,7 @@ export type ChoresState = {
   readonly unremoved: { readonly waiting: Removing; readonly at: MonoMs }[];
   /** Directories, and null for the database, whose disks have no room for more. */
   fullRoots: ReadonlySet<RootName | null>;
+  readonly room: Grants;
   /** Of the directories of images, as they were seen last. */
   readonly identities: Map<RootName, string>;
   /** Null when a state could not be read: its image may need any index. */
@@ -67,6 +70,24 @@ export type ChoresWaiting =
   | { readonly kind: "drop_index"; readonly image: ImageId }
   | { readonly kind: "save" };
 
+/** Room for downloads: `grants.ts`. */
+type Grants = {
+  /** What the last look at the disks has found. */
+  places: ReadonlyMap<Space["root"], Space>;
+  lookedAt: MonoMs;
+  /** By disk the bytes that downloads may write, and that the last look has not seen. */
+  readonly granted: Map<string, number>;
+  /** By stage the bytes that were granted for each missing block. */
+  readonly grants: Map<string, number>;
+  /** Stages that wait for a look after a time, and the bytes that were copied into each. */
+  readonly awaited: Map<string, { readonly after: MonoMs; readonly copied: number }>;
+  /** Versions that were given up, and the bytes that they need. */
+  readonly unfit: Map<
+    VPath,
+    { readonly version: Rank; readonly root: RootName; readonly bytes: number; readonly at: MonoMs }
+  >;
+};
+
 const NOTHING_MOVED: Transfer = {
   fetched: { bytes: 0, blocks: 0 },
   reused: { bytes: 0, blocks: 0 },
@@ -80,6 +101,14 @@ export function createChores(now: Now, { indexCollectMs }: Limits): ChoresState 
     uncleaned: [],
     unremoved: [],
     fullRoots: new Set(),
+    room: {
+      places: new Map(),
+      lookedAt: now.mono,
+      granted: new Map(),
+      grants: new Map(),
+      awaited: new Map(),
+      unfit: new Map(),
+    },
     identities: new Map(),
     collect: createCollect(now.mono, indexCollectMs),
     perhapsHere: new Map(),

@@ -9,7 +9,7 @@ import type { Effect } from "../effect.ts";
 import { isRefusal } from "../fetch/download.ts";
 import type { Now, OpId } from "../ids.ts";
 import { answer, answerError } from "../serving/answers.ts";
-import { diskAnswered } from "../downloads/downloads.ts";
+import { diskAnswered, fetchOuts } from "../downloads/downloads.ts";
 import { askDialects, takesBytes, wordsOfNoText } from "../peers/dialect.ts";
 import { collected, removed } from "../chores/removals.ts";
 import { blocksRead, indexLoaded } from "../serving/blocks.ts";
@@ -20,6 +20,7 @@ import { recovered, restored } from "../directories/start.ts";
 import { makeRoom, versionKept } from "../history/history.ts";
 import { hostsFor, perform, publishView } from "../uploads/uploads.ts";
 import { commitEnded, stored } from "../publish/publish.ts";
+import { grant } from "../chores/grants.ts";
 import { cleaned } from "../chores/cleaning.ts";
 import { recheckAnswered, scrubAnswered } from "../repairs/repairs.ts";
 import type { DiskRequest, DiskResult } from "../storage/request.ts";
@@ -28,6 +29,8 @@ import { takeWaiting } from "../operations.ts";
 
 /** What a missing index or a peer's wrong bytes come back as; all else is what an operator has to know of. */
 const NOT_OF_THE_DISK: readonly string[] = ["index_missing", "index_invalid", "block_hash_mismatch"];
+
+const NO_ROOM = { ok: false, code: "no_space", detail: "the reserve would not stay free" } as const;
 
 export function diskAnswer(node: NodeState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
   const waiting = takeWaiting(node.life.operations, op);
@@ -49,6 +52,11 @@ export function diskAnswer(node: NodeState, op: OpId, result: DiskResult, now: N
     case "fetch": {
       const download = downloadInto(node.downloads, waiting.path, waiting.stage);
       if (download === undefined) return;
+      const granted =
+        result.ok && result.value.kind === "stage" ? grant(node, download, result.value, now, out) : "now";
+      if (granted === "never")
+        return fetchOuts(node, [{ kind: "aborted", download, reason: NO_ROOM.code }], now, out);
+      if (granted === "later") return diskAnswered(node, download, waiting.purpose, NO_ROOM, now, out);
       const isOver = !result.ok && isRefusal(download, waiting.purpose, result.code);
       if (!result.ok && result.code === "index_not_text") {
         askDialects(node, now, out);

@@ -6,7 +6,7 @@ import type { OpId } from "../ids.ts";
 import type { RootName } from "../storage/call.ts";
 import type { DiskRequest } from "../storage/request.ts";
 
-const DATABASE = "the database";
+export const DATABASE = "the database";
 /** The directory of some images, or the database. */
 export type DiskName = RootName | typeof DATABASE;
 /** A frozen file system goes on reading. */
@@ -19,6 +19,8 @@ export type Disks = {
   readonly moved: Set<Use>;
   /** For how long nothing has moved although something waits. */
   readonly stillMs: Map<Use, number>;
+  /** Found frozen by a try, also while nothing is asked of them. */
+  frozen: readonly DiskName[];
 };
 
 /** These name a path, and work in the database. */
@@ -41,7 +43,7 @@ const READS: readonly DiskRequest["kind"][] = [
 ];
 
 export function createDisks(): Disks {
-  return { asked: new Map(), moved: new Set(), stillMs: new Map() };
+  return { asked: new Map(), moved: new Set(), stillMs: new Map(), frozen: [] };
 }
 
 function diskOf(request: DiskRequest): DiskName {

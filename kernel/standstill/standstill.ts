@@ -6,16 +6,19 @@ import type { About } from "../about.ts";
 import { unreachable } from "../assert.ts";
 import { contactWords } from "../contact.ts";
 import type { Effect } from "../effect.ts";
+import type { Space } from "../event.ts";
 import type { Address, Now, OpId, VPath } from "../ids.ts";
 import { type NodeState, trace } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
-import { diskMoved, lookAtDisks, stillDisk } from "./disks.ts";
+import { DATABASE, diskMoved, lookAtDisks, stillDisk } from "./disks.ts";
 import { faultOf, tryLines } from "./lines.ts";
 import { type Cause, causeFor, lookAtPaths } from "./paths.ts";
 import type { Fault } from "./state.ts";
 
 /** Rounds are a second or two apart: time in which this process itself stood still does not count. */
 const LOOK_MS_MAX = 5_000;
+/** A backup freezes a file system for less. */
+const FROZEN_MS = 60_000;
 const DOWNLOAD = "download ";
 
 /** The disk has answered a request, or goes on with a long one. */
@@ -23,6 +26,12 @@ export function diskHeard(node: NodeState, op: OpId, isOver: boolean): void {
   diskMoved(node.standstill.disks, op, isOver);
   const waiting = node.life.operations.waiting.get(op);
   if (waiting?.kind === "fetch") node.standstill.served.add(waiting.path);
+}
+
+export function freezingTried({ standstill }: NodeState, places: readonly Space[]): void {
+  standstill.disks.frozen = places.flatMap(({ root, isFrozen }) =>
+    isFrozen === true ? [root ?? DATABASE] : [],
+  );
 }
 
 /** Once a round. */
@@ -34,8 +43,9 @@ export function lookForStandstill(node: NodeState, now: Now, out: Effect[]): voi
   lookAtPaths(node, ms, now);
   tryLines(node, now, out);
   const found = new Map<About, string>();
-  const disk = stillDisk(standstill.disks, node.config.limits.stillMs);
-  if (disk !== null) found.set(`frozen disk ${disk}`, `it has not answered for minutes: ${FROZEN}`);
+  const still = stillDisk(standstill.disks, Math.min(FROZEN_MS, node.config.limits.stillMs));
+  for (const disk of [...standstill.disks.frozen, ...(still === null ? [] : [still])])
+    found.set(`frozen disk ${disk}`, `it has not answered for a minute or more: ${FROZEN}`);
   for (const address of standstill.lines.keys()) {
     const fault = faultOf(node, address, now.mono);
     const isTold = node.problems.list.has(`peer ${address}`) || node.peers.excused.has(address); // that it does not answer at all

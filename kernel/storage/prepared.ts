@@ -11,6 +11,7 @@ export type Prepared = {
   linkedBytes: number;
   reusedBlocks: number;
   reusedBytes: number;
+  replacedBytes?: number;
 };
 
 export function isStored(stored: Uint8Array, block: number): boolean {

@@ -78,6 +78,8 @@ export type DiskRequest =
       readonly kept?: string;
       /** Files that lack so many bytes are named if an older version is here: `find_moved` may help. */
       readonly movedBytesMin?: number;
+      /** No more is copied from the sources: the disk has no room for it. */
+      readonly copyBytesMax?: number;
       /** Some server of the cluster may be one that ends at a file whose path is not UTF-8: such an image is refused. */
       readonly textOnly?: true;
     }
@@ -328,6 +330,8 @@ export type DiskValue =
       readonly linkedBytes: number;
       readonly reusedBlocks: number;
       readonly reusedBytes: number;
+      /** Size of the image that is at the path, if it is among the sources. */
+      readonly replacedBytes?: number;
     };
 
 /** The first of each: files of the image that are not as its index says, and names that it does not have. */

@@ -60,14 +60,13 @@ export function* loadSources(
 }
 
 export function* reuse(
-  db: RootName,
   base: Handle,
   stage: Handle,
   index: PackedIndex,
-  images: readonly SourceImage[],
+  sources: readonly Source[],
   prepared: Prepared,
+  copyBytesMax: number,
 ): StorageProgram<void> {
-  const sources = yield* loadSources(db, index, images);
   for (const source of sources) {
     const alike = usingPath(base, [source.name], (from) =>
       linkAlike(from, stage, { index, source: source.index, prepared }),
@@ -96,6 +95,7 @@ export function* reuse(
       setLinked(index, entry, prepared);
       continue;
     }
+    if (prepared.reusedBytes + sizeOf(index, entry) > copyBytesMax) continue;
     yield* copyBlocks(base, stage, index, entry, [...samePath, ...whole], prepared);
     const renamed = byBeginning.get(firstHash(index, entry));
     if (renamed !== undefined && !isWhole(index, prepared.stored, entry))

@@ -132,7 +132,8 @@ function tellSpace(cluster: Cluster, host: Host): void {
   const places = cluster.nodes.get(host.name)?.space ?? [];
   if (cluster.healed || places.length === 0) return;
   cluster.oracle.disturbed(host.name); // an upload may be refused for it
-  host.feed({ kind: "space", places });
+  const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
+  host.feed({ kind: "space", places: places.map((place) => ({ ...place, ...frozen })) });
   cluster.world.timeline.after(LOOK, () => tellSpace(cluster, host));
 }
 

@@ -141,7 +141,7 @@ export function watchStandstill(cluster: Cluster): Standstill {
       if (mark === "problem_over") own.delete(about);
       if (mark !== "problem") return;
       own.add(about);
-      if (/^(disk|connections) of /.test(about) && !isTrue(host, about, what))
+      if (/^(frozen disk|connections of) /.test(about) && !isTrue(host, about, what))
         throw new Violation("standstill_untold", `${host.name} says without a reason: ${what}`);
     },
     started(host) {

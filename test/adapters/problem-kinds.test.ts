@@ -264,7 +264,7 @@ const WAYS: Readonly<Record<Kind, Way>> = {
       rig.upload(2, 1, "a", IMAGE); // its promise is never written
       return pass(rig, 40);
     },
-    /not answered for minutes: check the kernel's log.*fsfreeze/,
+    /not answered for a minute or more: check the kernel's log.*fsfreeze/,
   ],
   "start: PATH": [
     () => started({}, [found(A, null, { published: { timestamp: WALL, image: IMAGE } })]),

@@ -4,6 +4,7 @@ import type { Effect } from "../../../kernel/effect.ts";
 import type { Event } from "../../../kernel/event.ts";
 import type { ConnId, VPath } from "../../../kernel/ids.ts";
 import { statusPage } from "../../../kernel/status.ts";
+import type { RootName } from "../../../kernel/storage/call.ts";
 import type { Progress } from "../../../kernel/wire/packet.ts";
 import {
   addressOf,
@@ -217,5 +218,26 @@ test("a long request to a disk that goes on is no problem; one that stands still
   rig.done("prepare_stage", stageLacking(1, []));
   rig.done("commit");
   pass(rig, 2);
+  expect(problemsOf(rig)).toEqual({});
+});
+
+test("a disk is frozen when a write has waited for a minute, and not for the time of a snapshot", () => {
+  const rig = wanting();
+  rig.done("load_index", { kind: "index", index: indexOf(IMAGE, 1) });
+  pass(rig, 50);
+  expect(problemsOf(rig)).toEqual({});
+  pass(rig, 15);
+  expect(Object.keys(problemsOf(rig))).toEqual(["frozen disk /srv/site"]);
+});
+
+test("a frozen disk is a problem of an idle server, until it is thawed", () => {
+  const rig = createRig({ peers: 1 });
+  rig.start();
+  const place = { root: "/srv/site" as RootName, totalBytes: 2 ** 36, freeBytes: 2 ** 35 };
+  rig.feed({ kind: "space", places: [{ ...place, isFrozen: true }] });
+  pass(rig, 2, { says: null });
+  expect(problemsOf(rig)).toEqual({ "frozen disk /srv/site": expect.stringContaining("fsfreeze") });
+  rig.feed({ kind: "space", places: [place] });
+  pass(rig, 2, { says: null });
   expect(problemsOf(rig)).toEqual({});
 });
