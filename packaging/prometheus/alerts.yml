@@ -35,12 +35,12 @@ groups:
       - alert: CiruelaProblem
         # First the kinds of one server, then what may follow from those, then the kinds that many servers see of one cause.
         expr: >-
-          ciruela_problems{kind!~"peer|network|download|removal|cleanup|key|connections|listing|machine_id|num_levels|upload_keys|hooks"} > 0
+          ciruela_problems{kind!~"peer|network|download|removal|cleanup|key|connections|listing|machine_id|num_levels|hooks"} > 0
           or (ciruela_problems{kind="network"} and on (job, instance) instance:ciruela_cut_off:bool)
           or (ciruela_problems{kind=~"removal|cleanup"} > 0 unless on (job, instance) instance:ciruela_hindered:bool)
           or (ciruela_problems{kind="download"} > 0
             unless on (job, instance) (instance:ciruela_hindered:bool or ciruela_stalled_downloads > 0))
-          or count by (job, kind) (ciruela_problems{kind=~"connections|listing|machine_id|num_levels|upload_keys|hooks"} > 0)
+          or count by (job, kind) (ciruela_problems{kind=~"connections|listing|machine_id|num_levels|hooks"} > 0)
           or (count by (job, kind) (ciruela_problems{kind="key"} > 0) unless on (job) job:ciruela_absent_servers:count)
         for: 10m
         labels:

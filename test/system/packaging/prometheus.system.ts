@@ -1,5 +1,6 @@
 /** A real Prometheus reads real servers with our rules. Needs Debian's package `prometheus`, which has `promtool`. */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../../adapters/built.ts";
@@ -95,14 +96,27 @@ test("Prometheus reads both servers, and answers each expression of the alerts a
   );
 });
 
-test("an alert is raised for a server that lacks an image, and none while all have all", async () => {
-  const behind = alertRules().find(({ alert }) => alert === "CiruelaServerBehind")?.expr ?? "";
+/** The alerts whose expressions hold now, each with its server. */
+async function raised(): Promise<readonly string[]> {
+  const all = alertRules().map(async ({ alert, expr }) => {
+    const result = (await ask(expr)).data.result as readonly { metric: { instance?: string } }[];
+    return result.map(({ metric }) => `${alert} ${metric.instance}`);
+  });
+  return (await Promise.all(all)).flat();
+}
+
+test("one alert is raised for a server that lacks an image: for the cause where it knows one. None while all have all", async () => {
+  const SOON = { timeout: 60_000 };
+  const second = `${rig.addressOf(2)}:${rig.port}`;
   await until("both have it", async () => (await ask("ciruela_images == 1")).data.result.length === 2);
-  expect((await ask(behind)).data.result).toEqual([]);
+  await expect.poll(raised, SOON).toEqual([]);
   // The second one does not know the key any more.
   await rig.stop(2);
-  writeFileSync(rig.path("server-2", "config/master.key"), "");
+  const keyFile = rig.path("server-2", "config/master.key");
+  writeFileSync(keyFile, "");
+  writeFileSync(rig.path("server-2", "config/server.yaml"), "download-rate: 100kB\n");
   await rig.start(2);
+  writeFileSync(rig.path("source", "large"), randomBytes(20_000_000));
   const other = await rig.sync(
     "--append",
     `${rig.path("source")}:/site/v2`,
@@ -111,8 +125,9 @@ test("an alert is raised for a server that lacks an image, and none while all ha
     rig.addressOf(1),
   );
   expect(other.stderr).toContain(`rejected by ${rig.addressOf(2)}`);
-  await until("the alert", async () => {
-    const { result } = (await ask(behind)).data;
-    return result.length === 1 && JSON.stringify(result).includes(rig.addressOf(2));
-  });
+  await expect.poll(raised, SOON).toEqual([`CiruelaProblem ${second}`]);
+  // With the key it is only slow.
+  writeFileSync(keyFile, `${rig.publicKey}\n`);
+  await expect.poll(raised, SOON).toEqual([`CiruelaServerBehind ${second}`]);
+  await expect.poll(async () => (await ask("ciruela_paths_behind == 1")).data.result, SOON).toHaveLength(1);
 });
