@@ -2,23 +2,9 @@
 import type { Contact } from "../../../kernel/contact.ts";
 import { causesFirst } from "../../../kernel/echoes.ts";
 import { unmetServers } from "../../../kernel/shared-name.ts";
-import type { Change, Overview, Problem, ServersAnswer, Told, Version } from "./answers.ts";
+import type { Change, Overview, ServersAnswer, Told, Version } from "./answers.ts";
+import type { Server } from "./server.ts";
 import { type Spread, spreadOf } from "./spread.ts";
-
-export type Server = {
-  /** Empty for this server, as long as it has not heard itself. */
-  readonly address: string;
-  readonly name: string;
-  readonly state: "unasked" | "answers" | "silent";
-  readonly isSelf: boolean;
-  /** By the clock of the server whose page this is. */
-  readonly heard: number | null;
-  readonly overview: Overview | null;
-  /** Of one that is silent, what the server of this page has found out. */
-  readonly contact: Contact;
-  /** Its own, causes first. None only says that a silent or cut-off server is not heard: that server's row says it. */
-  readonly problems: readonly Problem[];
-};
 
 /** `source`: the address of the server that has told it, as of changes. */
 type Found = Version & { readonly source: string };

@@ -1,5 +1,6 @@
 /** What is known of one server or one path, in a dialog over the page; it follows like the rest. */
-import type { Cluster, Server } from "./cluster.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Server } from "./server.ts";
 import { fill, h } from "./dom.ts";
 import { linkTo } from "./place.ts";
 import { spreadWords } from "./spread.ts";

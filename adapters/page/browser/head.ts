@@ -1,5 +1,6 @@
 /** The part of the page that is always there: the cluster in a line, what needs an operator, and what is on its way. */
-import type { Cluster, Server } from "./cluster.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Server } from "./server.ts";
 import { fill, h } from "./dom.ts";
 import type { Following } from "./follow.ts";
 import { linkTo } from "./place.ts";

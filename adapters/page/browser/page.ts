@@ -1,6 +1,7 @@
 /** The page for people at `/` of every server: puts its parts together, and draws them after each answer and each second. */
 import type { Change } from "./answers.ts";
-import { createCluster, type Server } from "./cluster.ts";
+import { createCluster } from "./cluster.ts";
+import type { Server } from "./server.ts";
 import { createDetail } from "./detail.ts";
 import { fill, h } from "./dom.ts";
 import { type Following, follow, type Wanted } from "./follow.ts";

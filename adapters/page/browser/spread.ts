@@ -1,6 +1,6 @@
 /** Which version of a path is the newest, and how far it has come. */
 import type { Overview, Running, Version } from "./answers.ts";
-import type { Server } from "./cluster.ts";
+import type { Server } from "./server.ts";
 
 export type Spread = {
   readonly path: string;

@@ -1,5 +1,5 @@
 /** The cluster in a line. */
-import type { Server } from "./cluster.ts";
+import type { Server } from "./server.ts";
 import { counted } from "./words.ts";
 
 /** @param isLost  the server of this page does not answer, so that nothing is known of the present */

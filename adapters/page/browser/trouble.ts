@@ -4,7 +4,7 @@
  */
 import { contactWords } from "../../../kernel/contact.ts";
 import { isEcho } from "../../../kernel/echoes.ts";
-import type { Server } from "./cluster.ts";
+import type { Server } from "./server.ts";
 
 export type Trouble = {
   readonly tone: "bad" | "warn";

@@ -1,6 +1,7 @@
 /** The three lists: servers, paths and changes, as rows. */
 import type { Change } from "./answers.ts";
-import { type Cluster, compareNames, type Server } from "./cluster.ts";
+import { type Cluster, compareNames } from "./cluster.ts";
+import type { Server } from "./server.ts";
 import { h } from "./dom.ts";
 import type { Row } from "./rows.ts";
 import { type Spread, spreadWords } from "./spread.ts";
