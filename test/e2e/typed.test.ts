@@ -9,7 +9,7 @@ import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { commandsOf } from "../docs/commands.ts";
 import { type Code, pageOf } from "../docs/markdown.ts";
-import { type Ended, killAll, start, until } from "../rig/process.ts";
+import { type Ended, type Running, start, until } from "../rig/process.ts";
 import { Rig } from "../rig/rig.ts";
 import { CLIENT, machineOf, SERVER } from "../rig/server.ts";
 
@@ -33,6 +33,7 @@ systemctl() {
 `;
 
 let rig: Rig;
+const shells: Running[] = [];
 beforeAll(build);
 beforeEach(async () => {
   rig = await Rig.create("127.0.214");
@@ -55,7 +56,7 @@ beforeEach(async () => {
   for (const [name, text] of Object.entries(programs)) symlinkSync(rig.script(text), rig.path(`bin/${name}`));
 });
 afterEach(() => {
-  killAll();
+  for (const shell of shells.splice(0)) shell.signal("SIGKILL"); // its group has the server that it has started
   return rig.close();
 });
 
@@ -79,7 +80,13 @@ function moved(text: string): string {
 
 function begin(text: string, folder: string, environment = {}) {
   const env = rig.environment({ PATH: rig.path("bin"), ...environment });
-  return start(["bash", "-ec", `${STAND_INS}${moved(text)}`], { cwd: rig.path(folder), env, group: true });
+  const shell = start(["bash", "-ec", `${STAND_INS}${moved(text)}`], {
+    cwd: rig.path(folder),
+    env,
+    group: true,
+  });
+  shells.push(shell);
+  return shell;
 }
 
 /** Ends with the shell: a server that it has started keeps its output open. */
