@@ -13,6 +13,7 @@ import { CLUSTERS_HEADER } from "../trust/dialler.ts";
 import { isPageToken } from "../trust/page-token.ts";
 import { PROOF_HEADER } from "../trust/proof.ts";
 import { createProofCheck } from "../trust/proof-check.ts";
+import { createSessionWatch } from "../trust/session-watch.ts";
 
 export type AccessOptions = {
   readonly keyring: Keyring;
@@ -68,6 +69,7 @@ const NOT_READABLE: Refusal = {
 
 export function createAccess({ keyring, verifier, mayOpen, pageFor }: AccessOptions): Access {
   const check = createProofCheck(keyring, verifier);
+  const watch = createSessionWatch(keyring);
   const isClosed = (): boolean => keyring.now().mode === "closed";
   const isServer = ({ by }: Proof): boolean => by === "cluster";
 
@@ -93,9 +95,14 @@ export function createAccess({ keyring, verifier, mayOpen, pageFor }: AccessOpti
       if (!isClosed()) return done(granted);
       if (!(request.socket instanceof TLSSocket)) return done(NEEDS_TLS);
       const token = tokenIn(request.headers.authorization);
-      if (token !== null && isPageToken(keyring.now().keys, token)) return done(granted);
+      if (token !== null && isPageToken(keyring.now().keys, token)) {
+        watch(request.socket, ({ keys }) => isPageToken(keys, token));
+        return done(granted);
+      }
       proofOf(request, (proof) => {
         if (proof === null || !isKnown(proof)) return done(NEEDS_PROOF);
+        if (proof.by === "cluster")
+          watch(request.socket, ({ keys }) => keys.some(({ id }) => id === proof.key));
         const shown = pageFor === undefined ? target : pageFor(proof, target);
         done(shown === null ? NOT_READABLE : { target: shown, headers: headersFor(proof, keyring) });
       });

@@ -4,9 +4,11 @@ import { connectTls } from "./connect-tls.ts";
 import type { Keyring } from "./keyring.ts";
 import { clusterProof, materialOf } from "./proof.ts";
 import { serverNameOf } from "./server-name.ts";
+import { createSessionWatch } from "./session-watch.ts";
 
 export function createPeerDialler(keyring: Keyring): Dialler {
   const hasKey = (): boolean => keyring.now().keys.length > 0;
+  const watch = createSessionWatch(keyring);
   return {
     wantsTls: (_, asked) => hasKey() && (asked || keyring.now().mode === "closed"),
     plainRefused: hasKey,
@@ -24,6 +26,7 @@ export function createPeerDialler(keyring: Keyring): Dialler {
         socket.destroy();
         throw new Error(`${address} has the key ${server}, which is none of this cluster`);
       }
+      watch(socket, ({ keys }) => keys.some(({ id }) => id === shared.id));
       return {
         socket,
         proved: { by: "cluster", key: shared.id },

@@ -27,6 +27,7 @@ import { hasRoom } from "../fetch/index-budget.ts";
 import type { Holder } from "../fetch/slots.ts";
 import type { Candidate } from "../fetch/sources.ts";
 import { sendWave } from "../gossip/rounds.ts";
+import { mayHearOf } from "../trust/reading.ts";
 import { withKept } from "../history/comeback.ts";
 import { checkDue, isChecked, markFor } from "../hooks/owed.ts";
 import {
@@ -124,7 +125,9 @@ function candidatesFor(node: NodeState, download: Download, now: Now): readonly 
     (peer) => has(peer) && mayBeConfigured(peer) && mayAsk(peer) && !isFollowed(peer),
   );
   const { sourcesMax } = node.config.limits;
-  const connected = servers(node.watch, image).filter((conn) => isOpen(node.links, conn));
+  const connected = servers(node.watch, image).filter(
+    (conn) => isOpen(node.links, conn) && mayHearOf(node, conn, path),
+  );
   const uploaders = connected.filter((conn) => isUploader(node.watch, conn, image)).slice(0, sourcesMax / 2);
   const alone = uploaders.length === 0 && known.length === 0 && download.neighbours.all.size === 0;
   const clients = (alone ? sample(node.life.prng, connected, sourcesMax / 2) : uploaders).map(

@@ -36,6 +36,7 @@ import { lookAtClocks } from "../peers/clocks.ts";
 import { cleanAgain } from "../chores/cleaning.ts";
 import { scrub } from "../repairs/repairs.ts";
 import { lookAtTrust } from "../trust/problems.ts";
+import { endExpired } from "../trust/revoked.ts";
 import { tagFailed } from "./connections.ts";
 
 /** The earliest moment at which a `wake` is useful. */
@@ -80,7 +81,9 @@ function sweep(node: NodeState, now: Now, out: Effect[]): void {
 
 function round(node: NodeState, now: Now, out: Effect[]): void {
   const { limits } = node.config;
+  const before = node.life.clock;
   node.life.clock = now;
+  endExpired(node, before, out);
   beginRound(node.gossip, now, limits);
   expireRecords(node.gossip.view, now.mono);
   expireReconcile(node.reconcile, now.mono);

@@ -8,6 +8,7 @@ import type { ConnId, ImageId, VPath } from "../ids.ts";
 import { isNews, servers, signedBy, toldAbout } from "./watchers.ts";
 import { send, speaks } from "../rpc/links.ts";
 import type { NodeState } from "../node/state.ts";
+import { mayHearOf } from "../trust/reading.ts";
 import type { Notification } from "../wire/message.ts";
 import type { GossipMessage } from "../wire/packet.ts";
 
@@ -19,6 +20,7 @@ function receiptOf(node: NodeState, path: VPath, image: ImageId) {
 }
 
 function tell(node: NodeState, conn: ConnId, told: Told, hooks: HookReport | null, out: Effect[]): void {
+  if (!mayHearOf(node, conn, told.path)) return;
   const notification = hooks !== null && speaks(node.links, conn, "hooks") ? { ...told, hooks } : told;
   send(node.links, conn, { kind: "notification", notification }, out);
 }

@@ -194,6 +194,8 @@ function isTooLate(node: NodeState, { asker, request: { type }, at }: Parked, no
 function serve(node: NodeState, question: Parked, now: Now, out: Effect[]): void {
   const { asker, request: message } = question;
   beginBytes(node.serving.pace, asker.credit);
+  // Its user may have lost the right while it waited.
+  if (!isAllowed(node, asker.conn, message)) return answerError(node, asker, MAY_NOT_READ, now, out);
   if (isTooLate(node, question, now)) return answerError(node, asker, BUSY, now, out);
   switch (message.type) {
     case "GetIndex": {

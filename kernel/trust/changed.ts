@@ -4,6 +4,7 @@ import { leaveRoom } from "../gossip/state.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { shortIds } from "./envelope.ts";
+import { endRevoked } from "./revoked.ts";
 import { sealBytes } from "./state.ts";
 
 /**
@@ -14,6 +15,7 @@ export function securityChanged(node: NodeState, out: Effect[]): void {
   const { config, gossip, links, trust } = node;
   if (config.security.mode === "closed")
     for (const [conn, { proof }] of links.conns) if (proof === null) out.push({ kind: "close", conn });
+  endRevoked(node, out);
   trust.accepts = shortIds(config.security.keys);
   leaveRoom(gossip, sealBytes(config.security));
   if (config.security.mode !== "open") return;

@@ -48,12 +48,17 @@ export function packetOf(
   const isKnown = run !== null || hasAnswered(node, from, seal, envelope);
   // Also a late number is answered: it may have been overtaken by what proves its sender.
   reply(node, from, isKnown ? null : challenge(node, from, now), envelope.ask, out);
-  if (!isKnown || (run !== null && !isNew(run, seal.count))) {
-    refused[isKnown ? "repeated" : "unproved"] += 1;
+  if (!isKnown) {
+    refused.unproved += 1;
     return null;
   }
+  // Before it is counted: datagrams for other servers would make the late ones for this server too old.
   if (envelope.receiver !== null && envelope.receiver !== receiverOf(node.config.machine)) {
     refused.misdirected += 1;
+    return null;
+  }
+  if (run !== null && !isNew(run, seal.count)) {
+    refused.repeated += 1;
     return null;
   }
   trusted(node, from, seal, envelope.accepts, now);

@@ -1,5 +1,6 @@
 /** What an operator sees of a change-over to a closed cluster, and of a rotation of its keys. */
 import type { ListedAddress } from "../gossip/view.ts";
+import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { isOwnPlace } from "../peers/silence.ts";
 import type { KeyId, SecurityMode } from "../security.ts";
@@ -79,6 +80,12 @@ function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | 
   const gone = without(({ address }) => !hasGoneBack(node, address));
   if (gone !== null && mode === "mixed")
     return `these servers have stopped using the cluster key, and are ignored: ${gone}; give them cluster.key, or reload all other servers (SIGHUP) if an older program runs there now`;
+  const foreign = without(({ address }) => trust.doubted.get(address)?.why !== "unopened");
+  if (foreign !== null)
+    return `these servers use a cluster key that this server does not have: ${foreign}; give all servers the same cluster.key`;
+  const left = without(({ address }) => !hasRemovedKey(node, address));
+  if (left !== null)
+    return `these servers were last heard with a cluster key that this server has removed: ${left}; give them its cluster.key, or remove them from peers.txt`;
   const unproved = without(({ address }) => trust.proved.has(address));
   if (unproved !== null) return `wait until these servers have proved a cluster key: ${unproved}`;
   if (second !== undefined) {
@@ -94,6 +101,11 @@ function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | 
   if (more !== null)
     return `these servers accept further keys: ${more}; give all servers the same cluster.key`;
   return mode === "mixed" ? "every listed server speaks TLS: set mode: closed" : null;
+}
+
+function hasRemovedKey({ trust, config }: NodeState, address: Address): boolean {
+  const proved = trust.proved.get(address);
+  return proved !== undefined && !config.security.keys.includes(proved.uses);
 }
 
 function namesOf(places: readonly ListedAddress[]): string | null {

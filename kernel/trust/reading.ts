@@ -5,21 +5,23 @@
  * In the modes `open` and `mixed` everything is allowed.
  */
 import type { DirectoryConfig } from "../config.ts";
-import { keyOf, parseVPath, type VPath } from "../ids.ts";
+import { type ConnId, keyOf, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { narrowedTarget } from "./narrowed.ts";
 import { HISTORY, percentDecode } from "../page.ts";
+import { proofOf } from "../rpc/links.ts";
 import type { Proof } from "../security.ts";
 import type { PublicKey } from "../signature/public-key.ts";
 
 /** A server of the cluster, or anything else where the cluster is not closed. */
-export function seesAll({ config }: NodeState, proof: Proof | null): boolean {
-  return config.security.mode !== "closed" || proof?.by === "cluster";
+export function seesAll({ config: { security } }: NodeState, proof: Proof | null): boolean {
+  return security.mode !== "closed" || (proof?.by === "cluster" && security.keys.includes(proof.key));
 }
 
-/** Whether a client or server may have a connection at all. */
+/** Whether a client or server may have a connection at all. A directory that a reload is about to serve counts. */
 export function mayOpen(node: NodeState, proof: Proof | null): boolean {
-  return seesAll(node, proof) || node.config.directories.some((each) => isOneOf(proof, usersOf(node, each)));
+  const directories = node.directories.wanted ?? node.config.directories;
+  return seesAll(node, proof) || directories.some((each) => isOneOf(proof, usersOf(node, each)));
 }
 
 /** @param path  an image, a base directory or a directory of the configuration */
@@ -30,6 +32,12 @@ export function mayRead(node: NodeState, proof: Proof | null, path: VPath): bool
 /** Whether its user may upload there: then the upload gets its answer and its reports, also where the user may not read. */
 export function mayUploadTo(node: NodeState, proof: Proof | null, path: VPath): boolean {
   return seesAll(node, proof) || isAmong(node, proof, path, uploadersOf);
+}
+
+/** Whether the other side of a connection may hear the name of a path. Any user can name an image that lies there. */
+export function mayHearOf(node: NodeState, conn: ConnId, path: VPath): boolean {
+  const proof = proofOf(node.links, conn);
+  return mayUploadTo(node, proof, path) || mayRead(node, proof, path);
 }
 
 /**

@@ -2,10 +2,11 @@
  * Servers with keys of a cluster. They believe what servers with a key have sent, and each datagram once; a closed one sends
  * nothing in plain. The other promises are judged by what is inside of sealed datagrams, as if these had come in plain.
  */
+import type { KeyRing } from "../../kernel/config.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
-import type { Address } from "../../kernel/ids.ts";
-import { OPEN, type Seal, type Security } from "../../kernel/security.ts";
+import type { Address, ConnId } from "../../kernel/ids.ts";
+import { OPEN, type Proof, type Seal, type Security } from "../../kernel/security.ts";
 import { originOf } from "../network/secrets.ts";
 import { Violation } from "./violation.ts";
 
@@ -33,6 +34,8 @@ type Known = {
   /** Addresses in its peer file, and those of them that have proved a key. */
   listed: ReadonlySet<string>;
   readonly proved: Set<string>;
+  /** Open connections with a proof, unless it has asked to end them. */
+  readonly proofs: Map<ConnId, Proof>;
 };
 
 export type SecrecyOptions = {
@@ -55,6 +58,7 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       believed: new Set(),
       listed: new Set(),
       proved: new Set(),
+      proofs: new Map(),
     };
     servers.set(host, made);
     return made;
@@ -112,6 +116,7 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       const hasRefused = count > known.refused || !isRunning;
       known.refused = count;
       if (security.mode === "open") return { event, effects };
+      judgeProofs(host, known, { event, effects });
       const unheard: Event = {
         kind: "datagram_unopened",
         from: "from" in event ? event.from : ("" as never),
@@ -127,6 +132,29 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       };
     },
   };
+}
+
+function judgeProofs(host: string, { proofs, security }: Known, { event, effects }: Said): void {
+  if (event.kind === "conn_open" && event.proof !== undefined) proofs.set(event.conn, event.proof);
+  if (event.kind === "conn_closed") proofs.delete(event.conn);
+  for (const effect of effects) if (effect.kind === "close") proofs.delete(effect.conn);
+  const users = event.kind === "keys_changed" && security.mode === "closed" ? usersIn(event.keys) : null;
+  for (const [conn, proof] of proofs) {
+    const counts =
+      proof.by === "cluster"
+        ? security.keys.includes(proof.key)
+        : users === null || proof.keys.some((key) => users.includes(key));
+    if (!counts)
+      throw new Violation(
+        "removed_key_opens",
+        `${host} keeps connection ${conn} of a removed ${proof.by} key`,
+      );
+  }
+}
+
+function usersIn({ master, named, ending }: KeyRing): readonly string[] {
+  const dated = ending.filter(({ uploads }) => uploads).map(({ key }) => key);
+  return [...master, ...[...named.values()].flat(), ...dated];
 }
 
 function inPlain(host: string, known: Known, { mode }: Security, effect: Effect): readonly Effect[] {

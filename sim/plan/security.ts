@@ -63,6 +63,7 @@ export function addSecurity({ draw, servers, lines, calm, moment, add }: Securit
     const term = (5 + below(ending, 20)) * SECOND;
     add(SECOND, { kind: "keys", host: "*", key: "second", term });
   }
+  addLeaver(draw("security", "leaver"), { servers, lines, add });
   if (!chance(stream, 2, 3)) return;
   const host = servers[below(stream, servers.length)] as string;
   const at = moment(stream);
@@ -91,6 +92,29 @@ function addGuest(
     deadline: DEFAULT_DEADLINE,
     from: sample(stream, servers, 1 + below(stream, 2)),
   });
+}
+
+/** The key of a user is removed while a mount of that user is connected. */
+function addLeaver(
+  stream: Prng,
+  { servers, lines, add }: Pick<SecurityOptions, "servers" | "lines" | "add">,
+): void {
+  const upload = lines.find(({ verb }) => verb.kind === "upload");
+  if (upload?.verb.kind !== "upload" || !chance(stream, 1, 3)) return;
+  const at = upload.at + (2_000 + below(stream, 4_000)) * MILLISECOND;
+  add(at, {
+    kind: "read",
+    client: "c89",
+    path: upload.verb.path,
+    wanted: "blocks",
+    lasts: 6 * SECOND,
+    isSigned: false,
+    key: "second",
+    asksOthers: true,
+    deadline: DEFAULT_DEADLINE,
+    from: sample(stream, servers, 1 + below(stream, 2)),
+  });
+  add(at + below(stream, 4_000) * MILLISECOND, { kind: "keys", host: "*", key: "second", term: "no" });
 }
 
 /** A client whose key no server knows reads what another one has uploaded. */

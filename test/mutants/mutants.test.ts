@@ -95,6 +95,19 @@ const BY_LINES: Readonly<Record<string, readonly [oracle: RegExp, ...lines: read
     "at 10s restart n2",
     "run until 20s",
   ],
+  removed_key_stays: [
+    /removed_key_opens/,
+    "secure * closed keys=K1,K2",
+    "at 1500ms upload c1 /site/current #7 files=3 to n1",
+    "at 4s secure * closed keys=K2",
+  ],
+  removed_user_stays: [
+    /removed_key_opens/,
+    "secure * closed keys=K1",
+    "at 1500ms upload c1 /site/current #7 files=3 to n1",
+    "at 4s read c9 /site/current blocks=6s key=second from n1",
+    "at 6s keys * second=no",
+  ],
   repeated_believed: [/deceived/, "secure * closed keys=K1", "at 1s deceive n2 for=9s", "run until 10s"],
   sender_unproved: [/deceived/, "secure * closed keys=K1", "at 1s deceive n2 for=9s", "run until 10s"],
   stranger_reads: [

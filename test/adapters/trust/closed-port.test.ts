@@ -181,6 +181,36 @@ test("pages of closed servers come over TLS, the next ones over the same session
   expect([await page(stranger, true), await page(stranger, false)]).toEqual([null, null]);
 });
 
+test("kept connections for pages end with the key that has proved them, at either end", async () => {
+  const [server, asker] = [await open("closed", [one, two]), await open("closed", [one, two])];
+  const change = (port: Port, ...keys: readonly ClusterKey[]) =>
+    port.keyring.replace({ ...port.keyring.now(), keys });
+  const isAnswered = () =>
+    new Promise((done) =>
+      asker.pages.get(server.http.address, "/status/", (body) => done(body !== null), true),
+    );
+  const kept = async (header: (session: TLSSocket) => string): Promise<TLSSocket> => {
+    const { socket } = await connectTls({ address: server.http.address, localAddress: undefined });
+    ends.push(() => socket.destroy());
+    socket.write(`GET /status/ HTTP/1.1\r\nHost: x\r\n${header(socket)}\r\n\r\n`);
+    await once(socket, "data");
+    return socket.resume();
+  };
+  const sockets = await Promise.all([
+    kept((session) => `${PROOF_HEADER}: ${clusterProof(one, materialOf(session))}`),
+    kept(() => `Authorization: Bearer ${pageToken(one)}`),
+    kept((session) => `${PROOF_HEADER}: ${clusterProof(two, materialOf(session))}`),
+  ]);
+  expect(await isAnswered()).toBe(true);
+  change(asker, two, one);
+  change(server, two);
+  expect(await isAnswered()).toBe(true); // over a new session, with the new key
+  await until(() => sockets[0].closed && sockets[1].closed);
+  expect(sockets[2].closed).toBe(false);
+  change(asker, one);
+  expect(await isAnswered()).toBe(false); // the server has only a key that the asker has removed
+});
+
 test("a user with an SSH key proves it, which opens nothing to users that may read nothing", async () => {
   const [closed, mixed] = [await open("closed"), await open("mixed")];
   const { publicKey, privateKey } = generateKeyPairSync("ed25519");

@@ -89,6 +89,15 @@ test("a datagram for another server counts for nothing", () => {
   expect(envelope?.receiver).toBe(receiverOf(machineOf(1)));
 });
 
+test("datagrams for another server make no late one too old", () => {
+  const rig = serverIn("closed");
+  const peer = peerOf(rig, 1);
+  peer.prove();
+  for (let count = 100; count < 200; count++) peer.send({ count, receiver: "ff".repeat(16) as MachineId });
+  peer.send({ count: 50 });
+  expect(isHeard(rig, 1)).toBe(true);
+});
+
 test("numbers for one address go out once a second, and the first one stays valid", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);

@@ -72,6 +72,32 @@ test("each step of a rotation says which servers it waits for, and when it is co
   expect(nextStep(rig)).toBeNull();
 });
 
+test.each(["mixed", "closed"] as const)(
+  "the next step of a %s server names a server that has got another key",
+  (mode) => {
+    const rig = serverIn(mode);
+    const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+    for (const peer of peers) peer.prove();
+    rig.feed({ kind: "datagram_unopened", from: addressOf(2) });
+    expect(nextStep(rig)).toBe(
+      "these servers use a cluster key that this server does not have: n2; give all servers the same cluster.key",
+    );
+    peers[1].send();
+    expect(nextStep(rig)).toBe(mode === "mixed" ? "every listed server speaks TLS: set mode: closed" : null);
+  },
+);
+
+test("a server that has slept through a rotation has the removed key, and no further one", () => {
+  const rig = serverIn("closed");
+  const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+  for (const peer of peers) peer.prove();
+  rig.feed({ kind: "security_changed", security: securityOf("closed", K2) });
+  peers[0].send({ keys: [K2] });
+  expect(nextStep(rig)).toBe(
+    "these servers were last heard with a cluster key that this server has removed: n2; give them its cluster.key, or remove them from peers.txt",
+  );
+});
+
 test("a listed server with another key is a problem until it proves one of this server", () => {
   const rig = serverIn("closed");
   pass(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));

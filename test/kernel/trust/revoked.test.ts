@@ -1,0 +1,140 @@
+/** Connections end when their proof counts no more, and a user hears only of the paths of the own directories. */
+import { expect, test } from "vitest";
+import type { KeyRing } from "../../../kernel/config.ts";
+import type { Effect } from "../../../kernel/effect.ts";
+import type { Address, ConnId, VPath } from "../../../kernel/ids.ts";
+import { connectionTo } from "../../../kernel/rpc/links.ts";
+import type { KeyId, Proof } from "../../../kernel/security.ts";
+import type { PublicKey } from "../../../kernel/signature/public-key.ts";
+import {
+  addressOf,
+  createRig,
+  directoryOf,
+  found,
+  imageOf,
+  pathOf,
+  type Rig,
+  sentFrames,
+  stateOf,
+  WALL,
+} from "../rig.ts";
+import { K1, K2, securityOf, serverIn } from "./peer.ts";
+
+const [MASTER, TEAM] = ["11".repeat(32) as PublicKey, "22".repeat(32) as PublicKey];
+const server = (key: KeyId): Proof => ({ by: "cluster", key });
+const user = (key: PublicKey): Proof => ({ by: "user", keys: [key] });
+const closedIn = (effects: readonly Effect[]): readonly number[] =>
+  effects.flatMap((each) => (each.kind === "close" ? [each.conn] : []));
+
+function accept(rig: Rig, conn: number, proof: Proof): readonly Effect[] {
+  const address = "10.9.9.9:40000" as Address;
+  return rig.feed({ kind: "conn_open", conn: conn as ConnId, address, side: "accepted", proof });
+}
+
+/** Begins to dial; the function that it returns ends the handshake. */
+function dial(rig: Rig, peer: number): (proof: Proof) => readonly Effect[] {
+  const address = addressOf(peer);
+  const conn = connectionTo(rig.node.links, address, rig.now().mono, []) as ConnId;
+  return (proof) => rig.feed({ kind: "conn_open", conn, address, side: "dialled", proof });
+}
+
+test.each(["closed", "mixed"] as const)(
+  "a %s server ends the connections of a removed cluster key at once, and no others",
+  (mode) => {
+    const rig = serverIn(mode, { security: securityOf(mode, K1, K2) });
+    const change = (...keys: readonly KeyId[]) =>
+      closedIn(rig.feed({ kind: "security_changed", security: securityOf(mode, ...keys) }));
+    dial(rig, 1)(server(K1));
+    accept(rig, 2, server(K1));
+    accept(rig, 4, server(K2));
+    accept(rig, 6, user(MASTER));
+    expect(change(K2, K1)).toEqual([]);
+    expect(change(K2)).toEqual([1, 2]);
+    // Handshakes that were on their way meanwhile.
+    expect(closedIn(accept(rig, 8, server(K1)))).toEqual([8]);
+    expect(closedIn(dial(rig, 2)(server(K1)))).toEqual([3]);
+  },
+);
+
+test("a request that comes before the end of such a connection is refused", () => {
+  const rig = serverIn("closed");
+  accept(rig, 2, server(K1));
+  rig.feed({ kind: "security_changed", security: securityOf("closed", K2) });
+  expect(sentFrames(rig.request(2, 1, { type: "GetBaseDir", path: "/site" as VPath }))).toMatchObject([
+    { response: { type: "Error", text: "may_not_read" } },
+  ]);
+});
+
+const ringOf = (more: Partial<KeyRing>): KeyRing => ({
+  master: [MASTER],
+  named: new Map(),
+  ending: [],
+  ...more,
+});
+const ofTeam = (...keys: readonly string[]) =>
+  ["other", "site"].map((key) => directoryOf(key, { uploadKeys: keys.includes(key) ? ["team"] : [] }));
+
+/** The team may use both directories, and has the connection 2; a master key has the connection 4. */
+function withTeam(ring = ringOf({ named: new Map([["team", [TEAM]]]) })): Rig {
+  const rig = createRig({ keys: ["other", "site"], security: securityOf("closed") });
+  rig.start([found(pathOf("a"), stateOf(imageOf(1), WALL))]);
+  rig.feed({ kind: "keys_changed", keys: ring });
+  rig.feed({ kind: "config_changed", directories: ofTeam("other", "site") });
+  expect([...accept(rig, 2, user(TEAM)), ...accept(rig, 4, user(MASTER))]).toEqual([]);
+  return rig;
+}
+
+test("the connection of a user ends when the key is removed, or when no directory names it any more", () => {
+  expect(closedIn(withTeam().feed({ kind: "keys_changed", keys: ringOf({}) }))).toEqual([2]);
+  expect(closedIn(withTeam().feed({ kind: "config_changed", directories: ofTeam() }))).toEqual([2]);
+  expect(closedIn(withTeam().feed({ kind: "config_changed", directories: ofTeam("site") }))).toEqual([]);
+});
+
+test("the connection of a user ends when the key expires", () => {
+  const rig = withTeam(ringOf({ ending: [{ key: TEAM, until: WALL + 5_000, name: "team", uploads: true }] }));
+  expect([closedIn(rig.wait(3_000)), closedIn(rig.wait(3_000))]).toEqual([[], [2]]);
+});
+
+test("the connection of a user stays while the directory moves to another place", () => {
+  const directories = ofTeam("other", "site").map((each) => ({ ...each, numLevels: 2 }));
+  expect(closedIn(withTeam().feed({ kind: "config_changed", directories }))).toEqual([]);
+});
+
+test("a user that has lost one directory gets no answer to the requests that still wait", () => {
+  const rig = withTeam();
+  const asked = 40;
+  for (let id = 1; id <= asked; id++) rig.request(2, id, { type: "GetIndexAt", path: pathOf("a") });
+  const reading = (): number => rig.pending.filter(({ request }) => request.kind === "read_index").length;
+  const begun = reading();
+  expect(begun).toBeLessThan(asked);
+  rig.feed({ kind: "config_changed", directories: ofTeam("other") });
+  for (let read = 0; read < begun; read++) rig.disk("read_index", { ok: false, code: "io", detail: "" });
+  expect(reading()).toBe(0);
+  expect(JSON.stringify(sentFrames(rig.all, 2)).match(/may_not_read/g)).toHaveLength(asked - begun);
+});
+
+test("a user that names an image hears nothing of its paths in other directories", () => {
+  const rig = withTeam();
+  rig.feed({ kind: "config_changed", directories: ofTeam("other") });
+  const image = imageOf(2);
+  for (const conn of [2, 4])
+    rig.frame(conn, { kind: "notification", notification: { type: "PublishImage", image } });
+  rig.upload(4, 1, "b", image);
+  rig.commit(image);
+  expect(JSON.stringify(sentFrames(rig.all, 4))).toContain("ReceivedImage");
+  expect(sentFrames(rig.all, 2)).toEqual([]);
+});
+
+test("a user that names an image is not asked for it at a path of another directory", () => {
+  const rig = withTeam();
+  rig.feed({ kind: "config_changed", directories: ofTeam("other") });
+  const image = imageOf(2);
+  rig.frame(2, { kind: "notification", notification: { type: "PublishImage", image } });
+  rig.upload(4, 1, "b", image);
+  rig.done("put_promise");
+  rig.feed({ kind: "conn_closed", conn: 4 as ConnId, why: "closed" });
+  rig.prepare(image, 1, [0]);
+  for (let second = 0; second < 5; second++) rig.wait(1_000);
+  expect(rig.node.downloads.running.size).toBe(1);
+  expect(sentFrames(rig.all, 2)).toEqual([]);
+});
