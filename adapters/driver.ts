@@ -105,6 +105,8 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         return ports.taker.take(effect.block, effect.given);
       case "ready":
         return ports.ready?.();
+      case "settle_mode":
+        return ports.settleMode?.(effect.mode);
       case "failed":
         return ports.failed?.(effect.code, effect.detail);
       case "stopped":

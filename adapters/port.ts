@@ -8,6 +8,7 @@ import type { TraceFields } from "../kernel/log-events.ts";
 import type { Event } from "../kernel/event.ts";
 import type { Address, ConnId, Digest, MonoMs, Now, OpId, UnixMs } from "../kernel/ids.ts";
 import type { Report } from "../kernel/report.ts";
+import type { KeyedMode } from "../kernel/security.ts";
 import type { DiskRequest, DiskResult } from "../kernel/storage/request.ts";
 
 export type Clock = {
@@ -97,6 +98,8 @@ export type Ports = {
   readonly taker?: Taker;
   /** From now on others may connect to a server, or a reader may be asked for blocks. Called once. */
   ready?(): void;
+  /** Of a new server: it keeps this mode from now on. */
+  settleMode?(mode: KeyedMode): void;
   /** Of a server alone: it cannot begin. */
   failed?(code: string, detail: string): void;
   /** Called once, after `stopped`. */

@@ -18,6 +18,14 @@ export const PROBLEMS = {
     "`cluster.key` is wrong or missing, and the previous keys stay active; or other users of the machine can read it",
     "follow the message (security.md)",
   ],
+  "page tokens": [
+    "a line of `page-tokens.txt` is wrong and opens nothing, or the file cannot be read",
+    "follow the message",
+  ],
+  modes: [
+    "for more than a day a listed server has had another mode; a cluster is as open as its most open server",
+    "write `mode: closed` into `server.yaml` of each server, and reload it",
+  ],
   certificate: [
     "a file of `tls-certificate` is wrong or missing, and browsers get another certificate; or the certificate has expired, or has a quarter of its life left, and at most 30 days",
     "follow the message (own certificates)",

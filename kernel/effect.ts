@@ -4,6 +4,7 @@ import type { Address, ConnId, ImageId, OpId } from "./ids.ts";
 import type { LogLine, TraceFields } from "./log-events.ts";
 import type { Report } from "./report.ts";
 import type { Result } from "./result.ts";
+import type { KeyedMode } from "./security.ts";
 import type { DiskRequest, Place } from "./storage/request.ts";
 
 export type Effect =
@@ -71,6 +72,8 @@ export type Effect =
   | { readonly kind: "report"; readonly report: Report }
   /** A server has read its disk, and others may connect. A reader has the index, and takes questions for blocks. */
   | { readonly kind: "ready" }
+  /** A new server has learnt its mode from the others; answered by `security_changed`. */
+  | { readonly kind: "settle_mode"; readonly mode: KeyedMode }
   /** Answers `want_blocks`, once for each block: its verified bytes, or why it does not come. */
   | {
       readonly kind: "block";

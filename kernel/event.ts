@@ -75,6 +75,8 @@ export type Event =
       readonly peers: readonly ListedPeer[];
       /** Names that lead nowhere, or to more than can count. */
       readonly troubles?: readonly NameTrouble[];
+      /** Some name has no address yet. */
+      readonly isPartial?: true;
     }
   /** The places that are used: how much room they have now, and whether they can be written. */
   | { readonly kind: "space"; readonly places: readonly Space[] }
@@ -100,7 +102,13 @@ export type Space = {
   /** Why the server cannot write there. */
   readonly refusal?: { readonly code: FsCode; readonly detail: string };
 };
-export type OperatorFiles = "configuration" | "keys" | "peers" | "cluster key" | "certificate";
+export type OperatorFiles =
+  | "configuration"
+  | "keys"
+  | "peers"
+  | "cluster key"
+  | "page tokens"
+  | "certificate";
 export type ConnSide = "dialled" | "accepted";
 /** `left`: the peer list does not name this address any more, and it counts for a while yet. */
 export type ListedPeer = { readonly address: Address; readonly name: string; readonly left?: true };

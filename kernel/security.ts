@@ -19,7 +19,12 @@ export type Security = {
   readonly mode: SecurityMode;
   /** All are accepted; the first one is used for sending. Empty only in mode `open`. */
   readonly keys: readonly KeyId[];
+  /** Of a new server in mode `mixed`: its operator has named no mode, so it becomes closed if another server is. */
+  readonly follows?: true;
 };
+
+/** The modes of a server that has a key. */
+export type KeyedMode = Exclude<SecurityMode, "open">;
 
 export const OPEN: Security = { mode: "open", keys: [] };
 

@@ -19,6 +19,7 @@ import { type VPath, compareVPath, parseVPath } from "./ids.ts";
 import { silentPlaces, wallTime } from "./peers/silence.ts";
 import type { NodeState } from "./node/state.ts";
 import { isStalled } from "./standstill/paths.ts";
+import { readablePage } from "./trust/elsewhere.ts";
 import { narrowedPage } from "./trust/narrowed.ts";
 import { securityPage } from "./trust/page.ts";
 import { HISTORY, percentDecode } from "./page.ts";
@@ -28,14 +29,19 @@ import type { Version } from "./catalog/version.ts";
 export { type Health, healthWords } from "./health.ts";
 export { type HistoryPage, type HistoryRow, signedBytes } from "./history/page.ts";
 export { type Metric, metricsOf, printMetrics } from "./metrics.ts";
+export { questionFor } from "./trust/elsewhere.ts";
+export { narrowedPage };
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json };
 
 /** The page of an exact path, or null when there is none. */
-export function statusPage(node: NodeState, path: string): Json | null {
+export function statusPage(node: NodeState, target: string): Json | null {
+  return narrowedPage(target, (path) => wholePage(node, path)) as Json | null;
+}
+
+function wholePage(node: NodeState, path: string): Json | null {
   if (path.startsWith("/list-dir/")) return listDir(node, path.slice("/list-dir".length));
   if (path.startsWith(HISTORY)) return historyPage(node, path.slice(HISTORY.length - 1));
-  const page = PAGES.get(path)?.(node) ?? MONITORING.get(path)?.(node) ?? null;
-  return page ?? (narrowedPage(path, (whole) => PAGES.get(whole)?.(node)) as Json);
+  return PAGES.get(path)?.(node) ?? MONITORING.get(path)?.(node) ?? readablePage(node, path);
 }
 
 /** What a probe at this path is told, or null when the path is not for probes. */

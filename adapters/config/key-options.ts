@@ -1,10 +1,20 @@
 /** The commands of `ciruela-server` beside the server itself: they make and read the key of a cluster. */
-import { Argument, type Command } from "commander";
+import { Argument, type Command, InvalidArgumentError } from "commander";
+import { TOKEN_NAME } from "./tokens-file.ts";
 
 export type KeyCommand =
   | { readonly kind: "keygen"; readonly file: string; readonly isAdded: boolean }
   /** The page token of this configuration folder. */
-  | { readonly kind: "token"; readonly configBaseDir: string };
+  | { readonly kind: "token"; readonly configBaseDir: string }
+  /** A new named token. */
+  | {
+      readonly kind: "add_token";
+      readonly configBaseDir: string;
+      readonly name: string;
+      readonly isForMetrics: boolean;
+    };
+
+type TokenOptions = { readonly configBaseDir?: string; readonly add?: string; readonly metrics: boolean };
 
 /**
  * @param program  whose options may also stand in front of a command
@@ -30,9 +40,22 @@ export function describeKeyCommands(
     .description("Print the token with which browsers and Prometheus read the pages of a closed cluster.")
     .allowExcessArguments(false)
     .option("-c, --config-base-dir <dir>", "configuration folder, which has cluster.key", text("DIR"))
+    .option("--add <name>", "make a token that ends when its line is removed from page-tokens.txt", tokenName)
+    .option("--metrics", "with --add: the token opens /metrics alone", false)
     .helpOption("-h, --help", "print this help")
-    .action((own: { readonly configBaseDir?: string }) => {
-      const { configBaseDir } = program.opts<{ readonly configBaseDir: string }>();
-      chosen({ kind: "token", configBaseDir: own.configBaseDir ?? configBaseDir });
+    .action(({ add: name, metrics: isForMetrics, ...own }: TokenOptions, command: Command) => {
+      const configBaseDir =
+        own.configBaseDir ?? program.opts<{ readonly configBaseDir: string }>().configBaseDir;
+      if (name !== undefined) return chosen({ kind: "add_token", configBaseDir, name, isForMetrics });
+      if (isForMetrics)
+        command.error("--metrics needs --add NAME: the token of the cluster key opens all pages");
+      chosen({ kind: "token", configBaseDir });
     });
+}
+
+function tokenName(text: string): string {
+  if (TOKEN_NAME.test(text)) return text;
+  throw new InvalidArgumentError(
+    "A name has at most 64 letters, digits and . _ @ -, and begins with a letter or digit.",
+  );
 }

@@ -192,6 +192,7 @@ Files:
   peers.txt          the other servers, one a line
   server.yaml        the zone of this server, its bounds of bandwidth, its mode and its certificate
   cluster.key        secret of the cluster, with which its servers speak TLS
+  page-tokens.txt    digests of the named tokens for the pages of a closed cluster
   master.key         public keys that may upload everywhere
   keys/KEY.key       public keys that may upload where upload-keys names KEY
 

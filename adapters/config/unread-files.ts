@@ -9,6 +9,7 @@ import { CLUSTER_KEY } from "./cluster-key-file.ts";
 import { KEY_END, MASTER, RETIRED } from "./key-files.ts";
 import { type Problem, shown, wholeFile } from "./problem.ts";
 import { namesIn } from "./text-file.ts";
+import { PAGE_TOKENS } from "./tokens-file.ts";
 
 const SETTINGS = "ya?ml|conf|cfg|config|ini|json|toml";
 
@@ -17,6 +18,10 @@ const FILES: readonly (readonly [name: string, meant: RegExp])[] = [
   ["server.yaml", new RegExp(`^(ciruela-)?servers?([.-](${SETTINGS}))+$|^server$`)],
   ["peers.txt", new RegExp(`^peers?([.-](txt|text|list|lst|csv|${SETTINGS}))*$`)],
   [CLUSTER_KEY, /^cluster[.-]?(keys?|secret)(\.key)?$/],
+  [
+    PAGE_TOKENS,
+    new RegExp(`^(pages?[.-]?)?tokens([.-](txt|text|list|lst|${SETTINGS}))*$|^page-token\\.txt$`),
+  ],
   [MASTER, /^masters?([.-]?(keys?|pub))*$|^authorized-keys$/],
 ];
 const FOLDERS: readonly (readonly [name: string, meant: RegExp])[] = [

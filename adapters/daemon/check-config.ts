@@ -20,6 +20,7 @@ import { type Problem, wholeFile } from "../config/problem.ts";
 import { errnoOf } from "../config/text-file.ts";
 import { keyNamesOf } from "../config/unread-files.ts";
 import { escaped } from "../printable.ts";
+import { readTokens } from "../config/tokens-file.ts";
 import type { Trusted } from "../trust/keyring.ts";
 import { printPublicKey } from "../keys/public.ts";
 
@@ -50,8 +51,10 @@ export function checkConfig(
     ({ uploadKeys }) =>
       masters.length === 0 && uploadKeys.every((name) => uploadersOf(keys, name, wall).length === 0),
   );
+  const named = readTokens(path);
   const all = [
     ...problems,
+    ...named.problems,
     ...keepListProblems(directories),
     ...(cantal ? [] : unreachedPeers(join(path, "peers.txt"), peers, host)),
     ...closed.map(({ key }) => nobodyUploads(path, key)),
@@ -70,16 +73,18 @@ export function checkConfig(
     ...(settings.zone === null ? [] : [`zone ${settings.zone}`]),
     ...linesOfRates(settings),
     ...linesOfTrust(trusted),
+    ...named.tokens.map(({ name, kind }) => `page token ${name}, for ${kind}`),
     `database ${dbDir}`,
     `${path}: ${verdict}`,
   ];
   return { lines: lines.map(escaped), problems: all };
 }
 
-function linesOfTrust({ mode, keys, certificate }: Trusted): readonly string[] {
+function linesOfTrust({ mode, follows, keys, certificate }: Trusted): readonly string[] {
   const [first, ...others] = keys.map(({ id }) => id);
   return [
     `mode ${mode}`,
+    ...(follows === true ? ["a new server: it becomes closed if a listed server is"] : []),
     ...(first === undefined ? [] : [`cluster key ${first}`]),
     ...others.map((id) => `cluster key ${id}, accepted beside the first`),
     ...(certificate === null ? [] : [`certificate ${subjectOf(certificate.chain)}`]),

@@ -7,7 +7,7 @@ import type { Config } from "../../kernel/config.ts";
 import { createNode, mayOpen, pageFor, speaksTls, step, wakeAt } from "../../kernel/node.ts";
 import { lastHeard, overviewOf, pathsAfter } from "../../kernel/overview.ts";
 import { withVersionKeys } from "./version-keys.ts";
-import { healthOf, healthWords, metricsOf, statusPage } from "../../kernel/status.ts";
+import { healthOf, healthWords, metricsOf, questionFor, statusPage } from "../../kernel/status.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { now } from "../clock.ts";
 import { createLineSink } from "../line-sink.ts";
@@ -134,8 +134,9 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       keyring: settings.keyring,
       access: {
         mayOpen: (proof) => mayOpen(node, proof),
-        pageFor: (proof, target) => pageFor(node, proof, target),
+        pageFor: (proof, target, elsewhere) => pageFor(node, proof, target, elsewhere),
       },
+      questionFor: (proof, target) => questionFor(node, proof, target),
       speaksTls: (address) => speaksTls(node, address),
       files: settings.files,
       log,

@@ -11,14 +11,15 @@ import {
   statSync,
   writeFileSync,
 } from "node:fs";
-import { dirname } from "node:path";
+import { dirname, join } from "node:path";
 import { linesOf } from "../../kernel/text.ts";
 import { CLUSTER_KEY, readClusterKeys } from "../config/cluster-key-file.ts";
 import type { KeyCommand } from "../config/key-options.ts";
 import { type Problem, printProblem, wholeFile } from "../config/problem.ts";
 import { errnoOf, readTextFile } from "../config/text-file.ts";
+import { PAGE_TOKENS, printToken, readTokens } from "../config/tokens-file.ts";
 import { CLUSTER_KEYS_MAX, newClusterKey, parseClusterKeys } from "../trust/cluster-key.ts";
-import { pageToken } from "../trust/page-token.ts";
+import { digestOfToken, newToken, pageToken } from "../trust/page-token.ts";
 
 export type Printed = {
   readonly out: string;
@@ -28,13 +29,16 @@ export type Printed = {
 };
 
 const KEY_MODE = 0o600;
+const TOKENS_MODE = 0o644; // root makes the file, the server reads it, and it has no secret
+const LINE_END = 0x0a;
 
 export function runKeyCommand(command: KeyCommand): Printed {
-  if (command.kind === "token") return printToken(command.configBaseDir);
+  if (command.kind === "token") return showToken(command.configBaseDir);
+  if (command.kind === "add_token") return addToken(command);
   return command.isAdded ? addKey(command.file) : makeKey(command.file);
 }
 
-function printToken(folder: string): Printed {
+function showToken(folder: string): Printed {
   const { value, problems } = readClusterKeys(folder);
   const [first] = value;
   if (first !== undefined) return { out: `${pageToken(first)}\n`, err: "", exit: 0 };
@@ -43,6 +47,33 @@ function printToken(folder: string): Printed {
     78,
     ...(problems.length > 0 ? problems : [wholeFile(`${folder}/${CLUSTER_KEY}`, "no such file", mend)]),
   );
+}
+
+/** Its line is appended by one write, so two commands at once lose neither line. */
+function addToken({
+  configBaseDir,
+  name,
+  isForMetrics,
+}: Extract<KeyCommand, { kind: "add_token" }>): Printed {
+  const file = join(configBaseDir, PAGE_TOKENS);
+  const before = readTextFile(file, configBaseDir);
+  if (before.kind === "wrong") return refused(78, wholeFile(file, before.what, before.mend));
+  if (readTokens(configBaseDir).tokens.some((each) => each.name === name))
+    return refused(
+      74,
+      wholeFile(file, `has a token ${name} already`, "remove its line, or choose another name"),
+    );
+  const token = newToken();
+  const line = printToken({ name, kind: isForMetrics ? "metrics" : "pages", digest: digestOfToken(token) });
+  const isUnended = before.kind === "read" && before.bytes.length > 0 && before.bytes.at(-1) !== LINE_END;
+  try {
+    writeWhole(file, `${isUnended ? "\n" : ""}${line}\n`, "a");
+    if (before.kind === "missing") chmodSync(file, TOKENS_MODE);
+  } catch (error) {
+    return refused(74, unwritten(file, errnoOf(error)));
+  }
+  const next = `This token is shown only now. Copy ${file} to all servers: each takes it within 5 seconds.\nTo end the token, remove the line of ${name} there.\n`;
+  return { out: `${token}\n`, err: next, exit: 0 };
 }
 
 function makeKey(file: string): Printed {
@@ -89,7 +120,7 @@ function addKey(link: string): Printed {
   return { out: `${id}\n`, err: NEXT_OF_ROTATION, exit: 0 };
 }
 
-function writeWhole(file: string, text: string, flag: "wx"): void {
+function writeWhole(file: string, text: string, flag: "wx" | "a"): void {
   const opened = openSync(file, flag, KEY_MODE);
   try {
     writeFileSync(opened, text);

@@ -16,6 +16,7 @@ const KEPT = {
   keys: "keys_kept",
   peers: "peers_kept",
   "cluster key": "cluster_key_kept",
+  "page tokens": "page_token_skipped",
   certificate: "certificate_kept",
 } as const satisfies Readonly<Record<OperatorFiles, LogEvent>>;
 
@@ -26,6 +27,7 @@ const STAYS = {
   peers: "the previous peers stay active",
   // The first file may be the wrong one.
   "cluster key": "the server goes on with its previous keys, or in plain if it has none",
+  "page tokens": "only the named tokens of sound lines count",
   certificate: "browsers get the previous certificate, or one that the server makes from the cluster key",
 } as const satisfies Readonly<Record<OperatorFiles, string>>;
 

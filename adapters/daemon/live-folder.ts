@@ -36,6 +36,7 @@ export type LiveFolder = {
   readonly watched: () => readonly string[];
   /** Where images are. */
   readonly roots: () => readonly RootName[];
+  readonly settle: LiveSecurity["settle"];
   /** The database belongs to this server from now on. */
   readonly claimed: () => void;
 };
@@ -156,6 +157,7 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
       return { events: [{ kind: "config_changed", directories, settings }, ...events], peers: entries };
     },
     roots: () => roots,
+    settle: (mode, log) => security.settle(mode, log),
     claimed: () => security.claimed(),
     watched: () => [
       ...new Set([

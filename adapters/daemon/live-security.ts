@@ -1,17 +1,18 @@
 /**
  * Cluster keys and certificate while the server runs: read again at each look, as keys of uploads are; `mode` and the names of
- * the certificate's files only at a reload. A wrong or missing file changes nothing.
+ * the certificate's files only at a reload. A wrong or missing file changes nothing. Page tokens are always those of their file.
  */
 import { dirname, resolve } from "node:path";
 import type { Event } from "../../kernel/event.ts";
-import type { SecurityMode } from "../../kernel/security.ts";
+import type { KeyedMode } from "../../kernel/security.ts";
 import type { Problem } from "../config/problem.ts";
 import type { SecurityOptions } from "../config/server-file.ts";
+import { readTokens } from "../config/tokens-file.ts";
 import type { Log } from "../log.ts";
 import type { Keyring, Trusted } from "../trust/keyring.ts";
-import { createLastGood } from "./last-good.ts";
-import { readMode, writeMode } from "./mode-file.ts";
-import { problemsOf, readSecurity, type SecuritySources, securityOf } from "./security.ts";
+import { createComplaint, createLastGood } from "./last-good.ts";
+import { hasNoImages, readMode, writeMode } from "./mode-file.ts";
+import { problemsOf, readSecurity, type SavedMode, type SecuritySources, securityOf } from "./security.ts";
 
 export type LiveSecurity = {
   look(log: Log): readonly Event[];
@@ -21,6 +22,8 @@ export type LiveSecurity = {
   problemsOf(options: SecurityOptions): readonly Problem[];
   /** `look` makes them active. */
   replace(options: SecurityOptions): void;
+  /** A new server has learnt its mode from the others. */
+  settle(mode: KeyedMode, log: Log): readonly Event[];
   /** The database belongs to this server, which may write there. */
   claimed(): void;
   /** Folders with files that it reads. */
@@ -38,16 +41,21 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
   const start = keyring.now();
   const keys = createLastGood("cluster key", start.keys, (value) => value.map(({ id }) => id).join(" "));
   const certificates = createLastGood("certificate", [start.certificate], JSON.stringify);
+  const ofTokens = createComplaint("page tokens");
   let { options } = settings;
   let isClaimed = false;
   let saved = readMode(db);
 
-  const read = (wanted: SecurityOptions) =>
-    readSecurity({ path, options: wanted, isOpened, wall: wall() }, keyring.now().mode);
+  function read(wanted: SecurityOptions) {
+    const now = savedOf(keyring.now());
+    const before = now === "open" && hasNoImages(db) ? "new" : now;
+    return readSecurity({ path, options: wanted, isOpened, wall: wall() }, before);
+  }
 
   /** A failure is reported by the next look, which tries again. */
-  function save(mode: SecurityMode): readonly Problem[] {
-    const problem = !isClaimed || mode === saved ? null : writeMode(db, mode);
+  function save(): readonly Problem[] {
+    const mode = savedOf(keyring.now());
+    const problem = !isClaimed || mode === (saved === "new" ? "open" : saved) ? null : writeMode(db, mode);
     if (isClaimed && problem === null) saved = mode;
     return problem === null ? [] : [problem];
   }
@@ -56,11 +64,14 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
     const before = keyring.now();
     const [security, known] = [securityOf(next), securityOf(before)];
     const isOther = JSON.stringify(security) !== JSON.stringify(known);
-    if (!isOther && next.certificate === before.certificate) return [];
+    const areTokensSame = JSON.stringify(next.tokens ?? []) === JSON.stringify(before.tokens ?? []);
+    if (!isOther && areTokensSame && next.certificate === before.certificate) return [];
     keyring.replace(next);
-    save(next.mode);
+    save();
     if (!isOther) return [];
-    log.trace("security_changed", { mode: security.mode, keys: security.keys.join(" ") });
+    const [names, namesBefore] = [security.keys.join(" "), known.keys.join(" ")];
+    if (security.mode !== known.mode || names !== namesBefore)
+      log.trace("security_changed", { mode: security.mode, keys: names });
     return [{ kind: "security_changed", security }];
   }
 
@@ -68,14 +79,26 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
     look(log) {
       const before = keyring.now();
       const found = read(options);
-      const warnings = [...found.keys.warnings, ...save(before.mode)];
+      const warnings = [...found.keys.warnings, ...save()];
       const newKeys = keys.take(found.keys.value, found.keys.problems, log, warnings);
       const { value, problems, warnings: doubts } = found.certificate;
       const [certificate = before.certificate] = certificates.take([value], problems, log, doubts) ?? [];
-      const mode = found.keys.problems.length > 0 ? before.mode : found.mode;
+      const { mode, follows } = found.keys.problems.length > 0 ? before : found;
+      const { tokens, problems: wrongTokens } = readTokens(path);
+      ofTokens.hear(wrongTokens, log);
       return [
-        ...change({ mode, keys: newKeys ?? before.keys, certificate }, log),
+        ...change(
+          {
+            mode,
+            ...(follows === true ? { follows } : {}),
+            keys: newKeys ?? before.keys,
+            tokens,
+            certificate,
+          },
+          log,
+        ),
         ...[keys, certificates].flatMap(({ complaint }) => complaint.takeNews()),
+        ...ofTokens.takeNews(),
       ];
     },
     options: () => options,
@@ -83,9 +106,13 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
     replace(wanted) {
       options = wanted;
     },
+    settle(mode, log) {
+      const { follows, ...trusted } = keyring.now();
+      return follows === true ? change({ ...trusted, mode }, log) : [];
+    },
     claimed() {
       isClaimed = true;
-      save(keyring.now().mode);
+      save();
     },
     watched() {
       if (options.certificate === null || isOpened) return [];
@@ -93,4 +120,8 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
       return [certificate, key, authority ?? key].map((each) => dirname(resolve(path, each)));
     },
   };
+}
+
+function savedOf({ mode, follows }: Trusted): SavedMode {
+  return follows === true ? "following" : mode;
 }

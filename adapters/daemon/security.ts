@@ -2,7 +2,7 @@
  * What a server trusts, from the operator's files and from what it was before:
  *
  *   no key, and never one before    open
- *   a key, and no `mode`            mixed, or closed if it was that
+ *   a key, and no `mode`            mixed, or closed if it was that; with an empty database it follows the other servers
  *   a key, and `mode`               as it says
  *   no key, and one before          a problem: a lost file must not open a server
  *
@@ -30,12 +30,15 @@ export type SecuritySources = {
 
 export type FoundSecurity = {
   readonly mode: SecurityMode;
+  readonly follows?: true;
   readonly keys: Found<readonly ClusterKey[]>;
   readonly certificate: Found<Certificate | null>;
 };
 
-/** `unreadable`: that it was not open is all that the database says. */
-export type ModeBefore = SecurityMode | "unreadable";
+/** `following`: mixed, until it has learnt the mode of the others. */
+export type SavedMode = SecurityMode | "following";
+/** `new`: open, and without images. `unreadable`: that it was not open is all that the database says. */
+export type ModeBefore = SavedMode | "new" | "unreadable";
 
 export function readSecurity(
   { path, options, isOpened, wall }: SecuritySources,
@@ -47,6 +50,8 @@ export function readSecurity(
   const keys = readClusterKeys(path);
   const certificate = readCertificate(path, options.certificate, wall);
   const hasKey = keys.value.length > 0;
+  if (hasKey && options.mode === null && (before === "new" || before === "following"))
+    return { mode: "mixed", follows: true, keys, certificate };
   if (hasKey && (before !== "unreadable" || options.mode !== null))
     return { mode: options.mode ?? (before === "closed" ? "closed" : "mixed"), keys, certificate };
   const problem = hasKey ? unknownMode(path) : missingKey(path, options.mode, before);
@@ -66,19 +71,19 @@ export function problemsOf({ keys }: FoundSecurity): readonly Problem[] {
   return keys.problems;
 }
 
-export function trustedOf({ mode, keys, certificate }: FoundSecurity): Trusted {
-  return { mode, keys: keys.value, certificate: certificate.value };
+export function trustedOf({ keys, certificate, ...mode }: FoundSecurity): Trusted {
+  return { ...mode, keys: keys.value, certificate: certificate.value };
 }
 
 /** As the kernel knows it: names of keys, and not the keys. */
-export function securityOf({ mode, keys }: Trusted): Security {
-  return { mode, keys: keys.map(({ id }) => id) };
+export function securityOf({ mode, keys, follows }: Trusted): Security {
+  return { mode, keys: keys.map(({ id }) => id), ...(follows === true ? { follows } : {}) };
 }
 
 function missingKey(path: string, wanted: WantedMode | null, before: ModeBefore): Problem | null {
   const file = join(path, CLUSTER_KEY);
-  if (before !== "open") {
-    const was = before === "unreadable" ? "mixed or closed" : before;
+  if (before !== "open" && before !== "new") {
+    const was = before === "unreadable" ? "mixed or closed" : before === "following" ? "mixed" : before;
     const back = "copy it from another server, or start with --mode open to speak in plain again";
     return wholeFile(file, `no such file, and this server has been ${was}`, back);
   }

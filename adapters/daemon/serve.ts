@@ -12,7 +12,8 @@ import type { Features } from "../../kernel/features/feature.ts";
 import type { Address } from "../../kernel/ids.ts";
 import type { FieldsOf } from "../../kernel/log-events.ts";
 import type { PeerNews } from "../../kernel/peer-list.ts";
-import type { Health, Metric } from "../../kernel/status.ts";
+import type { Proof } from "../../kernel/security.ts";
+import { type Health, type Metric, narrowedPage } from "../../kernel/status.ts";
 import { splitAddress } from "../net/address.ts";
 import { createClock } from "../clock.ts";
 import { createDigester } from "../digester.ts";
@@ -33,6 +34,7 @@ import { openUdp } from "../net/udp.ts";
 import type { SavedHistory } from "../page/history-file.ts";
 import { createPeoplePages, withPeoplePages, type PeoplePagesOptions } from "../page/pages.ts";
 import { createLongPages, LONG_PAGE_BYTES_MAX } from "../page/long-pages.ts";
+import { createReadElsewhere, type ReadElsewhere } from "../page/read-elsewhere.ts";
 import { createRelay, PAGE_BYTES_MAX, type RelayOptions } from "../page/relay.ts";
 import { keepCertificate } from "../trust/kept-certificate.ts";
 import { createKeyring, type Keyring } from "../trust/keyring.ts";
@@ -86,6 +88,8 @@ export type ServeOptions = {
   readonly keyring?: Keyring;
   /** What programs may do that have proved a key; absent: servers of the cluster everything, and users nothing. */
   readonly access?: Pick<AccessOptions, "mayOpen" | "pageFor">;
+  /** What other servers have to tell before a user gets a page; null: nothing. */
+  readonly questionFor?: (proof: Proof, target: string) => Parameters<ReadElsewhere>[0] | null;
   /** Whether the server at an address is known to speak TLS. */
   readonly speaksTls?: (address: Address) => boolean;
   readonly log: Log;
@@ -172,6 +176,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     pages: createPages({ localHost: host, dialler }),
     tracer: traceTo([options.history, log]),
     ready: () => void listen(),
+    settleMode: (mode) => tell({ events: options.files.settle(mode, log), peers: null }),
     failed: (code, detail) => void close({ kind: "failed", code, detail }),
     stopped: () => void close({ kind: "stopped" }),
   });
@@ -191,6 +196,15 @@ export async function serve(options: ServeOptions): Promise<Server> {
     isListed: (address) => relay.isListed(address),
     mono: () => performance.now(),
   });
+  const askOthers = createReadElsewhere(
+    createPages({ localHost: host, bytesMax: PAGE_BYTES_MAX, dialler }),
+    () => performance.now(),
+  );
+  const readElsewhere: NonNullable<AccessOptions["readElsewhere"]> = (proof, target, done) => {
+    const question = options.questionFor?.(proof, target) ?? null;
+    if (question === null) done([]);
+    else askOthers(question, done);
+  };
   const people = createPeoplePages({
     ...options.people,
     history: options.history,
@@ -270,12 +284,12 @@ export async function serve(options: ServeOptions): Promise<Server> {
         wall: options.wall,
         isPeer,
         ownNames: () => ownNames,
-        page: (path) => people.page(path) ?? pageWithStats(path),
+        page: (target) => narrowedPage(target, (path) => people.page(path) ?? pageWithStats(path)),
         health: options.health,
         document: (target, accept) => people.document(target, accept),
         pageFailed: (path, error) => log.trace("page_failed", { path, error: String(error) }),
         upgrade: (request, socket, head, heard, proof) => links.upgrade(request, socket, head, heard, proof),
-        access: { keyring, verifier, ...options.access },
+        access: { keyring, verifier, readElsewhere, ...options.access },
         certificate,
       });
       if (state === "ending" || isStopping) {

@@ -2,7 +2,7 @@
  * Decides which requests a server answers, by its mode:
  *
  *   open, mixed   all
- *   closed        those over TLS that carry a proof or the page token
+ *   closed        those over TLS that carry a proof or a page token
  */
 import type { IncomingMessage } from "node:http";
 import { TLSSocket } from "node:tls";
@@ -10,7 +10,7 @@ import type { Proof } from "../../kernel/security.ts";
 import type { Verifier } from "../port.ts";
 import type { Keyring } from "../trust/keyring.ts";
 import { CLUSTERS_HEADER } from "../trust/dialler.ts";
-import { isPageToken } from "../trust/page-token.ts";
+import { kindOfToken } from "../trust/page-token.ts";
 import { PROOF_HEADER } from "../trust/proof.ts";
 import { createProofCheck } from "../trust/proof-check.ts";
 import { createSessionWatch } from "../trust/session-watch.ts";
@@ -21,7 +21,9 @@ export type AccessOptions = {
   /** Whether a program that has proved this may open a link to a closed server. */
   readonly mayOpen?: (proof: Proof) => boolean;
   /** The target whose page it gets for this one: of what it may read. Null: none. */
-  readonly pageFor?: (proof: Proof, target: string) => string | null;
+  readonly pageFor?: (proof: Proof, target: string, elsewhere: readonly string[]) => string | null;
+  /** The keys of directories that other servers let it read, as far as this target needs them. */
+  readonly readElsewhere?: (proof: Proof, target: string, done: (keys: readonly string[]) => void) => void;
 };
 
 /** Says nothing of the server, not even its program. */
@@ -67,7 +69,10 @@ const NOT_READABLE: Refusal = {
   body: "None of your keys may read this.\n",
 };
 
-export function createAccess({ keyring, verifier, mayOpen, pageFor }: AccessOptions): Access {
+const METRICS_ALONE: Refusal = { ...NOT_READABLE, body: "This token is for /metrics alone.\n" };
+
+export function createAccess(options: AccessOptions): Access {
+  const { keyring, verifier, mayOpen, pageFor, readElsewhere = (_, __, done) => done([]) } = options;
   const check = createProofCheck(keyring, verifier);
   const watch = createSessionWatch(keyring);
   const isClosed = (): boolean => keyring.now().mode === "closed";
@@ -95,16 +100,19 @@ export function createAccess({ keyring, verifier, mayOpen, pageFor }: AccessOpti
       if (!isClosed()) return done(granted);
       if (!(request.socket instanceof TLSSocket)) return done(NEEDS_TLS);
       const token = tokenIn(request.headers.authorization);
-      if (token !== null && isPageToken(keyring.now().keys, token)) {
-        watch(request.socket, ({ keys }) => isPageToken(keys, token));
-        return done(granted);
+      const kind = token === null ? null : kindOfToken(keyring.now(), token);
+      if (token !== null && kind !== null) {
+        watch(request.socket, (trusted) => kindOfToken(trusted, token) === kind);
+        return done(kind === "pages" || target === "/metrics" ? granted : METRICS_ALONE);
       }
       proofOf(request, (proof) => {
         if (proof === null || !isKnown(proof)) return done(NEEDS_PROOF);
         if (proof.by === "cluster")
           watch(request.socket, ({ keys }) => keys.some(({ id }) => id === proof.key));
-        const shown = pageFor === undefined ? target : pageFor(proof, target);
-        done(shown === null ? NOT_READABLE : { target: shown, headers: headersFor(proof, keyring) });
+        readElsewhere(proof, target, (elsewhere) => {
+          const shown = pageFor === undefined ? target : pageFor(proof, target, elsewhere);
+          done(shown === null ? NOT_READABLE : { target: shown, headers: headersFor(proof, keyring) });
+        });
       });
     },
   };

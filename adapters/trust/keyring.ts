@@ -2,11 +2,16 @@
 import type { SecurityMode } from "../../kernel/security.ts";
 import type { Certificate } from "./certificate.ts";
 import type { ClusterKey } from "./cluster-key.ts";
+import type { NamedToken } from "./page-token.ts";
 
 export type Trusted = {
   readonly mode: SecurityMode;
+  /** As in `Security`. */
+  readonly follows?: true;
   /** All are accepted, the first one is used for sending. Empty only in mode `open`. */
   readonly keys: readonly ClusterKey[];
+  /** Named page tokens. */
+  readonly tokens?: readonly NamedToken[];
   /** Of the operator, for browsers and others that know an authority; programs of ciruela get the cluster's own. */
   readonly certificate: Certificate | null;
 };

@@ -11,7 +11,8 @@ export function createPeerDialler(keyring: Keyring): Dialler {
   const watch = createSessionWatch(keyring);
   return {
     wantsTls: (_, asked) => hasKey() && (asked || keyring.now().mode === "closed"),
-    plainRefused: hasKey,
+    // A new server takes nothing from a closed one before it is closed itself.
+    plainRefused: () => hasKey() && keyring.now().follows !== true,
     async open(address, localAddress) {
       const [first] = keyring.now().keys;
       if (first === undefined) throw new Error("no cluster key to open a TLS session with");

@@ -209,7 +209,7 @@ export function begin(node: NodeState, now: Now, out: Effect[]): void {
   sweepBy(node.life, now.mono);
   tellProblems(node, now, out); // what was found comes before it
   trace(out, "recovered", { images: node.catalog.images, downloads: node.downloads.running.size });
-  out.push({ kind: "ready" });
+  if (node.trust.quiet === null) out.push({ kind: "ready" }); // a new server asks the others first
   if (wanted !== null) change(node, wanted, now, out); // what has changed meanwhile
 }
 

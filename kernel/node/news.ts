@@ -3,8 +3,9 @@ import { planOffered } from "../canary/plans.ts";
 import { isPeersHost } from "../gossip/view.ts";
 import type { ConnId, Now } from "../ids.ts";
 import { versionCame } from "../reconcile/reconcile.ts";
-import { speaks } from "../rpc/links.ts";
+import { proofOf, speaks } from "../rpc/links.ts";
 import { compareVersions } from "../catalog/version.ts";
+import { mayTakeNews } from "../trust/following.ts";
 import type { Notification } from "../wire/message.ts";
 import { reconcileView } from "./comparing.ts";
 import type { NodeState } from "./state.ts";
@@ -19,6 +20,7 @@ export function newsCame(
   const address = node.links.conns.get(conn)?.address;
   if (address === undefined || !isPeersHost(node.gossip.view, address) || !speaks(node.links, conn, "follow"))
     return;
+  if (proofOf(node.links, conn)?.by === "cluster" && !mayTakeNews(node, address)) return;
   const version = { timestamp, image, signatures };
   for (const upload of node.publish.uploads.values())
     if (upload.path === path && compareVersions(upload.version, version) === 0) return;

@@ -26,7 +26,7 @@ import type { ServingState, ServingWaiting } from "../serving/state.ts";
 import { diskAsked } from "../standstill/disks.ts";
 import type { StandstillState, StandstillWaiting } from "../standstill/state.ts";
 import type { DiskRequest } from "../storage/request.ts";
-import type { TrustState } from "../trust/state.ts";
+import type { TrustState, TrustWaiting } from "../trust/state.ts";
 import type { Listing } from "../wire/signed-state.ts";
 
 export type NodeState = {
@@ -81,6 +81,7 @@ export type Waiting =
   | RecheckWaiting
   | HooksWaiting
   | StandstillWaiting
+  | TrustWaiting
   | { readonly kind: "verify" | "store"; readonly ticket: Ticket }
   | { readonly kind: "own_digest"; readonly base: VPath; readonly revision: number }
   | { readonly kind: "listing_digest"; readonly key: string; readonly listing: Listing }

@@ -7,14 +7,16 @@
  * The receiver is the beginning of its machine id, where the sender knows it: so a packet counts at no other server.
  * The ids are the first bytes of the fingerprints of all keys that the sender accepts, in its order. So each server can tell when
  * a step of a rotation is complete.
+ * The flags 8 and 16 tell the mode of the sender. Older releases set neither, and ignore both.
  */
 import type { MachineId } from "../ids.ts";
-import type { KeyId } from "../security.ts";
+import type { KeyedMode, KeyId } from "../security.ts";
 import { fromBase64, fromHex, toHex } from "../text.ts";
 
 const ASK = 1;
 const ANSWER = 2;
 const RECEIVER = 4;
+const MODES = { mixed: 8, closed: 16 } as const satisfies Record<KeyedMode, number>;
 const NUMBER_BYTES = 8;
 const ID_BYTES = 4;
 /** Of more keys only the first ones are told: a rotation has two. */
@@ -26,6 +28,8 @@ export type Envelope = {
   readonly answer: string | null;
   /** Eight hex digits; null when the sender does not know which server is there. */
   readonly receiver: string | null;
+  /** Of the sender; null when it does not tell it. */
+  readonly mode: KeyedMode | null;
   /** Short ids in hex, one behind the other. */
   readonly accepts: string;
   readonly packet: Uint8Array;
@@ -56,6 +60,7 @@ export function wrap({
   ask = null,
   answer = null,
   receiver = null,
+  mode = null,
   accepts,
   packet = NO_PACKET,
 }: Partial<Envelope> & Pick<Envelope, "accepts">): Uint8Array<ArrayBuffer> {
@@ -63,7 +68,7 @@ export function wrap({
     (ask === null ? 0 : ASK) | (answer === null ? 0 : ANSWER) | (receiver === null ? 0 : RECEIVER);
   const ids = fromHex(accepts);
   const head = Uint8Array.of(
-    flags,
+    flags | (mode === null ? 0 : MODES[mode]),
     ...fromHex(ask ?? ""),
     ...fromHex(answer ?? ""),
     ...fromHex(receiver ?? ""),
@@ -87,5 +92,6 @@ export function unwrap(bytes: Uint8Array): Envelope | null {
   const count = take(1)[0] ?? 0;
   if (count === 0 || count > KEYS_MAX) return null;
   const accepts = toHex(take(count * ID_BYTES));
-  return at > bytes.length ? null : { ask, answer, receiver, accepts, packet: bytes.subarray(at) };
+  const mode = (flags & MODES.closed) !== 0 ? "closed" : (flags & MODES.mixed) !== 0 ? "mixed" : null;
+  return at > bytes.length ? null : { ask, answer, receiver, mode, accepts, packet: bytes.subarray(at) };
 }

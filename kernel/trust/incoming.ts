@@ -12,9 +12,12 @@ import { next } from "../prng.ts";
 import type { Seal } from "../security.ts";
 import { hasOffer } from "../wire/seal-offer.ts";
 import { type Envelope, receiverOf, unwrap, wrap } from "./envelope.ts";
+import { mayTake } from "./following.ts";
+import { modeHeard } from "./modes.ts";
 import { doubt, trusted } from "./problems.ts";
 import { hasProved } from "./proved.ts";
 import { answeredFrom, isNew, runAt } from "./runs.ts";
+import { modeToTell } from "./state.ts";
 
 /** Between two datagrams with a number to one address. */
 const AGAIN_MS = 1_000;
@@ -33,6 +36,7 @@ export function packetOf(
     // The program there may have started just now, and know nothing yet of what was proved before.
     if (hasOffer(bytes) && placeAt(node.gossip.view, from) !== null)
       reply(node, from, challenge(node, from, now), null, out);
+    if (mode === "mixed" && !hasOffer(bytes) && !hasProved(node, from)) modeHeard(node, from, "open", now);
     if (mode === "mixed" && !hasProved(node, from)) return bytes;
     refused.plain += 1;
     doubt(node, from, "plain", now);
@@ -59,6 +63,11 @@ export function packetOf(
   }
   if (run !== null && !isNew(run, seal.count)) {
     refused.repeated += 1;
+    return null;
+  }
+  modeHeard(node, from, envelope.mode, now);
+  if (!mayTake(node, from, envelope.mode, now, out)) {
+    refused.unproved += 1;
     return null;
   }
   trusted(node, from, seal, envelope.accepts, now);
@@ -97,7 +106,8 @@ function challenge(node: NodeState, from: Address, now: Now): string | null {
 function reply(node: NodeState, to: Address, ask: string | null, answer: string | null, out: Effect[]): void {
   if (ask === null && (answer === null || !mayCause(node, to))) return;
   const { accepts } = node.trust;
-  out.push({ kind: "send_datagram", to, bytes: wrap({ ask, answer, accepts }), sealed: true });
+  const mode = modeToTell(node.config.security);
+  out.push({ kind: "send_datagram", to, bytes: wrap({ ask, answer, mode, accepts }), sealed: true });
 }
 
 function mayCause(node: NodeState, from: Address): boolean {

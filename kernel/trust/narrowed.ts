@@ -1,70 +1,140 @@
 /**
- * Status pages for users that may not read all directories of a closed cluster: `/status/?only=site&only=blog` has what those two
- * show. Pages that clients of 1.0 do not ask for have no such form.
+ * Pages for users of a closed cluster: `/status/?only=site&only=blog` has what those two directories show. A page that has no
+ * such form here is for servers and page tokens alone, and so is each member that is not named here.
  */
 import { directoryOfProblem } from "../about.ts";
 import { keyOf, type VPath } from "../ids.ts";
 import { isPage, type Page, percentDecode } from "../page.ts";
 
-type Narrow = (page: Page, isShown: (key: string) => boolean) => Page;
+type IsShown = (key: string) => boolean;
+type Narrow = (value: unknown, isShown: IsShown) => unknown;
 
-const ofPath = (isShown: (key: string) => boolean, path: string): boolean => isShown(keyOf(path as VPath));
+const ofPath = (isShown: IsShown, path: unknown): boolean =>
+  typeof path === "string" && isShown(keyOf(path as VPath));
 
-/** By their paths or by the keys of directories. */
-const byPath: Narrow = (page, isShown) => pick(page, (path) => ofPath(isShown, path));
+const whole: Narrow = (value) => value;
+const byKey: Narrow = (value, isShown) => pick(value, isShown);
+const byPath: Narrow = (value, isShown) => pick(value, (path) => ofPath(isShown, path));
+const keys: Narrow = (value, isShown) => listOf(value).filter((key) => isShown(String(key)));
+/** Paths, pairs of path and image, or objects with a path. */
+const rows: Narrow = (value, isShown) =>
+  listOf(value).filter((row) =>
+    ofPath(isShown, Array.isArray(row) ? row[0] : isPage(row) ? row["path"] : row),
+  );
+const problems: Narrow = (value, isShown) =>
+  listOf(value).filter((row) => {
+    const key = isPage(row) ? directoryOfProblem(String(row["about"])) : null;
+    return key !== null && isShown(key);
+  });
 
-const NARROWED: ReadonlyMap<string, Narrow> = new Map<string, Narrow>([
+/** What clients look at. */
+const OF_SERVER = {
+  ...unchanged("machine_id", "hostname", "run", "state", "features", "zone", "peers"),
+  problems,
+};
+const overview = members({
+  ...OF_SERVER,
+  ...unchanged("version", "last_change"),
+  directories: keys,
+  running: rows,
+  paths: byPath,
+  refused: byPath,
+});
+const relayed = members({ ...unchanged("address", "name", "state", "heard"), page: overview });
+const changes = members({ ...unchanged("last", "later"), changes: rows });
+
+/** Pages with names of this server's directories alone. */
+const OF_HERE: ReadonlyMap<string, Narrow> = new Map([
+  ["/status/", members(OF_SERVER)],
   ["/downloading/", byPath],
   ["/base-dirs/", byPath],
-  ["/configs/", pick],
-  ["/peers/", (page) => page],
-  ["/cluster/configs/", (page, isShown) => mapped(page, (each) => configsIn(each, isShown))],
-  ["/status/", status],
+  ["/configs/", byKey],
+  ["/deleted/", rows],
+  ["/watching/", rows],
+  ["/overview/", overview],
 ]);
 
-/** The members of a server that clients look at. */
-const OF_SERVER = ["machine_id", "hostname", "run", "state", "features", "zone", "peers"];
+/** Pages that may also have directories of other servers. */
+const OF_CLUSTER: ReadonlyMap<string, Narrow> = new Map<string, Narrow>([
+  ["/watched/", byPath],
+  ["/cluster/downloading/", eachServer(byPath)],
+  ["/cluster/complete/", eachServer(rows)],
+  ["/cluster/deleted/", eachServer(rows)],
+  ["/cluster/watching/", eachServer(rows)],
+  ["/cluster/dirs/", byPath],
+  ["/cluster/configs/", eachServer(members({ configs: rows }))],
+  ["/paths/", (page, isShown) => pick(page, (name) => name === "later" || ofPath(isShown, name))],
+  ["/changes/", changes],
+  [
+    "/servers/",
+    members({
+      ...unchanged("now", "again_ms", "epoch", "number", "heard"),
+      servers: (value, isShown) => listOf(value).map((each) => relayed(each, isShown)),
+      self: overview,
+    }),
+  ],
+]);
 
-function status(page: Page, isShown: (key: string) => boolean): Page {
-  const { problems } = page;
-  const about = (each: unknown): string | null =>
-    isPage(each) && typeof each["about"] === "string" ? directoryOfProblem(each["about"]) : null;
-  const shown = (Array.isArray(problems) ? problems : []).filter((each) => isShown(about(each) ?? ""));
-  return { ...pick(page, (name) => OF_SERVER.includes(name)), problems: shown };
+function unchanged(...names: readonly string[]): Readonly<Record<string, Narrow>> {
+  return Object.fromEntries(names.map((name) => [name, whole]));
 }
 
-function configsIn(machine: unknown, isShown: (key: string) => boolean): unknown {
-  if (!isPage(machine) || !Array.isArray(machine["configs"])) return {};
-  return { configs: machine["configs"].filter((path) => ofPath(isShown, String(path))) };
+function members(known: Readonly<Record<string, Narrow>>): Narrow {
+  return (page, isShown) => {
+    if (!isPage(page)) return null;
+    const there = Object.entries(known).filter(([name]) => page[name] !== undefined);
+    return Object.fromEntries(there.map(([name, narrow]) => [name, narrow(page[name], isShown)]));
+  };
 }
 
-function pick(page: Page, isWanted: (name: string) => boolean): Page {
-  return Object.fromEntries(Object.entries(page).filter(([name]) => isWanted(name)));
+function eachServer(narrow: Narrow): Narrow {
+  return (page, isShown) =>
+    Object.fromEntries(entriesOf(page).map(([machine, value]) => [machine, narrow(value, isShown)]));
 }
 
-function mapped(page: Page, made: (value: unknown) => unknown): Page {
-  return Object.fromEntries(Object.entries(page).map(([name, value]) => [name, made(value)]));
+function pick(page: unknown, isWanted: (name: string) => boolean): Page {
+  return Object.fromEntries(entriesOf(page).filter(([name]) => isWanted(name)));
 }
 
-const QUERY = "?only=";
+function entriesOf(value: unknown): readonly (readonly [string, unknown])[] {
+  return isPage(value) ? Object.entries(value) : [];
+}
+
+function listOf(value: unknown): readonly unknown[] {
+  return Array.isArray(value) ? value : [];
+}
+
+const ONLY = "only=";
+/** Behind it stands the user's own query, encoded: so that query cannot name further directories. */
+const ASKED = "asked=";
+
+function partsOf(target: string): readonly [path: string, query: string] {
+  const at = target.indexOf("?");
+  return at < 0 ? [target, ""] : [target.slice(0, at), target.slice(at + 1)];
+}
+
+export function showsOtherServers(target: string): boolean {
+  return OF_CLUSTER.has(partsOf(target)[0]);
+}
 
 /** The target of a page with these directories alone; null where there is none. */
-export function narrowedTarget(path: string, keys: readonly string[]): string | null {
-  return keys.length === 0 || !NARROWED.has(path)
-    ? null
-    : path + QUERY + keys.map((key) => encodeURIComponent(key)).join("&only=");
+export function narrowedTarget(target: string, shown: readonly string[]): string | null {
+  const [path, query] = partsOf(target);
+  if (shown.length === 0 || query.startsWith(ONLY) || !(OF_HERE.has(path) || OF_CLUSTER.has(path)))
+    return null;
+  const words = shown.map((key) => ONLY + encodeURIComponent(key));
+  return `${path}?${[...words, ...(query === "" ? [] : [ASKED + encodeURIComponent(query)])].join("&")}`;
 }
 
-/** Makes the page of such a target from the whole one; null for any other target. */
-export function narrowedPage(target: string, whole: (path: string) => unknown): unknown {
-  const at = target.indexOf(QUERY);
-  const path = target.slice(0, Math.max(0, at));
-  const narrow = NARROWED.get(path);
-  const page = narrow === undefined ? null : whole(path);
-  if (narrow === undefined || !isPage(page)) return null;
-  const keys = target
-    .slice(at + QUERY.length)
-    .split("&only=")
-    .map(percentDecode);
-  return narrow(page, (key) => keys.includes(key));
+/** The page of any target: of a narrowed one it is made from the whole page. */
+export function narrowedPage(target: string, pageOf: (target: string) => unknown): unknown {
+  const [path, query] = partsOf(target);
+  if (!query.startsWith(ONLY)) return pageOf(target);
+  const words = query.split("&");
+  const valuesOf = (name: string): readonly string[] =>
+    words.filter((word) => word.startsWith(name)).map((word) => percentDecode(word.slice(name.length)));
+  const narrow = OF_HERE.get(path) ?? OF_CLUSTER.get(path);
+  const page = narrow === undefined ? null : pageOf([path, ...valuesOf(ASKED)].join("?"));
+  const shown = new Set(valuesOf(ONLY));
+  return narrow === undefined || page === null ? null : narrow(page, (key) => shown.has(key));
 }

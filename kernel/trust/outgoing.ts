@@ -5,6 +5,7 @@ import type { NodeState } from "../node/state.ts";
 import { withOffer } from "../wire/seal-offer.ts";
 import { receiverOf, wrap } from "./envelope.ts";
 import { speaksTls } from "./proved.ts";
+import { modeToTell } from "./state.ts";
 
 /** The one place that decides it, at the end of each step. */
 export function protect(node: NodeState, out: Effect[]): void {
@@ -28,10 +29,12 @@ function mayBeNewcomer({ trust, gossip: { view } }: NodeState, to: Address): boo
   return trust.hasNewcomer && view.listed.get(to)?.occupant === null;
 }
 
-function sealed({ trust, gossip: { view } }: NodeState, effect: Datagram): Datagram {
+function sealed({ trust, config, gossip: { view } }: NodeState, effect: Datagram): Datagram {
   const peer = view.listed.get(effect.to)?.occupant ?? null;
   const receiver = peer === null ? null : receiverOf(peer.machine);
-  return { ...effect, bytes: wrap({ receiver, accepts: trust.accepts, packet: effect.bytes }), sealed: true };
+  const mode = modeToTell(config.security);
+  const bytes = wrap({ receiver, mode, accepts: trust.accepts, packet: effect.bytes });
+  return { ...effect, bytes, sealed: true };
 }
 
 function protectedEffect(node: NodeState, effect: Effect): Effect {

@@ -6,10 +6,12 @@ import { isOwnPlace } from "../peers/silence.ts";
 import type { KeyId, SecurityMode } from "../security.ts";
 import { compareText } from "../text.ts";
 import { shortId } from "./envelope.ts";
+import { namesOf } from "./names.ts";
 import { hasGoneBack } from "./problems.ts";
 
 export type SecurityPage = {
   readonly mode: SecurityMode;
+  readonly follows: boolean;
   readonly keys: readonly KeyId[];
   readonly servers: readonly ServerKeys[];
   readonly next_step: string | null;
@@ -19,23 +21,24 @@ export type SecurityPage = {
 type ServerKeys = {
   readonly addr: string;
   readonly name: string;
+  readonly mode: SecurityMode | null;
   readonly proved: boolean;
   readonly uses: KeyId | null;
   readonly accepts: readonly string[];
 };
 
 const SERVERS_MAX = 1_000; // as many as silent ones
-const NAMED_MAX = 4;
 const ID_DIGITS = 8;
 
 /** The member `security` of the status page. */
 export function securityPage(node: NodeState): SecurityPage {
-  const { mode, keys } = node.config.security;
+  const { mode, keys, follows = false } = node.config.security;
   const datagrams_refused = { ...node.trust.refused };
-  if (mode === "open") return { mode, keys, servers: [], next_step: null, datagrams_refused };
+  if (mode === "open") return { mode, follows, keys, servers: [], next_step: null, datagrams_refused };
   const servers = placesOf(node);
   return {
     mode,
+    follows,
     keys,
     servers: servers.slice(0, SERVERS_MAX).map((place) => serverOf(node, place)),
     next_step: nextStep(node, servers),
@@ -57,6 +60,7 @@ function serverOf({ trust, config }: NodeState, { address, name }: ListedAddress
   return {
     addr: address,
     name,
+    mode: trust.modes.get(address)?.mode ?? null,
     proved: proved !== undefined,
     uses: proved?.uses ?? null,
     // Of a key that this server lacks only the beginning of the fingerprint is known, in hex.
@@ -100,18 +104,12 @@ function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | 
   const more = without(({ address }) => trust.proved.get(address)?.accepts === first);
   if (more !== null)
     return `these servers accept further keys: ${more}; give all servers the same cluster.key`;
-  return mode === "mixed" ? "every listed server speaks TLS: set mode: closed" : null;
+  if (mode === "mixed") return "every listed server speaks TLS: set mode: closed";
+  const mixed = without(({ address }) => trust.modes.get(address)?.mode !== "mixed");
+  return mixed === null ? null : `these servers still answer in plain: ${mixed}; set mode: closed there`;
 }
 
 function hasRemovedKey({ trust, config }: NodeState, address: Address): boolean {
   const proved = trust.proved.get(address);
   return proved !== undefined && !config.security.keys.includes(proved.uses);
-}
-
-function namesOf(places: readonly ListedAddress[]): string | null {
-  if (places.length === 0) return null;
-  const names = places
-    .slice(0, NAMED_MAX)
-    .map(({ name, address }) => (address.startsWith(name) ? address : name));
-  return names.join(", ") + (places.length > NAMED_MAX ? ` and ${places.length - NAMED_MAX} more` : "");
 }

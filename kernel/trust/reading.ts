@@ -18,10 +18,9 @@ export function seesAll({ config: { security } }: NodeState, proof: Proof | null
   return security.mode !== "closed" || (proof?.by === "cluster" && security.keys.includes(proof.key));
 }
 
-/** Whether a client or server may have a connection at all. A directory that a reload is about to serve counts. */
+/** Whether a client or server may have a connection at all. */
 export function mayOpen(node: NodeState, proof: Proof | null): boolean {
-  const directories = node.directories.wanted ?? node.config.directories;
-  return seesAll(node, proof) || directories.some((each) => isOneOf(proof, usersOf(node, each)));
+  return seesAll(node, proof) || directoriesOf(node).some((each) => isOneOf(proof, usersOf(node, each)));
 }
 
 /** @param path  an image, a base directory or a directory of the configuration */
@@ -43,24 +42,47 @@ export function mayHearOf(node: NodeState, conn: ConnId, path: VPath): boolean {
 /**
  * The target whose page is the answer to this one; null where there is none. A page of one directory is for its readers. A page of
  * all directories becomes one of those that the user may read.
+ *
+ * @param elsewhere  keys of the directories that other servers let this user read; for its own ones this server decides
  */
-export function pageFor(node: NodeState, proof: Proof | null, target: string): string | null {
+export function pageFor(
+  node: NodeState,
+  proof: Proof | null,
+  target: string,
+  elsewhere: readonly string[] = [],
+): string | null {
   if (seesAll(node, proof)) return target;
-  const { directories } = node.config;
-  const readable = directories.filter((each) => isOneOf(proof, readersOf(node, each)));
-  if (readable.length > 0 && readable.length === directories.length) return target;
+  const directories = directoriesOf(node);
+  const readable = readableBy(node, proof);
+  if (WITHOUT_NAMES.includes(target)) return mayOpen(node, proof) ? target : null;
+  if (OF_OPERATOR.includes(target) && readable.length > 0 && readable.length === directories.length)
+    return target;
   const ofPath = PAGES_OF_PATHS.find((each) => target.startsWith(each));
-  if (ofPath === undefined)
-    return narrowedTarget(
-      target,
-      readable.map(({ key }) => key),
-    );
+  if (ofPath === undefined) {
+    const foreign = elsewhere.filter((each) => !directories.some(({ key }) => key === each));
+    return narrowedTarget(target, [...readable, ...foreign]);
+  }
   const named = target.slice(ofPath.length - 1).replace(/\/$/, "");
   // The page takes the path in either form.
   const paths = [named, percentDecode(named)].flatMap((text) => parseVPath(text) ?? []);
   return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
 }
 const PAGES_OF_PATHS = ["/list-dir/", HISTORY];
+const WITHOUT_NAMES = ["/", "/peers/", "/livez", "/readyz"];
+/** Whole for a user that may read all directories of this server: they name no others. */
+const OF_OPERATOR = ["/status/", "/metrics"];
+
+/** Keys of the directories of this server that a proof may read. */
+export function readableBy(node: NodeState, proof: Proof | null): readonly string[] {
+  return directoriesOf(node)
+    .filter((each) => seesAll(node, proof) || isOneOf(proof, readersOf(node, each)))
+    .map(({ key }) => key);
+}
+
+/** With those that a reload is about to serve. */
+function directoriesOf({ directories, config }: NodeState): readonly DirectoryConfig[] {
+  return directories.wanted ?? config.directories;
+}
 
 /** A directory that is not configured here has nothing to read: any user may hear which servers have it. */
 function isAmong(

@@ -5,8 +5,8 @@
  *   unknown run, or a known one at another address -> challenged -> a sealed datagram brings the number back: believed
  */
 import type { KeyRing } from "../config.ts";
-import type { Address, MonoMs } from "../ids.ts";
-import { type KeyId, SEAL_BYTES, type Security } from "../security.ts";
+import type { Address, MonoMs, UnixMs } from "../ids.ts";
+import { type KeyedMode, type KeyId, SEAL_BYTES, type Security, type SecurityMode } from "../security.ts";
 import { envelopeBytes, shortIds } from "./envelope.ts";
 
 export type TrustState = {
@@ -24,6 +24,16 @@ export type TrustState = {
   readonly proved: Map<Address, Proved>;
   /** Listed servers with datagrams that do not count, by their listed address. */
   readonly doubted: Map<Address, Doubted>;
+  /** What listed servers have told of their modes, by their listed address. */
+  readonly modes: Map<Address, ToldMode>;
+  /** When listed servers were last asked for their mode. */
+  readonly modeAskedAt: Map<Address, MonoMs>;
+  /** Of these questions those without an answer yet. */
+  modeAsks: number;
+  /** Each name of the peer list has an address. */
+  isListWhole: boolean;
+  /** Of a new server that has not said anything in plain yet: until when it waits, once it has read its disks. */
+  quiet: { until: MonoMs | null } | null;
   /** Datagrams that unlisted addresses may cause until the next round. */
   spare: number;
   readonly refused: {
@@ -48,6 +58,18 @@ export type Proved = {
   heardAt: MonoMs;
 };
 
+export type ToldMode = {
+  /** Null: its datagrams do not tell it, and its status page has not come yet. */
+  mode: SecurityMode | null;
+  /** Its datagrams tell it. Of older releases only the status page does. */
+  isTelling: boolean;
+  heardAt: MonoMs;
+  /** Since when this server has another mode. */
+  differsSince: UnixMs | null;
+};
+
+export type TrustWaiting = { readonly kind: "mode"; readonly address: Address };
+
 export type Doubted = {
   readonly since: MonoMs;
   at: MonoMs;
@@ -58,7 +80,7 @@ export type Doubted = {
 /** Any sender can make up an address. */
 export const SPARE = 64;
 
-export function createTrust({ keys }: Security): TrustState {
+export function createTrust({ keys, follows }: Security): TrustState {
   return {
     keys: { master: [], named: new Map(), ending: [] },
     accepts: shortIds(keys),
@@ -67,6 +89,11 @@ export function createTrust({ keys }: Security): TrustState {
     challenges: new Map(),
     proved: new Map(),
     doubted: new Map(),
+    modes: new Map(),
+    modeAskedAt: new Map(),
+    modeAsks: 0,
+    isListWhole: false,
+    quiet: follows === true ? { until: null } : null,
     spare: SPARE,
     refused: { plain: 0, unproved: 0, repeated: 0, misdirected: 0, unopened: 0 },
   };
@@ -75,6 +102,15 @@ export function createTrust({ keys }: Security): TrustState {
 /** The files of the operator have other keys of users. */
 export function putKeys(trust: TrustState, keys: KeyRing): void {
   trust.keys = keys;
+}
+
+export function listResolved(trust: TrustState, isWhole: boolean): void {
+  trust.isListWhole = isWhole;
+}
+
+/** The mode for sealed datagrams. */
+export function modeToTell({ mode }: Security): KeyedMode | null {
+  return mode === "open" ? null : mode;
 }
 
 /** What a sealed packet has around it. One in plain gets less, in mode `mixed`. */

@@ -3,7 +3,7 @@
  * has the key gets what is inside. A connection proves what both sides have.
  */
 import type { Address } from "../../kernel/ids.ts";
-import type { KeyId, Proof, Seal, Security } from "../../kernel/security.ts";
+import type { KeyId, Proof, Seal, Security, SecurityMode } from "../../kernel/security.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 
 /** What a process has for its proofs. */
@@ -26,6 +26,8 @@ export type Origin = {
   readonly address: Address;
   readonly to: Address;
   readonly at: number;
+  /** Of its sender then. */
+  readonly mode: SecurityMode;
 };
 
 const origins = new WeakMap<Seal, Origin>();
@@ -39,12 +41,12 @@ export function keyNamed(name: string): KeyId {
   return `SHA256:${name.padEnd(43, "A")}` as KeyId;
 }
 
-export function sealedBy(secrets: Secrets, origin: Origin): Sealed | undefined {
+export function sealedBy(secrets: Secrets, origin: Omit<Origin, "mode">): Sealed | undefined {
   const [key] = secrets.security.keys;
   if (key === undefined) return undefined;
   secrets.count += 1;
   const seal: Seal = { key, run: secrets.run, count: secrets.count };
-  origins.set(seal, origin);
+  origins.set(seal, { ...origin, mode: secrets.security.mode });
   return { seal, isWhole: true };
 }
 
@@ -56,7 +58,7 @@ export type Proofs = { readonly ofDialler?: Proof; readonly ofAcceptor?: Proof }
 
 /**
  * What two sides prove to each other; null when they do not come together. A closed server refuses a connection in plain, and a
- * dialler with a key then tries it with TLS.
+ * dialler with a key then tries it with TLS, unless it is new and follows.
  */
 export function proofsOf(
   dialler: Secrets,
@@ -67,6 +69,7 @@ export function proofsOf(
   const { mode, keys } = acceptor.security;
   if (isClient) return mode === "closed" ? { ofDialler: { by: "user", keys: dialler.user } } : {};
   if (!tls && mode !== "closed") return {};
+  if (!tls && dialler.security.follows === true) return null;
   // The acceptor shows the key that is asked for if it has it, and else its first one.
   const [asked] = dialler.security.keys;
   const key = asked !== undefined && keys.includes(asked) ? asked : keys[0];

@@ -34,6 +34,10 @@ type Known = {
   /** Addresses in its peer file, and those of them that have proved a key. */
   listed: ReadonlySet<string>;
   readonly proved: Set<string>;
+  /** It has asked a server over TLS since its start. */
+  hasAsked: boolean;
+  /** A datagram has come from a server in another mode, or a page that may tell one. */
+  hasMetOther: boolean;
   /** Open connections with a proof, unless it has asked to end them. */
   readonly proofs: Map<ConnId, Proof>;
 };
@@ -58,6 +62,8 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       believed: new Set(),
       listed: new Set(),
       proved: new Set(),
+      hasAsked: false,
+      hasMetOther: false,
       proofs: new Map(),
     };
     servers.set(host, made);
@@ -76,6 +82,11 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
     // What is for any server that listens there may go to another one: the sender knows none yet.
     if (isNamed && !isHostile(origin.host) && !isAt(host, origin.to))
       return wrong(`that ${origin.host} has sent to ${origin.to}`);
+    if (known.security.follows === true && origin.mode === "closed" && !isHostile(origin.host))
+      throw new Violation(
+        "cluster_opened",
+        `${host} speaks in plain, and listens to the closed ${origin.host}`,
+      );
     const name = `${seal.run} ${seal.count}`;
     if (known.believed.has(name)) return wrong(`of ${origin.host} a second time`);
     known.believed.add(name);
@@ -117,6 +128,7 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       known.refused = count;
       if (security.mode === "open") return { event, effects };
       judgeProofs(host, known, { event, effects });
+      judgeModes(host, known, { event, effects });
       const unheard: Event = {
         kind: "datagram_unopened",
         from: "from" in event ? event.from : ("" as never),
@@ -148,6 +160,26 @@ function judgeProofs(host: string, { proofs, security }: Known, { event, effects
       throw new Violation(
         "removed_key_opens",
         `${host} keeps connection ${conn} of a removed ${proof.by} key`,
+      );
+  }
+}
+
+function judgeModes(host: string, known: Known, { event, effects }: Said): void {
+  const { follows, mode } = known.security;
+  if (event.kind === "datagram")
+    known.hasMetOther ||= event.seal === undefined || originOf(event.seal)?.mode !== mode;
+  known.hasMetOther ||= event.kind === "security_changed" || (follows === true && event.kind === "http_got");
+  for (const effect of effects) {
+    const isBlame =
+      effect.kind === "trace" && effect.mark === "problem" && effect.fields["about"] === "modes";
+    if (isBlame && !known.hasMetOther)
+      throw new Violation("falsely_blamed", `${host} says that modes differ, and has met only its own`);
+    known.hasAsked ||= effect.kind === "http_get" && effect.tls === true;
+    const isPlain = effect.kind === "ready" || (effect.kind === "send_datagram" && effect.sealed !== true);
+    if (follows === true && isPlain && known.listed.size > 0 && !known.hasAsked)
+      throw new Violation(
+        "cluster_opened",
+        `${host} is new, and speaks in plain before it has asked the others`,
       );
   }
 }

@@ -1,4 +1,5 @@
 /** Reads every status page of a server, and compares the images that they name with those that were uploaded. */
+import type { NodeState } from "../../kernel/node.ts";
 import { utf8Decode } from "../../kernel/text.ts";
 import type { Host } from "../world/host-types.ts";
 import { type Oracle, Violation } from "./oracle.ts";
@@ -45,6 +46,7 @@ export function judgePages(
     const page = read(name);
     if (!(isDamaged && name.startsWith("/cluster/"))) check(name, CLAIMS[name]?.(page) ?? []);
   }
+  judgeUsers(host, names);
   for (const base of bases) {
     // A client may spell any letter in the way of addresses.
     const name = `/list-dir/%${base.charCodeAt(1).toString(16)}${base.slice(2)}/`;
@@ -55,6 +57,28 @@ export function judgePages(
       ([name, entry]): Claim => [`${base}/${name}`, imageIn(entry, "image")],
     );
     check(`/list-dir${base}`, claims);
+  }
+}
+
+/** Of a closed server: only master keys may read the directories `beside-N`, and only those that this server has. */
+function judgeUsers(host: Host, pages: readonly string[]): void {
+  const state = host.inspect() as NodeState | null;
+  if (state?.config.security.mode !== "closed") return;
+  const { master, named } = state.trust.keys;
+  const own = (state.directories.wanted ?? state.config.directories).map(({ key }) => key);
+  for (const [keys, readable] of [
+    [master, own],
+    [[...named.values()].flat(), []],
+  ] as const) {
+    for (const page of pages) {
+      const text = utf8Decode(host.station.ear.page(page, { by: "user", keys }) ?? new Uint8Array()) ?? "";
+      const name = text.match(/beside-\d+-(long)+/g)?.find((each) => !readable.some((key) => key === each));
+      if (name !== undefined)
+        throw new Violation(
+          "read_by_stranger",
+          `${page} of ${host.name} shows ${name} to a user that may not read it`,
+        );
+    }
   }
 }
 

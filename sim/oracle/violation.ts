@@ -79,6 +79,8 @@ export const PROMISES = {
   deceived:
     "a server with a cluster key believes only what one with a key has sent it since it started, and that once",
   spoke_plainly: "a closed server sends nothing in plain, and no server does to one that has proved a key",
+  cluster_opened:
+    "a new server asks the others before it speaks in plain, and takes nothing from a closed one until it is closed",
   removed_key_opens: "a connection ends when the key that has proved it is removed",
   read_by_stranger: "a closed cluster gives a client only what a key of its user may read",
   recording_differs: "what is recorded of a server repeats all that it did",

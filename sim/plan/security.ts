@@ -42,6 +42,11 @@ export function addSecurity({ draw, servers, lines, calm, moment, add }: Securit
   if (calm || isOld || story === 0) {
     const mode = isOld || chance(stream, 1, 3) ? "mixed" : "closed";
     secure(0, "*", [mode, "K1"]);
+    // New servers have the key, and no mode of their operator.
+    const fresh = draw("security", "new");
+    const count = calm || chance(fresh, 1, 3) ? 0 : 1 + below(fresh, Math.max(1, servers.length - 1));
+    for (const host of sample(fresh, servers, count))
+      add(0, { kind: "secure", host, mode: "mixed", keys: ["K1"], follows: true });
   } else {
     const steps = story === 1 ? CHANGE_OVER : ROTATION;
     if (story > 1) secure(0, "*", ["closed", "K1"]);

@@ -197,6 +197,14 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       ending(host) {
         if (cast.speaks) historyEnds(cluster, host);
       },
+      settled(host, mode) {
+        const spec = nodes.get(host.name);
+        if (spec?.security?.follows !== true) return;
+        const security = { mode, keys: spec.security.keys };
+        nodes.set(host.name, { ...spec, security }); // as its database says from now on
+        host.station.secrets.security = security;
+        host.feed({ kind: "security_changed", security });
+      },
       crashed(host) {
         const site = sites.get(host.name);
         if (site !== undefined) oracle.crashed(site);

@@ -12,5 +12,10 @@ export function securedAtFirst({ lines }: Script): SecureVerb[] {
 /** What the last line says that is about this server. One of 0.6.12 knows no keys. */
 export function securityOf(secured: readonly SecureVerb[], name: string, isOld: boolean): Security {
   const last = secured.findLast(({ host }) => host === "*" || host === name);
-  return last === undefined || isOld ? OPEN : { mode: last.mode, keys: last.keys.map(keyNamed) };
+  if (last === undefined || isOld) return OPEN;
+  return {
+    mode: last.mode,
+    keys: last.keys.map(keyNamed),
+    ...(last.follows === true ? { follows: true } : {}),
+  };
 }

@@ -26,7 +26,7 @@ function refresh(cluster: Cluster, name: string): boolean {
 }
 
 function isSame(a: Security, b: Security): boolean {
-  return a.mode === b.mode && a.keys.join() === b.keys.join();
+  return a.mode === b.mode && a.follows === b.follows && a.keys.join() === b.keys.join();
 }
 
 /** Two servers that do not understand each other never agree: then the operator gives all of them what the last line says. */

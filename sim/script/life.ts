@@ -16,6 +16,7 @@
  *   at 9s speak n1 from=2                            its datagrams come from its second other address; 0: from the listed one
  *   at 9s record n1                                  its next steps are recorded, and the recording has to repeat them
  *   secure * closed keys=K1                          the cluster's keys and the mode; of the beginning: before any server starts
+ *   secure n3 mixed keys=K1 follows=yes              a new server without a mode of its operator
  *   at 9s secure n2 mixed keys=K2,K1                 all are accepted, the first one is used; `secure n2 open` has none
  *   at 9s deceive n2 for=5s                          another computer records datagrams of n2, and sends them again, changed
  *   at 9s names n1 n2=both                           in its peer file the name n2 leads to two addresses; `none`: to none
@@ -56,6 +57,7 @@ export type SecureVerb = {
   readonly host: string;
   readonly mode: SecurityMode;
   readonly keys: readonly string[];
+  readonly follows?: true;
 };
 
 export type LifeVerb =
@@ -120,7 +122,7 @@ export function printLife(verb: LifeVerb): string {
     case "names":
       return `names ${verb.host} ${verb.name}=${verb.leads}`;
     case "secure":
-      return `secure ${verb.host} ${verb.mode}${verb.keys.length === 0 ? "" : ` keys=${verb.keys.join(",")}`}`;
+      return `secure ${verb.host} ${verb.mode}${verb.keys.length === 0 ? "" : ` keys=${verb.keys.join(",")}`}${verb.follows === true ? " follows=yes" : ""}`;
     case "deceive":
       return `deceive ${verb.host} for=${printTime(verb.lasting)}`;
     case "speak":

@@ -65,7 +65,10 @@ export function parseLife(kind: LifeVerb["kind"], words: Words): LifeVerb {
       const keys = listOf(words.option("keys") ?? "").filter((key) => key !== "");
       if ((mode === "open") !== (keys.length === 0)) fail("mixed and closed have keys, and open has none");
       for (const key of keys) if (!/^K\d$/.test(key)) fail(`${key} is no key like K1`);
-      return { kind, host: name, mode, keys };
+      if (oneOf(words.option("follows") ?? "no", ["yes", "no"]) === "no")
+        return { kind, host: name, mode, keys };
+      if (mode !== "mixed") fail("only a mixed server follows");
+      return { kind, host: name, mode, keys, follows: true };
     }
     case "deceive":
       return { kind, host: name, lasting: time(words.needed("for")) };

@@ -5,7 +5,7 @@ import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { Address, ConnId, Now, OpId } from "../../kernel/ids.ts";
 import type { Report } from "../../kernel/report.ts";
-import type { Proof, Security } from "../../kernel/security.ts";
+import type { KeyedMode, Proof, Security } from "../../kernel/security.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
@@ -85,6 +85,8 @@ export type Observer = {
   readonly repeated?: (host: Host) => void;
   readonly traced?: (host: Host, mark: string, fields: TraceFields) => void;
   readonly reported?: (host: Host, report: Report) => void;
+  /** A new server has learnt its mode from the others. */
+  readonly settled?: (host: Host, mode: KeyedMode) => void;
   readonly crashed?: (host: Host) => void;
   /** Its disk is another one. */
   /** `disk` as in `Crash`: the server that it is copied from, or `old` or `empty`. */

@@ -318,6 +318,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
       taker: { take: counted(() => {}) },
       tracer: { trace: counted((mark, fields) => observer.traced?.(host, mark, fields)) },
       ready: counted(listen),
+      settleMode: counted((mode) => later(0, () => observer.settled?.(host, mode))),
       failed: counted(stop),
       ...(sign === undefined ? {} : { signer: signerOf(sign) }),
       ...(commands === null

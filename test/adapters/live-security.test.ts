@@ -67,6 +67,45 @@ function look(live: LiveSecurity): readonly string[] {
     );
 }
 
+describe("a new server", () => {
+  const follows = (options: Partial<SecurityOptions> = {}): boolean =>
+    start(options).keyring.now().follows === true;
+  const storeImage = (): unknown => mkdirSync(join(db, "indexes/ab"), { recursive: true });
+
+  test.each(["closed", "mixed"] as const)(
+    "follows, also after a restart, until it is %s for good",
+    (mode) => {
+      write("cluster.key", one);
+      expect(follows()).toBe(true);
+      expect(readFileSync(join(db, "mode"), "utf8")).toBe("mixed\n"); // as older releases read it
+      storeImage();
+      const { live, keyring } = start();
+      look(live);
+      expect(keyring.now().follows).toBe(true);
+      expect(live.settle(mode, log)).toEqual([
+        { kind: "security_changed", security: { mode, keys: [idOne] } },
+      ]);
+      expect([look(live), live.settle("closed", log)]).toEqual([[], []]);
+      expect([outcome(), follows()]).toEqual([mode, false]);
+    },
+  );
+
+  test("follows when it gets its key while it runs", () => {
+    const { live, keyring } = start();
+    write("cluster.key", one);
+    look(live);
+    expect([keyring.now().follows, follows()]).toEqual([true, true]);
+  });
+
+  test("does not follow with images, or once its operator has named a mode", () => {
+    write("cluster.key", one);
+    expect([follows(), follows({ mode: "mixed" }), follows()]).toEqual([true, false, false]);
+    rmSync(join(db, "mode"));
+    storeImage();
+    expect([outcome(), follows()]).toEqual(["mixed", false]);
+  });
+});
+
 describe("the mode of a start", () => {
   test("without a key a server is open, and remembers nothing", () => {
     expect(outcome()).toBe("open");
@@ -135,7 +174,7 @@ describe("keys of a running server", () => {
     expect(look(live)).toEqual([]);
     write("cluster.key", one);
     expect(look(live)).toEqual([`mixed ${idOne}`]);
-    expect(readMode(db)).toBe("mixed");
+    expect(readFileSync(join(db, "mode"), "utf8")).toBe("mixed\n");
     for (const [text, ids] of [
       [one + two, [idOne, idTwo]],
       [two + one, [idTwo, idOne]],

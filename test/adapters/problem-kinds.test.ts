@@ -177,6 +177,18 @@ const WAYS: Readonly<Record<Kind, Way>> = {
     /peers\.txt:2:1: not a host: "n 2", line skipped: write one name or address a line/,
   ],
   "cluster key": [() => changed("cluster.key", "x\n"), /cluster\.key:1:1: .*goes on with its previous keys/],
+  "page tokens": [
+    () => changed("page-tokens.txt", "anna\n"),
+    /page-tokens\.txt:1:1: this line opens nothing.*: remove it, and make a token/,
+  ],
+  modes: [
+    () => {
+      const rig = pass(started({ security: securityOf("mixed") }), 2, [1]);
+      rig.setClock(86_400_000);
+      return pass(rig, 2, [1]);
+    },
+    /for more than a day .* without a cluster key: n1; give them cluster\.key/,
+  ],
   certificate: [
     () => changed("server.yaml", "tls-certificate: own.pem\ntls-key: own-key.pem\n", "reload"),
     /own\.pem:1:1: no such file: put it there.*browsers get the previous certificate, or one/,

@@ -27,6 +27,7 @@ const filesOf = (look: () => Look): LiveFolder => ({
   reload: look,
   watched: () => [],
   roots: () => [],
+  settle: () => [],
   claimed: () => {},
 });
 

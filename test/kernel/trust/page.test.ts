@@ -24,12 +24,14 @@ test("the page names each listed server with its proof, its key and the keys tha
   peerOf(rig, 2).prove([K1, K2]);
   expect(pageOf(rig)).toEqual({
     mode: "mixed",
+    follows: false,
     keys: [K1],
     servers: [
-      { addr: addressOf(1), name: "n1", proved: false, uses: null, accepts: [] },
+      { addr: addressOf(1), name: "n1", mode: null, proved: false, uses: null, accepts: [] },
       {
         addr: addressOf(2),
         name: "n2",
+        mode: "mixed",
         proved: true,
         uses: K1,
         accepts: [K1, expect.stringMatching(/^[0-9a-f]{8}$/)],
@@ -42,10 +44,13 @@ test("the page names each listed server with its proof, its key and the keys tha
 
 test("the change-over to a closed cluster is complete when every listed server has proved the key", () => {
   const rig = serverIn("mixed");
-  peerOf(rig, 1).prove();
-  peerOf(rig, 2).prove();
+  const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+  for (const peer of peers) peer.prove();
   expect(nextStep(rig)).toBe("every listed server speaks TLS: set mode: closed");
   rig.feed({ kind: "security_changed", security: securityOf("closed") });
+  peers[0].send();
+  expect(nextStep(rig)).toBe("these servers still answer in plain: n2; set mode: closed there");
+  peers[1].send();
   expect(nextStep(rig)).toBeNull();
 });
 

@@ -1,8 +1,9 @@
 /** A server of a closed or mixed cluster, and peers of it that a test plays: with runs, counts and numbers as they send them. */
 import type { Effect } from "../../../kernel/effect.ts";
 import type { MachineId } from "../../../kernel/ids.ts";
-import type { KeyId, Security, SecurityMode } from "../../../kernel/security.ts";
+import type { KeyedMode, KeyId, Security, SecurityMode } from "../../../kernel/security.ts";
 import { type Envelope, receiverOf, shortIds, unwrap, wrap } from "../../../kernel/trust/envelope.ts";
+import { modeToTell } from "../../../kernel/trust/state.ts";
 import { encodePacket, type GossipMessage } from "../../../kernel/wire/packet.ts";
 import { addressOf, createRig, machineOf, NOTHING, type Rig, type RigOptions } from "../rig.ts";
 
@@ -40,10 +41,12 @@ export type Sent = {
   readonly receiver?: MachineId;
 };
 
-/** One run of the program of a peer. */
+/** One run of the program of a peer. It tells the mode that the server has, until a test sets another one. */
 export function peerOf(rig: Rig, peer: number, run = `run ${peer}`) {
   let count = 0;
   const player = {
+    /** Null: it is of an older release. */
+    mode: undefined as KeyedMode | null | undefined,
     send({
       keys = [K1],
       from = peer,
@@ -60,7 +63,8 @@ export function peerOf(rig: Rig, peer: number, run = `run ${peer}`) {
           : { packet: encodePacket({ machine, yourConfig: rig.node.directories.digest, message }) };
       const numbers = { ask: ask ?? null, answer: answer ?? null };
       const receiver = more.receiver === undefined ? null : receiverOf(more.receiver);
-      const bytes = wrap({ ...numbers, receiver, accepts: shortIds(keys), ...packet });
+      const mode = player.mode === undefined ? modeToTell(rig.node.config.security) : player.mode;
+      const bytes = wrap({ ...numbers, receiver, mode, accepts: shortIds(keys), ...packet });
       const seal = { key: keys[0] as KeyId, run, count };
       return rig.feed({ kind: "datagram", from: addressOf(from), bytes, seal });
     },

@@ -6,13 +6,16 @@ import { problem } from "../../../kernel/problems/state.ts";
 import type { KeyId, Proof, SecurityMode } from "../../../kernel/security.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import { statusPage } from "../../../kernel/status.ts";
+import { questionFor } from "../../../kernel/trust/elsewhere.ts";
 import { mayOpen, mayRead, mayUploadTo, pageFor } from "../../../kernel/trust/reading.ts";
 import type { Request } from "../../../kernel/wire/message.ts";
 import {
+  addressOf,
   createRig,
   directoryOf,
   found,
   imageOf,
+  NOTHING,
   pathOf,
   type Rig,
   sentFrames,
@@ -97,7 +100,7 @@ test.each(["open", "mixed"] as const)("without any proof everything is allowed i
   expect(pageFor(rig.node, null, "/status/")).toBe("/status/");
 });
 
-test("a page that shows all directories needs the right to read each of them", () => {
+test("the whole status page needs the right to read each directory, and other whole pages are for servers", () => {
   const { node } = closed();
   const pages = (proof: Proof | null): readonly string[] =>
     [
@@ -112,7 +115,9 @@ test("a page that shows all directories needs the right to read each of them", (
   expect(pages(by(STRANGER))).toEqual([]);
   expect(pages(by(TEAM))).toEqual(["/list-dir/site", "/list-dir/%73ite"]);
   expect(pages(by(READER))).toEqual(["/list-dir/secret/"]);
-  expect(pages(by(MASTER, READER))).toHaveLength(6);
+  expect(pages(by(MASTER, READER))).toEqual(
+    pages({ by: "cluster", key: CLUSTER }).filter((each) => !["/downloading/", "/list-dir/"].includes(each)),
+  );
   expect(pages({ by: "cluster", key: CLUSTER })).toHaveLength(6);
 });
 
@@ -140,8 +145,43 @@ test("a page of all directories becomes one of those that a user may read", () =
   }
   expect(page(by(TEAM), "/base-dirs/")).toHaveProperty(["/site"]);
   expect(page(by(READER), "/base-dirs/")).toEqual({});
-  for (const target of ["/", "/deleted/", "/watching/", "/metrics", "/overview/", "/status/?only=secret"])
+  for (const target of ["/metrics", "/status/?only=secret", "/readable/?key=00", "/unknown/"])
     expect(pageFor(node, by(TEAM), target)).toBeNull();
+});
+
+test("no page shows a user the directories of other servers, unless these let the user read them", () => {
+  const rig = closed("open");
+  const paths = ["site", "shared", "hidden"].map((each) => `/${each}/a` as VPath);
+  const image = imageOf(3);
+  rig.gossip(1, { type: "ConfigSync", paths: ["/hidden", "/shared", "/site"] as VPath[] });
+  rig.gossip(1, {
+    ...NOTHING,
+    inProgress: new Map(paths.map((path) => [path, { image, mask: 1, source: false, stalled: false }])),
+    watching: paths,
+    deleted: paths.map((path) => [path, image]),
+    complete: new Map(paths.map((path) => [path, image])),
+  });
+  rig.feed({ kind: "security_changed", security: { mode: "closed", keys: [CLUSTER] } });
+  const { node } = rig;
+  const { pages } = statusPage(node, "/") as { readonly pages: readonly string[] };
+  const naming = (name: string, proof: Proof, ...elsewhere: readonly string[]): readonly string[] =>
+    pages.filter((page) =>
+      JSON.stringify(statusPage(node, pageFor(node, proof, page, elsewhere) ?? "")).includes(name),
+    );
+  const ofCluster = naming("hidden", { by: "cluster", key: CLUSTER });
+  expect(ofCluster).toHaveLength(7);
+  const all = by(MASTER, READER);
+  expect([naming("hidden", all, "shared"), naming("shared", all)]).toEqual([[], []]);
+  expect(naming("shared", all, "shared")).toEqual(ofCluster);
+  expect(naming("/site", by(READER), "site")).toEqual([]); // for its own directories this server decides
+  expect(questionFor(node, by(TEAM), "/cluster/dirs/")).toEqual({
+    addresses: [addressOf(1)],
+    target: `/readable/?key=${TEAM}`,
+  });
+  expect(questionFor(node, by(TEAM), "/status/")).toBeNull();
+  expect(statusPage(node, `/readable/?key=${TEAM}&key=${READER}`)).toEqual({
+    directories: ["secret", "site"],
+  });
 });
 
 function openWith(rig: Rig, conn: number, proof?: Proof): ReturnType<Rig["feed"]> {

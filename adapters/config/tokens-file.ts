@@ -1,0 +1,42 @@
+/**
+ * `page-tokens.txt` in the configuration folder: a line `NAME KIND DIGEST` for each named page token. It has no secret. A wrong line
+ * or an unreadable file opens nothing, so a token ends with its line whatever else is wrong.
+ */
+import { join } from "node:path";
+import { linesOf } from "../../kernel/text.ts";
+import { type NamedToken, TOKEN_KINDS } from "../trust/page-token.ts";
+import { type Problem, wholeFile } from "./problem.ts";
+import { readTextFile } from "./text-file.ts";
+
+export const PAGE_TOKENS = "page-tokens.txt";
+export const TOKEN_NAME = /^\w[\w.@-]{0,63}$/;
+const DIGEST = /^SHA256:[A-Za-z0-9+/]{43}$/;
+
+export type Tokens = { readonly tokens: readonly NamedToken[]; readonly problems: readonly Problem[] };
+
+/** Without a file there are neither tokens nor problems. */
+export function readTokens(folder: string): Tokens {
+  const file = join(folder, PAGE_TOKENS);
+  const read = readTextFile(file, folder);
+  if (read.kind === "missing") return { tokens: [], problems: [] };
+  if (read.kind === "wrong") return { tokens: [], problems: [wholeFile(file, read.what, read.mend)] };
+  const tokens: NamedToken[] = [];
+  const problems: Problem[] = [];
+  for (const [at, line] of linesOf(read.bytes.toString("utf8")).entries()) {
+    const [name = "", word, digest = "", ...rest] = line.replace(/#.*/, "").trim().split(/\s+/);
+    if (name === "") continue;
+    const kind = TOKEN_KINDS.find((each) => each === word);
+    if (TOKEN_NAME.test(name) && kind !== undefined && DIGEST.test(digest) && rest.length === 0)
+      tokens.push({ name, kind, digest });
+    // The line is not shown: it may have the token itself.
+    else problems.push({ ...wholeFile(file, WRONG_LINE, REMEDY), line: at + 1 });
+  }
+  return { tokens, problems };
+}
+
+const WRONG_LINE = `this line opens nothing, since it is not NAME ${TOKEN_KINDS.join("|")} SHA256:DIGEST`;
+const REMEDY = "remove it, and make a token with `ciruela-server token --add NAME`";
+
+export function printToken({ name, kind, digest }: NamedToken): string {
+  return `${name} ${kind} ${digest}`;
+}

@@ -1,0 +1,102 @@
+/**
+ * The modes of the other servers. A cluster is as open as its most open server, so modes that differ for long are a problem.
+ * Sealed datagrams tell the mode of their sender. A server of an older release is asked for its status page instead, over TLS.
+ */
+import type { Effect } from "../effect.ts";
+import { placeAt } from "../gossip/second-address.ts";
+import type { ListedAddress } from "../gossip/view.ts";
+import type { Address, Now } from "../ids.ts";
+import type { NodeState } from "../node/state.ts";
+import { operation } from "../operations.ts";
+import { isPage, pageOf } from "../page.ts";
+import { problem } from "../problems/state.ts";
+import type { KeyedMode, SecurityMode } from "../security.ts";
+import { namesOf } from "./names.ts";
+import type { ToldMode } from "./state.ts";
+
+/** A change-over takes less. */
+const DIFFER_MS = 86_400_000;
+/** So long the word of a server counts, and so often one of an older release is asked. */
+const TOLD_MS = 3_600_000;
+/** Between two questions to a server whose mode is unknown, or another one. */
+export const ASK_AGAIN_MS = 10_000;
+const ASKS_MAX = 8;
+
+/** @param mode  null: a sealed datagram that does not tell it; `open`: a datagram of a server without a key */
+export function modeHeard(node: NodeState, from: Address, mode: SecurityMode | null, now: Now): void {
+  const address = placeAt(node.gossip.view, from)?.address;
+  if (address === undefined) return;
+  const told = toldAt(node, address, now);
+  // Another program may run there now.
+  if (mode !== null || told.isTelling) told.mode = mode;
+  told.isTelling = mode !== null;
+}
+
+function toldAt({ trust: { modes } }: NodeState, address: Address, now: Now): ToldMode {
+  const told = modes.get(address) ?? { mode: null, isTelling: false, heardAt: now.mono, differsSince: null };
+  told.heardAt = now.mono;
+  modes.set(address, told);
+  return told;
+}
+
+/** Unless it was asked within this time, or too many questions are open. */
+export function askMode(node: NodeState, address: Address, againMs: number, now: Now, out: Effect[]): void {
+  const { trust } = node;
+  const askedAt = trust.modeAskedAt.get(address);
+  if (trust.modeAsks >= ASKS_MAX || (askedAt !== undefined && now.mono - askedAt < againMs)) return;
+  trust.modeAskedAt.set(address, now.mono);
+  trust.modeAsks += 1;
+  const op = operation(node.life.operations, { kind: "mode", address });
+  out.push({ kind: "http_get", op, address, path: "/status/", tls: true });
+}
+
+/** The mode on the status page of another server; null without one. */
+export function modeRead(
+  node: NodeState,
+  address: Address,
+  body: Uint8Array | null,
+  now: Now,
+): KeyedMode | null {
+  node.trust.modeAsks -= 1;
+  const { run, security } = pageOf(body) ?? {};
+  const mode = isPage(security) && run !== node.peers.run ? security["mode"] : null;
+  if (mode !== "mixed" && mode !== "closed") return null;
+  toldAt(node, address, now).mode = mode;
+  return mode;
+}
+
+/** Once a round. */
+export function lookAtModes(node: NodeState, now: Now, out: Effect[]): void {
+  const { modes, modeAskedAt } = node.trust;
+  const { listed } = node.gossip.view;
+  const own = node.config.security.mode;
+  for (const address of modeAskedAt.keys()) if (!listed.has(address)) modeAskedAt.delete(address);
+  const late: ListedAddress[] = [];
+  for (const [address, told] of modes) {
+    const place = listed.get(address);
+    // Beside a closed server one without a key is a problem at once.
+    const isStale = now.mono - told.heardAt >= TOLD_MS || (told.mode === "open" && own !== "mixed");
+    if (place === undefined || place.isLeft || isStale) {
+      modes.delete(address);
+      continue;
+    }
+    if (!told.isTelling) askMode(node, address, told.mode === own ? TOLD_MS : ASK_AGAIN_MS, now, out);
+    if (told.mode === own) told.differsSince = null;
+    if (told.mode === own || told.mode === null) continue;
+    told.differsSince ??= now.wall;
+    if (now.wall - told.differsSince >= DIFFER_MS) late.push(place);
+  }
+  problem(node, "modes", late.length === 0 ? null : wordsOf(node, late));
+}
+
+function wordsOf({ config, trust }: NodeState, late: readonly ListedAddress[]): string {
+  const named = (mode: SecurityMode): string | null =>
+    namesOf(late.filter(({ address }) => trust.modes.get(address)?.mode === mode));
+  const [closed, mixed, open] = [named("closed"), named("mixed"), named("open")];
+  const since = `for more than a day this server has been ${config.security.mode}`;
+  if (mixed !== null)
+    return `${since} and these servers mixed: ${mixed}; every host that reaches them can read their directories: write mode: closed into their server.yaml, and reload them`;
+  if (closed !== null)
+    return `${since} and these servers closed: ${closed}; every host that reaches this server can read its directories: write mode: closed into its server.yaml, and reload it`;
+  return `${since} and these servers without a cluster key: ${open}; give them cluster.key and close the cluster, or remove the key here and start with --mode open`;
+}

@@ -1,0 +1,62 @@
+/** A real server joins a closed cluster without the line `mode: closed`. */
+import { existsSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { build } from "../adapters/built.ts";
+import { closeServer, CLUSTER } from "../rig/closed.ts";
+import { until } from "../rig/process.ts";
+import { plant, Rig } from "../rig/rig.ts";
+
+let rig: Rig;
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.185");
+  for (const each of [1, 2, 3]) {
+    rig.configure(each, each === 1 ? [1, 2] : [1, each]);
+    closeServer(rig.configOf(each));
+    if (each > 1) rmSync(join(rig.configOf(each), "server.yaml"));
+  }
+  await rig.start(1);
+  const source = plant(rig.path("source"), { file: "secret" });
+  const sent = await rig.sync(
+    "--cluster",
+    CLUSTER.id,
+    "--append",
+    `${source}:/site/secret`,
+    rig.addressOf(1),
+  );
+  if (sent.status !== 0) throw new Error(sent.stderr);
+}, 60_000);
+afterAll(() => rig.close());
+
+/** Asks a page in plain again and again until the server has the image; the answers that have come. */
+async function answersInPlain(server: number, path: string): Promise<ReadonlySet<string>> {
+  const answers = new Set<string>();
+  const hasImage = (): boolean => existsSync(rig.rootOf(server, "site/secret/file"));
+  await until(`server ${server} has the image`, async () => {
+    const isLast = hasImage();
+    const response = await fetch(`http://${rig.addressOf(server)}:${rig.port}${path}`).catch(() => null);
+    if (response !== null) answers.add(`${response.status} ${await response.text()}`.trim());
+    return isLast;
+  });
+  return answers;
+}
+
+test("a new server that no other one lists is closed before its first answer", async () => {
+  const [answers] = await Promise.all([answersInPlain(3, "/configs/"), rig.start(3)]);
+  expect([...answers]).toEqual(["426 Ask with https."]);
+  await rig.stop(3);
+}, 60_000);
+
+test("a new server that starts twice while the closed ones are down follows them later, and stays closed", async () => {
+  await rig.stop(1);
+  await rig.start(2);
+  await rig.stop(2, "SIGKILL");
+  await rig.start(2);
+  expect(await rig.page(2)).toMatchObject({ security: { mode: "mixed", follows: true } });
+  const [answers] = await Promise.all([answersInPlain(2, "/base-dirs/"), rig.start(1)]);
+  expect([...answers].filter((each) => !/^426 |^200 \{\}$|"num_subdirs":0/.test(each))).toEqual([]);
+  await Promise.all([rig.stop(1), rig.stop(2, "SIGKILL")]);
+  await rig.start(2);
+  expect(await rig.page(2)).toMatchObject({ security: { mode: "closed", follows: false } });
+}, 120_000);

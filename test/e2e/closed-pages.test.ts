@@ -1,0 +1,119 @@
+/** What the pages of real closed servers show to users, and to named page tokens. */
+import { generateKeyPairSync, sign } from "node:crypto";
+import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { request } from "node:http";
+import { join } from "node:path";
+import type { TLSSocket } from "node:tls";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { printPublicKey } from "../../adapters/keys/public.ts";
+import { connectTls } from "../../adapters/trust/connect-tls.ts";
+import { materialOf, PROOF_HEADER, proofPayload, userProof } from "../../adapters/trust/proof.ts";
+import type { Address } from "../../kernel/ids.ts";
+import type { PublicKey } from "../../kernel/signature/public-key.ts";
+import { build } from "../adapters/built.ts";
+import { closeServer, CLUSTER } from "../rig/closed.ts";
+import { start, until } from "../rig/process.ts";
+import { plant, Rig } from "../rig/rig.ts";
+import { SERVER } from "../rig/server.ts";
+
+const pair = generateKeyPairSync("ed25519");
+const USER = Buffer.from(pair.publicKey.export({ format: "jwk" }).x ?? "", "base64url").toString(
+  "hex",
+) as PublicKey;
+
+let rig: Rig;
+/** The user may read all of server 1, and `shared` of server 2, which also has `secret`. */
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.186");
+  const keys = { masterKeys: [rig.publicKey], namedKeys: { team: [printPublicKey(USER)] } };
+  const ofTeam = { more: "upload-keys: [team]\n" };
+  rig.writeFiles(1, [1, 2], { site: ofTeam }, keys);
+  rig.writeFiles(2, [1, 2], { site: ofTeam, shared: ofTeam, secret: {} }, keys);
+  for (const each of [1, 2]) closeServer(rig.configOf(each));
+  await Promise.all([rig.start(1), rig.start(2)]);
+  const source = plant(rig.path("source"), { file: "text" });
+  const targets = ["shared", "secret"].flatMap((key) => ["--append", `${source}:/${key}/a`]);
+  const sent = await rig.sync("--cluster", CLUSTER.id, ...targets, rig.addressOf(2));
+  if (sent.status !== 0) throw new Error(sent.stderr);
+}, 60_000);
+afterAll(() => rig.close());
+
+type Headers = (session: TLSSocket) => Readonly<Record<string, string>>;
+const asUser: Headers = (session) => {
+  const signature = sign(null, proofPayload(materialOf(session)), pair.privateKey);
+  return { [PROOF_HEADER]: userProof([{ publicKey: USER, signature }]) };
+};
+const withToken =
+  (token: string): Headers =>
+  () => ({ authorization: `Bearer ${token}` });
+
+/** `STATUS BODY` of server 1. */
+async function get(path: string, headers: Headers): Promise<string> {
+  const address = `${rig.addressOf(1)}:${rig.port}` as Address;
+  const { socket } = await connectTls({ address, localAddress: undefined });
+  return new Promise((done, failed) => {
+    request({ path, headers: headers(socket), createConnection: () => socket }, (response) => {
+      let text = `${response.statusCode} `;
+      response.on("data", (part: Buffer) => (text += part.toString()));
+      response.on("end", () => done(text));
+    })
+      .on("error", failed)
+      .end();
+  });
+}
+
+test("a user sees a directory of another server only with a key that may read it there", async () => {
+  const from = `from=${rig.addressOf(2)}:${rig.port}`;
+  const relayed = [`/paths/?${from}`, `/changes/?${from}`, "/servers/?path=/secret/a&path=/shared/a"];
+  await Promise.all(
+    ["/cluster/dirs/", "/cluster/configs/", ...relayed].map(async (path) => {
+      await until(`the token sees all on ${path}`, async () =>
+        (await rig.answer(1, path)).body.includes("secret"),
+      );
+      let page = "";
+      await until(`the user sees shared on ${path}`, async () =>
+        (page = await get(path, asUser)).includes("shared"),
+      );
+      expect(page).not.toContain("secret");
+    }),
+  );
+  const { pages } = (await rig.page(1, "/")) as { readonly pages: readonly string[] };
+  for (const path of ["/metrics", ...pages.filter((each) => each.endsWith("/"))])
+    expect([path, await get(path, asUser)]).toEqual([path, expect.stringMatching(/^200 (?![^]*secret)/)]);
+  for (const path of ["/cluster/dirs/?only=secret", "/cluster/dirs/?x&only=secret", `/readable/?key=${USER}`])
+    expect(await get(path, asUser)).toMatch(/^40[34] /);
+}, 60_000);
+
+test("a named token counts while its line is there, and one for metrics opens nothing else", async () => {
+  const file = join(rig.configOf(1), "page-tokens.txt");
+  const add = (...words: readonly string[]) =>
+    start([process.execPath, SERVER, "token", "-c", rig.configOf(1), ...words]).ended;
+  const status = async (path: string, token: string) => (await get(path, withToken(token))).slice(0, 3);
+  const [bad, unnamed] = await Promise.all([add("--add", "a b"), add("--metrics")]);
+  expect([bad.status, unnamed.status, existsSync(file)]).toEqual([64, 64, false]);
+  const anna = (await add("--add", "anna")).stdout.trim();
+  appendFileSync(file, "# without an end of line");
+  const [made, again] = await Promise.all([add("--add", "prometheus", "--metrics"), add("--add", "anna")]);
+  expect(again).toMatchObject({ status: 74, stdout: "", stderr: expect.stringContaining("anna already") });
+  const metrics = made.stdout.trim();
+  const text = readFileSync(file, "utf8");
+  expect([text.includes(anna), statSync(file).mode & 0o777]).toEqual([false, 0o644]);
+  await until("the tokens count", async () => (await status("/metrics", metrics)) === "200");
+  const digest = /SHA256:(\S+)/.exec(text)?.[1] ?? "";
+  expect(await Promise.all([anna, metrics, digest].map((token) => status("/status/", token)))).toEqual([
+    "200",
+    "403",
+    "401",
+  ]);
+
+  writeFileSync(file, text.replace(/^anna .*/, `pasted ${anna}`));
+  await until("the token has ended", async () => (await status("/status/", anna).catch(() => "")) === "401");
+  expect(await status("/metrics", metrics)).toBe("200");
+  expect(await rig.page(1)).toMatchObject({
+    problems: [
+      { about: "page tokens", what: expect.stringContaining("page-tokens.txt:1:1: this line opens nothing") },
+    ],
+  });
+  expect(rig.logOf(1)).not.toContain(anna);
+}, 60_000);
