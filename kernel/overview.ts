@@ -10,6 +10,7 @@ import { causesFirst } from "./echoes.ts";
 import { countServers, heardThere } from "./gossip/view.ts";
 import { type Address, compareVPath, joinVPath, nameOf, parentOf, parseVPath } from "./ids.ts";
 import type { NodeState } from "./node/state.ts";
+import { isOwnPlace } from "./peers/silence.ts";
 import { rfc3339 } from "./rfc3339.ts";
 import { holdOf, type Json, problemRows, progressOf } from "./status.ts";
 import { compareText } from "./text.ts";
@@ -17,6 +18,7 @@ import { compareText } from "./text.ts";
 const RUNNING_MAX = 20;
 const PROBLEMS_MAX = 50;
 const DIRECTORIES_MAX = 200;
+const ADDRESSES_MAX = 8;
 /** Paths of one answer: a page of a megabyte or two. */
 export const PATHS_MAX = 10_000;
 
@@ -28,6 +30,7 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
   return {
     machine_id: config.machine,
     hostname: config.hostname,
+    addresses: ownAddresses(node).slice(0, ADDRESSES_MAX),
     run: peers.run,
     state: life.phase,
     zone: config.settings.zone,
@@ -60,6 +63,12 @@ function refusalsAt(node: NodeState, text: string): readonly (readonly [string, 
   const path = parseVPath(text);
   const refused = path === null ? null : refusedAt(node, path);
   return refused === null ? [] : [[text, { image: refused.image, timestamp: rfc3339(refused.timestamp) }]];
+}
+
+/** Listed addresses at which this server has found itself. */
+function ownAddresses(node: NodeState): readonly Address[] {
+  const own = [...node.gossip.view.listed.values()].filter((place) => isOwnPlace(node, place));
+  return own.map(({ address }) => address).toSorted(compareText);
 }
 
 /** By address what is wrong with the way to a listed server. */

@@ -231,3 +231,11 @@ test("the changes of a period are counted by path, the last one first", () => {
   });
   expect(recentOf(changes, 10)).toEqual({ words: "no changes", paths: [] });
 });
+
+test("the server of the page counts once, also before it has asked its own address", () => {
+  const { servers } = clusterOf({ addresses: ["10.0.0.2:1"] }, "unasked", "unasked");
+  expect(servers.map(({ name, address }) => `${name} ${address}`)).toEqual([
+    "n1 10.0.0.2:1",
+    "n3 10.0.0.3:1",
+  ]);
+});

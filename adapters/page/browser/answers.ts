@@ -23,6 +23,8 @@ export type Running = {
 export type Overview = {
   readonly machine: string;
   readonly hostname: string;
+  /** Those of its peer list at which it has found itself. */
+  readonly addresses: readonly string[];
   readonly run: string;
   readonly state: string;
   readonly version: string;
@@ -123,6 +125,7 @@ function overviewOf(value: unknown): Overview | null {
   return {
     machine: textOf(page["machine_id"]),
     hostname: textOf(page["hostname"]),
+    addresses: listOf(page["addresses"]).map(textOf),
     run: textOf(page["run"]),
     state: textOf(page["state"]),
     version: textOf(page["version"]),

@@ -150,8 +150,10 @@ function serversOf(
     heard !== null && heard > (silentSince.get(address) ?? now) && now - heard < HEARD_MS
       ? "slow"
       : "unreachable";
-  const own = [...told.values()].find(({ state }) => state === "self");
-  const others = onceEach([...told.values()]).filter(({ state }) => state !== "self");
+  const isOwn = ({ state, address }: Told): boolean =>
+    state === "self" || (state === "unasked" && self.addresses.includes(address));
+  const own = [...told.values()].find(isOwn);
+  const others = onceEach([...told.values()]).filter((each) => !isOwn(each));
   return [
     {
       address: own?.address ?? "",
