@@ -21,7 +21,7 @@ import type { NodeState } from "../node/state.ts";
 import { endSeen, tellSeen } from "../problems/sightings.ts";
 import type { RootName } from "../storage/call.ts";
 import { isStored } from "../storage/prepared.ts";
-import type { DiskValue } from "../storage/request.ts";
+import type { DiskRequest, DiskValue } from "../storage/request.ts";
 import { reserveOf } from "./space.ts";
 
 type Stage = Extract<DiskValue, { kind: "stage" }>;
@@ -59,6 +59,15 @@ export function grantsAnew(node: NodeState, places: readonly Space[], now: Now):
     }
     if (fits || now.mono - at >= UNFIT_MS) room.unfit.delete(path);
   }
+}
+
+/** A stage copies blocks of changed files while it is prepared: no more than it could be granted. */
+export function withRoom(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
+  if (request.kind !== "prepare_stage" || isExempt(node, download)) return request;
+  const { awaited, lookedAt } = node.chores.room;
+  const { after = lookedAt, copied = 0 } = awaited.get(download.promised.stage) ?? {};
+  const { spare, utmost } = roomIn(node, download.directory.root, lookedAt < after ? 0 : copied);
+  return utmost === Infinity ? request : { ...request, copyBytesMax: Math.max(spare, utmost) - copied };
 }
 
 /** Whether a download may fill its stage. `never`: a problem says why. */

@@ -56,6 +56,7 @@ import { beginBytes } from "../rpc/pace.ts";
 import type { DiskResult } from "../storage/request.ts";
 import type { Request } from "../wire/message.ts";
 import { type GossipMessage, MASK_INDEX, MASK_WHOLE } from "../wire/packet.ts";
+import { withRoom } from "../chores/grants.ts";
 import { countMoved } from "../chores/transfer.ts";
 import { happened } from "../node/facts.ts";
 import { shareLines } from "./lines.ts";
@@ -258,7 +259,7 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[], now: Now, 
     switch (each.kind) {
       case "disk": {
         const { path, promised, neighbours } = each.download;
-        const request = withKept(node, path, each.request);
+        const request = withRoom(node, each.download, withKept(node, path, each.request));
         if (neighbours.all.size > 0) keepWritten(node.downloads.recent, request);
         disk(node, { kind: "fetch", path, stage: promised.stage, purpose: each.purpose }, request, out);
         if (each.purpose.kind === "commit") setWork(node.catalog, path, "committing");

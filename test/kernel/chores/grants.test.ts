@@ -101,6 +101,9 @@ test("linked files take no room, and copied ones do", () => {
   upload(linking, "y", 8, NEW, { ...whole, linkedBytes: 8 * MIB });
   upload(copying, "y", 8, NEW, { ...whole, reusedBytes: 8 * MIB });
   expect([phaseOf(linking, "y"), phaseOf(copying, "y")]).toEqual(["committing", "resting"]);
+  expect(copying.all).toContainEqual(
+    expect.objectContaining({ request: expect.objectContaining({ copyBytesMax: 1.5 * MIB }) }),
+  );
 });
 
 test.each([
