@@ -121,6 +121,7 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       // A server that is paused hears of a change after what was waiting for it.
       if (event.kind === "security_changed") known.security = event.security;
       const { security } = known;
+      if (event.kind === "config_changed") known.proved.clear(); // a reload forgets what servers have proved
       if (event.kind === "peers_resolved") known.listed = new Set(event.peers.map(({ address }) => address));
       for (const address of known.proved)
         if (security.mode === "open" || !known.listed.has(address)) known.proved.delete(address);
