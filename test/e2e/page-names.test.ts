@@ -13,7 +13,7 @@ const nameIt = (names: string): void =>
 beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.121");
-  rig.configure(1, [1]);
+  rig.configure(1, []);
   nameIt("Ciruela.example.org.");
   await rig.start(1);
 });
@@ -50,9 +50,4 @@ test.each(["text/html", "application/json"])(
 test("the way to a page with its final slash keeps the prefix of a proxy", async () => {
   const { location = "" } = (await ask("/cluster/dirs", "n1")).headers;
   expect(new URL(location, "http://proxy/ciruela/cluster/dirs").pathname).toBe("/ciruela/cluster/dirs/");
-});
-
-test("the overview has the listed address at which the server has found itself", async () => {
-  const addresses = [`${rig.addressOf(1)}:${rig.port}`];
-  await expect.poll(() => rig.page(1, "/overview/"), { timeout: 20_000 }).toMatchObject({ addresses });
 });

@@ -2,7 +2,17 @@ import { expect, test } from "vitest";
 import { overviewOf, pathsAfter } from "../../../kernel/overview.ts";
 import { problem } from "../../../kernel/problems/state.ts";
 import { statusPage } from "../../../kernel/status.ts";
-import { createRig, found, imageOf, indexOf, pathOf, stageLacking, stateOf, WALL } from "../rig.ts";
+import {
+  addressOf,
+  createRig,
+  found,
+  imageOf,
+  indexOf,
+  pathOf,
+  stageLacking,
+  stateOf,
+  WALL,
+} from "../rig.ts";
 
 const AT = new Date(WALL).toISOString();
 
@@ -56,4 +66,12 @@ test("a hundred silent peers do not push their cause out of an overview", () => 
   problem(rig.node, "network", "no other server has been heard");
   const { problems } = overviewOf(rig.node, []) as { problems: readonly { about: string }[] };
   expect([problems.length, problems[0]?.about]).toEqual([50, "network"]);
+});
+
+test("an overview has the listed addresses at which the server has found itself", () => {
+  const rig = createRig();
+  rig.start();
+  expect(overviewOf(rig.node, [])).toMatchObject({ addresses: [] });
+  rig.node.peers.ownAddresses.add(addressOf(1));
+  expect(overviewOf(rig.node, [])).toMatchObject({ addresses: [addressOf(1)] });
 });
