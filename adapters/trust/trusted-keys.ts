@@ -14,7 +14,7 @@ import { linesOf } from "../../kernel/text.ts";
 import { type Problem, printProblem, shown, wholeFile } from "../config/problem.ts";
 import { errnoOf, foreignEncoding, readTextFile, strangeBlank } from "../config/text-file.ts";
 import { type PublicKeys, parsePublicKeys, printPublicKey } from "../keys/public.ts";
-import { normalHost } from "../net/address.ts";
+import { normalHost, normalName } from "../net/address.ts";
 import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
 
 /** A path in a cluster, as the user has named both. */
@@ -90,7 +90,7 @@ function isWithin(path: VPath, directory: string): boolean {
 function parseHost(text: string): Host | null {
   if (isIPv6(text)) return { name: normalHost(text), port: null };
   const [, six, name, port] = HOST.exec(text.toLowerCase()) ?? [];
-  const own = six === undefined ? name?.replace(/\.$/, "") : normalHost(six);
+  const own = six === undefined ? name && normalName(name) : normalHost(six);
   return own === undefined ? null : { name: own, port: port === undefined ? null : Number(port) };
 }
 

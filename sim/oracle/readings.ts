@@ -22,8 +22,15 @@ export type Readings = {
   has(site: Site, path: string, since: number, isWanted: (content: Content) => boolean): boolean;
   /** What was uploaded as an image; null when no client has. */
   contentOf(path: string, image: string): Content | null;
-  /** A client that has asked a server what is there has signed. */
-  signed(client: string, site: Site, path: string, timestamp: number, time: number): void;
+  /** A client that has asked a server what is there has signed. `counts`: whether it has to believe a time. */
+  signed(
+    client: string,
+    site: Site,
+    path: string,
+    timestamp: number,
+    time: number,
+    counts: (time: number) => boolean,
+  ): void;
   /** A client has uploaded it there, or has begun to. */
   isKnown(path: string, image: string): boolean;
   /** Virtual paths of base directories in which a server has images. */
@@ -117,10 +124,10 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       });
     },
     contentOf: (path, image) => ledger.uploadsOf(path, image)[0]?.content ?? null,
-    signed(client, site, path, timestamp, time) {
+    signed(client, site, path, timestamp, time, counts) {
       if (!this.isWhole(site, path, time - ASKED) || !isSettled(site.host, path, time - ASKED)) return;
       const there = ledger.versionOf(trees.shownAt(site.host, path).ids);
-      if (there !== null && there.timestamp >= timestamp)
+      if (there !== null && there.timestamp >= timestamp && counts(there.timestamp))
         throw new Violation(
           "signed_early",
           `${client} signs for ${path} what is older than that of ${site.host}`,

@@ -32,6 +32,7 @@ export const PROMISES = {
   reading_hangs: "a client that reads ends within its time",
   wrong_survey: "a client that asks which servers have an image is told of each one once, and what it has",
   signed_early: "a client that asks its servers what they have at a path signs later than that",
+  signed_ahead: "a client signs far ahead of its clock only after a signature of a key that it trusts",
   wrong_status: "the exit status of a client says whether its upload was received",
   source_blamed: "a client reports that its files cannot be read, or have changed, only if that is so",
   empty_signed: "a client replaces no image by a directory without files, unless its user agrees",

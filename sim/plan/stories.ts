@@ -77,6 +77,12 @@ ${small(8)}
 at 4s when n1 removing keep n1 /site/w${1 + upTo(8)},/site/w${1 + upTo(8)}
 run until 26s`,
 
+  // The clock of a client is far behind the present version, which its own key has signed, or another one.
+  ({ at, one, below: upTo }) => `cluster 2
+${at(1_000)} upload c1 /site/a #1 files=1 bytes=200 to n1
+${at(6_000)} upload c2 /site/a #2 files=1 bytes=200 skew=-${400 + upTo(9_000)}s key=${one("known", "second")} look=yes to ${one("n1", "n1 n2")}
+run until 9s`,
+
   // An image that was removed is kept by name later, comes back, and gets the signature of another key.
   () => `cluster 2 clean=1,1,1s,list
 config n2 clean=no

@@ -40,6 +40,9 @@ export type Witness = {
   doubt(): void;
 };
 
+/** An upload is signed so much later than the version before, where the clock is behind that. */
+const AFTER_MS = 2;
+
 /** Lines after which servers know of others than all, or some take other images. */
 const MEMBERS: readonly string[] = ["join", "leave", "peers", "names", "config", "reload", "keys", "start"];
 
@@ -50,6 +53,8 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
   const signings = new Map<string, number[]>();
   const signedAt = new Map<number, number>();
   const versions = new Map<number, { readonly at: string; readonly image: string }>();
+  /** By path and key, the times that were signed. */
+  const timesBy = new Map<string, readonly number[]>();
   let isFlipped = false;
   /** By server, by path and timestamp, the image that it accepted last. */
   const met = new Map<string, Map<string, string>>();
@@ -91,7 +96,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     return { hosts, count: isSteady ? hosts.length : 1 };
   }
 
-  function sign(cluster: Cluster, seen: Extract<Observation, { kind: "signed" }>): void {
+  function sign(cluster: Cluster, seen: Extract<Observation, { kind: "signed" }>, wall: number): void {
     const { clients, deliveries, oracle, sites, tally, world } = cluster;
     signedAt.set(seen.upload, world.timeline.now());
     deliveries.signed(seen.upload, world.timeline.now());
@@ -101,13 +106,25 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     if (spec?.id === seen.upload) signed.set(spec.name, seen);
     if (cast.speaks && isRefused(spec))
       throw new Violation("empty_signed", `${spec?.name} signs an image without files`);
+    // A client trusts its own key alone.
+    const own = `${spec?.upload.path} ${spec?.upload.key}`;
+    const before = timesBy.get(own) ?? [];
+    timesBy.set(own, [...before, seen.timestamp]);
+    const isAfterOwn = before.some((time) => seen.timestamp > time && seen.timestamp <= time + AFTER_MS);
+    if (seen.timestamp > wall + FUTURE_MS + AFTER_MS && !isAfterOwn)
+      throw new Violation(
+        "signed_ahead",
+        `${spec?.name} signs ${seen.timestamp - wall} ms ahead of its clock`,
+      );
+    const counts = (time: number): boolean =>
+      time <= seen.timestamp + FUTURE_MS - AFTER_MS || before.includes(time);
     // Before the first fault every server has answered it.
     if (spec?.upload.looks === true && tally.calm() === null)
       for (const to of spec.upload.to) {
         const site = sites.get(to);
         const { path } = spec.upload;
         if (site !== undefined)
-          oracle.readings.signed(spec.name, site, path, seen.timestamp, world.timeline.now());
+          oracle.readings.signed(spec.name, site, path, seen.timestamp, world.timeline.now(), counts);
       }
     const name = `${spec?.upload.path} ${seen.image} ${seen.timestamp}`;
     versions.set(seen.upload, { at: `${spec?.upload.path} ${seen.timestamp}`, image: seen.image });
@@ -116,7 +133,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
 
   function observe(cluster: Cluster, seen: Observation, host: Host): void {
     const { clients, deliveries, hostile, oracle, sites, steps, tally, world } = cluster;
-    if (seen.kind === "signed") sign(cluster, seen);
+    if (seen.kind === "signed") sign(cluster, seen, host.clock.now().wall);
     // It may have been judged by the clock as it was before it was set.
     const steady = (steps.get(host.name) ?? 0) <= (signedAt.get(seen.upload) ?? 0);
     if (seen.kind === "accepted" && hasEqual(seen.upload, seen.host)) tally.saw("equal_timestamps_met");

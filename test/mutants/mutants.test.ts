@@ -49,6 +49,18 @@ const BY_LINES: Readonly<Record<string, readonly [oracle: RegExp, ...lines: read
     "at 1500ms upload c1 /site/current #7 files=3 to n1",
     "at 4s upload c2 /site/current #8 files=3 skew=-9s look=yes to n1",
   ],
+  far_time_believed: [
+    /signed_ahead/,
+    "cluster 1",
+    "at 1500ms upload c1 /site/current #7 files=1 to n1",
+    "at 4s upload c2 /site/current #8 files=1 skew=-900s key=second look=yes to n1",
+  ],
+  far_time_ignored: [
+    /signed_early/,
+    "cluster 1",
+    "at 1500ms upload c1 /site/current #7 files=1 to n1",
+    "at 4s upload c2 /site/current #8 files=1 skew=-900s look=yes to n1",
+  ],
   version_kept_twice: [
     /version_lost/,
     "cluster 1 levels=1 versions=3",
