@@ -201,7 +201,9 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
       for (const [machine, each] of Object.entries(body).slice(0, SERVERS_MAX)) {
         const configs: unknown = isPage(each) ? each["configs"] : null;
         // One that has not said it yet has an empty list.
-        if (Array.isArray(configs) && configs.length > 0) state.configured.set(machine, new Set(configs));
+        if (!Array.isArray(configs) || configs.length === 0) continue;
+        // A closed server leaves out what it cannot show to this user, and another one may show it.
+        state.configured.set(machine, new Set([...(state.configured.get(machine) ?? []), ...configs]));
       }
       return;
     default:

@@ -26,6 +26,8 @@ const ASKS_MAX = 8;
 export function modeHeard(node: NodeState, from: Address, mode: SecurityMode | null, now: Now): void {
   const address = placeAt(node.gossip.view, from)?.address;
   if (address === undefined) return;
+  // A server that begins to speak may have been down at the last question.
+  if (mode === null && !node.trust.modes.has(address)) node.trust.modeAskedAt.delete(address);
   const told = toldAt(node, address, now);
   // Another program may run there now.
   if (mode !== null || told.isTelling) told.mode = mode;

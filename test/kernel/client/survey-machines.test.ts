@@ -195,6 +195,14 @@ test("a server that is not configured for the path is told from one that lacks t
   expect(look({ [ONE]: one, [TWO]: two }, null)).toHaveLength(4);
 });
 
+test("a server that is down counts if any server shows the user that it has the directory", () => {
+  const listing = (...configs: readonly string[]) => ({ "/cluster/configs/": { [idOf(3)]: { configs } } });
+  const peers = { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE) } };
+  const one = server(1, [], { ...peers, ...listing("/other", "/site") });
+  const found = look({ [ONE]: one, [TWO]: server(2, [], listing("/other")) });
+  expect(found.map(({ address }) => address)).toEqual([ONE, TWO, THREE]);
+});
+
 test("an older server does not say which others are silent, and that is known", () => {
   expect(look({ [ONE]: server(1, null, { "/configs/": {}, "/cluster/configs/": {} }) })).toMatchObject([
     { namesSilent: false },
@@ -206,6 +214,8 @@ test("what a server says of itself is told where it may be why an image is not t
   const problems = [
     ["clock", "it was set"],
     ["keep list of site", "gone"],
+    ["modes", "they differ"],
+    ["page tokens", "a wrong line"],
     ["download /site/other", "busy"],
     ["upload-keys of other", "no key"],
     ["upload-keys of site", "no key"],

@@ -166,6 +166,16 @@ test.each([
   expect(problemAfter(rig, 0, () => peer.send())).toBeUndefined();
 });
 
+test("a server of an older release that begins to speak is asked at once, also if it was asked a moment ago", () => {
+  const rig = alone();
+  rig.feed({ kind: "security_changed", security: securityOf("closed") });
+  const peer = peerOf(rig, 1);
+  peer.mode = null;
+  peer.prove();
+  rig.wait(1_500);
+  expect(answer(rig, 1, "mixed")).toBe(true);
+});
+
 test("the mode of an older release comes from its status page, and a server without a key differs, too", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
