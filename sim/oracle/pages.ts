@@ -95,6 +95,7 @@ function wrongBehind(downloading: ReadonlyMap<string, Member>, metrics: readonly
 
 /** Each problem has a time, and the page of the cluster has the same one. */
 function wrongSince(status: Member, overview: Member): string | null {
+  if (status["run"] === undefined) return null; // a server of 0.6.12 has no problems
   const rowsOf = (page: Member): readonly Member[] => page["problems"] as readonly Member[];
   const times = new Map(rowsOf(status).map((row) => [row["about"], textIn(row, "since")]));
   const wrong = rowsOf(overview).find(
