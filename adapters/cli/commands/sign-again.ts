@@ -1,7 +1,6 @@
 /** A version that servers have is signed again, so that it becomes the present one. The client needs neither its index nor its files. */
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import type { Report } from "../../../kernel/report.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { EXIT } from "../exit.ts";
@@ -62,9 +61,11 @@ export async function signAgain(
   const source = "" as RootName; // nothing is read
   const job = { source, known: image, path: command.path, mode: "replace", oldImage: null, ...more } as const;
   // A server that has the version has checked it when it came: that it checks nothing now is no news.
-  const told = (report: Report): Report =>
-    report.type === "received" && report.hooks?.after !== "failed" ? { ...report, hooks: null } : report;
-  const ended = await upload([job], command, progressMs, keys, (report) => view.report(told(report)));
+  const ended = await upload([job], command, progressMs, keys, (report) => {
+    if ((report.type !== "received" && report.type !== "hooks") || report.hooks?.after === "failed")
+      view.report(report);
+    else if (report.type === "received") view.report({ ...report, hooks: null });
+  });
   await endReleases(ended, command, keys, view);
   return ended.succeeded ? EXIT.ok : EXIT.upload;
 }

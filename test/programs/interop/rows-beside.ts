@@ -123,6 +123,54 @@ async function goesBack(scene: Scene): Promise<void> {
   await scene.haveAll(PATH, BEFORE);
 }
 
+async function historyCounts(scene: Scene): Promise<void> {
+  await scene.startWith(PATH, BEFORE);
+  await scene.at("there");
+  const { stdout } = await scene.client("history", ["-d", PATH], scene.hosts(2)).ended;
+  holds(`history counts three servers: ${stdout}`, stdout.includes("on 3 of 3 servers"));
+}
+
+/** Servers of 0.6.12 do not read `server.yaml`: they check nothing, and may be named for that. */
+async function namesUnchecked(scene: Scene): Promise<void> {
+  for (const node of scene.all) {
+    scene.writeConfig(node);
+    writeFileSync(`${scene.configOf(node)}/server.yaml`, "check: [sh, -c, 'exit 0']\nkeep-versions: 2\n");
+  }
+  await scene.startWith(PATH, BEFORE);
+  await scene.at("there");
+  const replaced = await scene.sync("replace", site("two"), PATH, scene.hosts(2), SHORT);
+  await scene.haveAll(PATH, site("two"));
+  const back = await scene.client("rollback", ["-d", PATH, ...SHORT.options], scene.hosts(2)).ended;
+  for (const ended of [replaced, back]) {
+    scene.ends(ended, 0);
+    const [, named = ""] = /^note: \S+ (.*) checked nothing$/m.exec(ended.stderr) ?? [];
+    for (const node of [1, 2])
+      holds(
+        `server ${node} has checked it: ${named}`,
+        !new RegExp(`\\bn${node}\\b|${scene.addressOf(node)}:`).test(named),
+      );
+  }
+  await scene.haveAll(PATH, BEFORE);
+}
+
+async function withoutCheck(scene: Scene): Promise<void> {
+  await scene.stop(1, "SIGTERM");
+  writeFileSync(`${scene.configOf(1)}/server.yaml`, "keep-versions: 2\n");
+  await scene.start(1);
+}
+
+/** The client asks which key has signed the version, and 0.6.12 has no such page. */
+async function ofAnotherSigner(scene: Scene): Promise<void> {
+  const colleague = scene.newKey("colleague");
+  scene.setupAll((setup) => (setup.masterKeys = [scene.key, colleague]));
+  await scene.startWith(PATH, BEFORE);
+  writeFileSync(scene.path("local"), "new");
+  const words = ["-d", PATH, "-s", scene.path("local"), "-f", "/new", ...SHORT.options];
+  scene.ends(await scene.client("put-file", words, scene.hosts(2), { key: colleague }).ended, 0);
+  await scene.at("ended");
+  await scene.haveAll(PATH, new Map([...BEFORE, ...tree({ "/new": "new" })]));
+}
+
 export const BESIDE: readonly Row[] = [
   {
     id: "not-text-through-server",
@@ -161,6 +209,29 @@ export const BESIDE: readonly Row[] = [
     new Map([...BEFORE, ["/index.html", program("<p>one</p>\n")] as const]),
     "/index.html",
   ),
+  {
+    id: "put-file-of-another-signer",
+    title: "a file is put into a version that another key has signed",
+    cluster: "so",
+    run: ofAnotherSigner,
+    plant: removed("ended", 1, PATH, "/new"),
+  },
+  {
+    id: "history-counts-all",
+    title: "history counts the servers of both kinds that have the present version",
+    cluster: "soo",
+    needs: [...client("history"), { role: "server", feature: "history" }],
+    run: historyCounts,
+    plant: { ...killed("there", 3), says: /history counts three/ },
+  },
+  {
+    id: "checked-nothing",
+    title: "after an upload and a rollback no server that has a check is said to have checked nothing",
+    cluster: "sso",
+    needs: [...client("rollback"), { role: "server", feature: "hooks" }],
+    run: namesUnchecked,
+    plant: { at: "there", what: "one has no check", act: withoutCheck, says: /server 1 has checked it/ },
+  },
   {
     id: "stop-under-clients",
     title: "no client crashes that connects while a server stops",
