@@ -12,7 +12,7 @@ import {
 import type { VPath } from "../../kernel/ids.ts";
 import { type Result, accepted } from "../../kernel/result.ts";
 import { drive } from "../cli/commands/drive.ts";
-import { type From, reasonOf } from "../cli/commands/read.ts";
+import { type From, reasonOf, withSigner } from "../cli/commands/read.ts";
 import type { Trust } from "../cli/commands/trust.ts";
 import { createSourceStorage } from "../cli/commands/source-storage.ts";
 import { now } from "../clock.ts";
@@ -105,5 +105,6 @@ export async function openVersion(
   if (opened !== null) return accepted(opened);
   const reading = readingOf(state);
   const failure = reading?.ok === false ? reading : ({ ok: false, code: "unreachable", detail: "" } as const);
+  if (failure.code === "not_signed") return withSigner(failure, path, from, trust);
   return (await reasonOf(failure, startedAt)) ?? openVersion(path, from, trust, options);
 }

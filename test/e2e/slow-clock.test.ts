@@ -7,19 +7,22 @@ import { tree } from "../programs/interop/tree.ts";
 import { plant, Rig } from "../rig/rig.ts";
 
 const PATH = "/site/current";
+const FAR = "/site/far";
 let rig: Rig;
 let signedAt: number;
 let editor: string;
 beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.64");
-  rig.configure(1, [1]);
+  rig.writeFiles(1, [1], { site: {} }, { masterKeys: [rig.publicKey, rig.newKey("colleague").publicLine] });
   signedAt = Date.now() + 200_000; // servers take what is dated up to five minutes ahead
   const privateText = readFileSync(rig.keyFile, "utf8");
   const key = { file: rig.keyFile, privateText, publicLine: rig.publicKey };
   const db = rig.path("server-1/db");
   const folder = `${rig.rootOf(1)}/current`;
   plantImage({ db, folder, path: PATH, content: tree({ "/file": "one" }), signedAt, key });
+  const far = { db, folder: `${rig.rootOf(1)}/far`, path: FAR, content: tree({ "/file": "far" }), key };
+  plantImage({ ...far, signedAt: Date.now() + 3_600_000 });
   await rig.start(1);
   writeFileSync(rig.path("local"), "two");
   plant(rig.path("source"), { file: "four" });
@@ -51,3 +54,18 @@ test.each([
   const state = readState(stateFile(rig.path("server-1/db"), PATH));
   expect(state?.signatures.map(({ timestamp }) => timestamp)).toEqual([signedAt]);
 });
+
+test.each([
+  ["put-file", "-s", "LOCAL", "-f", "/file"],
+  ["patch", "--put", "LOCAL:/more"],
+])(
+  "%s does not sign for the far date of another key, says so, and ends when it is refused",
+  async (command, ...words) => {
+    const own = words.map((word) => word.replace("LOCAL", rig.path("local")));
+    const key = ["-i", rig.path("colleague"), "-d", FAR];
+    const ended = await rig.client([command, ...key, ...own, rig.addressOf(1)]);
+    expect(ended.status).not.toBe(0);
+    expect(ended.stderr).toMatch(/no key that you trust has made it[^]*older_than_present/);
+  },
+  20_000,
+);

@@ -67,6 +67,7 @@ test.each([
       "not_signed",
       "first",
     ]);
+    expect(rowsOf(refused).at(-1)?.["message"]).toContain(named());
     const warned = await run(command);
     expect(warned).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
     expect(warned.stderr).toContain(`"${file}": ${line}\n`);
@@ -88,6 +89,7 @@ test.each(["rollback", "release retry --to IMAGE"])(
       ...(command === "rollback" ? ["--to", String(image)] : []),
     );
     expect([refused.status, there("price")]).toEqual([3, `${uploads}`]);
+    expect(refused.stderr).toMatch(/not_signed/);
     const warned = await run(command, "--json");
     const warning = {
       type: "warning",
@@ -100,6 +102,21 @@ test.each(["rollback", "release retry --to IMAGE"])(
     expect([warned.status, there("price")]).toEqual([0, price]);
   },
 );
+
+test("--trusted-keys hides no version: the present one of another key is named, and is rolled back", async () => {
+  await uploadBy(rig.key);
+  const [image, price] = [String(rowsOf(await run("ls", "--json"))[0]?.["image"]), there("price")];
+  await uploadBy(other);
+  const listed = await run("history", "--trusted-keys", mine);
+  expect(listed).toMatchObject({ status: 0, stdout: expect.not.stringContaining("present") });
+  expect(listed.stderr).toMatch(/leaves out the present version: .*mallory/);
+  expect(await run("diff", "--trusted-keys", mine)).toMatchObject({
+    status: 65,
+    stderr: expect.stringContaining(named()),
+  });
+  expect(await run("rollback", "--to", image, "--trusted-keys", mine)).toMatchObject({ status: 0 });
+  expect(there("price")).toBe(price);
+});
 
 test("a canary release does the same for its way back", async () => {
   const source = plant(rig.path("next"), { price: "next" });
@@ -115,6 +132,7 @@ test("the line of the warning ends it, for readers too; a wrong line is named", 
   expect((await run("ls")).stderr).toMatch(/trusted_keys:1:1: a line that does not[^]*by an unknown key/);
   writeFileSync(file, line);
   expect((await run("ls")).stderr).not.toContain("unknown");
+  expect((await run("ls", "--trusted-keys", file)).stderr).toContain("leave out hosts and directory");
   expect((await run(PUT)).stderr).not.toContain("warning");
   rmSync(file);
   expect((await run("patch --remove /readme")).stderr).not.toContain("warning"); // the own key has signed that

@@ -4,15 +4,17 @@
  *
  *   trusted -> goes on      not trusted -> refused with --trusted-keys | `edit` asks at a terminal | warned of
  */
+import { existsSync } from "node:fs";
+import { dirname } from "node:path";
 import type { Reading } from "../../../kernel/client/reader.ts";
-import type { ImageId } from "../../../kernel/ids.ts";
-import { printFingerprint, printPublicKey } from "../../keys/public.ts";
+import { type ImageId, keyOf } from "../../../kernel/ids.ts";
+import { printPublicKey } from "../../keys/public.ts";
 import { addTrustedKey, type Scope, trustedKeysFile, trustedLine } from "../../trust/trusted-keys.ts";
 import { READING_REASONS, sentenceOf } from "../output/reasons.ts";
 import { printable, quoted } from "../output/text.ts";
 import type { View } from "../output/view.ts";
 import { agrees } from "./editor.ts";
-import { type Signer, signerAt } from "./signer.ts";
+import { type Signer, signerAt, signerSentence } from "./signer.ts";
 import { trustedKeysSentence, type Trust } from "./trust.ts";
 
 export type Base = {
@@ -24,17 +26,13 @@ export type Base = {
   readonly isWayBack?: true;
 };
 
-const COMMENT_MAX = 100;
-
 /** Null when the command may go on, which it may have warned of; else why it is refused as `not_signed`. */
 export function refusalOf(base: Base, view: Pick<View, "note">): string | null {
   const { scope, image, signer, trust } = base;
   if (signer.trust === "trusted") return null;
   const { path } = scope;
-  if (trust.mustBeSigned) {
-    const why = signer.trust === "expired" ? ", which was signed after the expiry-time of its key" : "";
-    return `${printable(path)}: not_signed: ${sentenceOf(READING_REASONS.not_signed)} (${image}${why})`;
-  }
+  if (trust.mustBeSigned)
+    return `${printable(path)}: not_signed: ${sentenceOf(READING_REASONS.not_signed)} (${signerSentence(image, signer)})`;
   tellProblems(trust, view);
   const key = signer.key === null ? null : printPublicKey(signer.key);
   const message = `warning: ${strangerSentence(base)}. ${adviceOf(base)}`;
@@ -62,12 +60,9 @@ export async function agreesTo(base: Base, view: Pick<View, "note">): Promise<bo
     view.note("untrusted_signer", adviceOf(base));
     return agrees("Go on all the same?");
   }
-  if (
-    !(await agrees(
-      "Trust this key for this directory from now on? `ssh-keygen -lf KEY.pub` prints the fingerprint of a key.",
-    ))
-  )
-    return false;
+  view.note("untrusted_signer", "Its owner sees the fingerprint with `ssh-keygen -lf KEY.pub`.");
+  const where = `all of ${printable(`/${keyOf(scope.path)}`)} at ${scope.entryPoints.join(", ")}`;
+  if (!(await agrees(`Trust this key from now on, for ${where}?`))) return false;
   const file = trustedKeysFile(process.env);
   const why = addTrustedKey(file, scope, signer.key, signer.comment ?? "");
   const kept = `the key was added to ${quoted(file ?? "")}`;
@@ -85,22 +80,13 @@ function strangerSentence(base: Base): string {
     base.isWayBack === true
       ? "you sign it as the way back from this release"
       : "your signature covers its files, too";
-  return `${signedSentence(base)}; ${yours}`;
-}
-
-function signedSentence({ scope, image, signer: { key, comment, trust } }: Base): string {
-  const version = `${printable(scope.path)}: ${image.slice(0, 8)}`;
-  if (key === null) return `${version} has no signature of a key that you trust, and the server names no key`;
-  const name = comment === null ? "" : `, which the server calls ${quoted(comment.slice(0, COMMENT_MAX))}`;
-  const whose =
-    trust === "expired" ? "after the expiry-time of its key" : "by a key that you do not trust yet";
-  return `${version} was signed ${whose}: ${printFingerprint(key)}${name}`;
+  return `${printable(base.scope.path)}: ${signerSentence(base.image, base.signer)}; ${yours}`;
 }
 
 function adviceOf({ scope, signer: { key, trust } }: Base): string {
   const found = trustedKeysFile(process.env);
   if (found === null) return "Name the keys that upload there with --trusted-keys";
-  const file = quoted(found);
+  const file = `${quoted(found)}${existsSync(dirname(found)) ? "" : " (create its folder first)"}`;
   if (trust === "expired") return `If the key is still in use, correct its date in ${file}`;
   if (key === null) return `Add the keys that upload there to ${file}, or name them with --trusted-keys`;
   return `If you know the key, add this line to ${file}: ${trustedLine(scope, key)}`;

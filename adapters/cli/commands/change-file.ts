@@ -181,6 +181,11 @@ async function perform(work: Work): Promise<Changed> {
     const { arriving } = reading.origin;
     if (outcome.kind === "failed" && arriving !== null && isRefused)
       view.trouble("arriving", arrivingSentence(command.path, arriving.image));
+    if (outcome.kind === "failed" && isRefused && command.clusters.length > 1)
+      view.note(
+        "clusters",
+        `note: the change was made to the version of ${command.clusters[0]?.name}: where another cluster has another one, run the command for that cluster alone`,
+      );
     if (finished !== null) view.report(won ? { ...finished, ok: true, why: "received" } : finished);
     return { kind: "uploaded", ended: { ...ended, succeeded: won } };
   }
@@ -288,16 +293,19 @@ async function replace(
   let ours: ImageId | null = null;
   let finished: Extract<Report, { type: "finished" }> | null = null;
   const refusals: string[] = [];
+  let isTooEarly = false; // it loses to the present version, and to no other change
   const ended = await upload([job], atServers(command, entryPoints), progressMs, keys, (report) => {
     if (report.type === "scanned") ours = report.image;
+    if (report.type === "slow_clock" && report.isDoubted === true) isTooEarly = true;
     if (report.type === "rejected" || report.type === "aborted") refusals.push(report.reason);
     // With several clusters each one reports its own end.
     if (report.type === "finished" && single) finished = report;
     else view.report(report.type === "scanned" ? ofFile(report, command) : report);
   });
   const isRefused = isContested(refusals);
-  if (!single || ended.succeeded || !isRefused) return { ended, seen: { kind: "open" }, finished, isRefused };
-  const stop = AbortSignal.timeout(SETTLE_MS);
+  if (!single || ended.succeeded || !isRefused || isTooEarly)
+    return { ended, seen: { kind: "open" }, finished, isRefused };
+  const stop = AbortSignal.timeout(Math.min(SETTLE_MS, command.deadlineMs));
   return { ended, seen: await whoWins(command, index.image, () => ours, stop), finished, isRefused };
 }
 

@@ -14,9 +14,11 @@ import { formatBytes, printable, textOfPath } from "../output/text.ts";
 import { type Amounts, amountsOf, CHANGE_WORDS, type Changed, changesBetween } from "./changes.ts";
 import { failed } from "./look.ts";
 import { read } from "./read.ts";
-import { NO_TRUST, trustOf } from "./trust.ts";
+import { NO_TRUST, type Trust, trustOf } from "./trust.ts";
 import {
+  acceptedIn,
   chosenIn,
+  lackOf,
   type ShownVersion,
   signedSentence,
   signingSentence,
@@ -31,8 +33,8 @@ export async function history(command: HistoryCommand, tell: Teller): Promise<nu
   if (!trust.ok) return tell.fail("keys", trust.detail, SYSEXIT.config);
   const found = await versionsAt(path, command, trust.value);
   if (!found.ok) return tell.fail(found.code, versionsSentence(path, found), EXIT_OF[found.code]);
-  if (command.kind === "diff") return diff(command, found.value, tell);
-  const { versions } = found.value;
+  if (command.kind === "diff") return diff(command, found.value, trust.value, tell);
+  const versions = acceptedIn(found.value.versions, trust.value);
   const indexes = new Map<ImageId, Promise<PackedIndex | null>>();
   const known = (version: ShownVersion): Promise<PackedIndex | null> => {
     const index = indexes.get(version.image) ?? indexOf(command, version);
@@ -40,10 +42,17 @@ export async function history(command: HistoryCommand, tell: Teller): Promise<nu
     return index;
   };
   for (const version of versions) {
-    const before = beforeIn(found.value, version);
+    const before = beforeIn({ versions }, version);
     const [newer, older] = before === null ? [null, null] : [await known(version), await known(before)];
     const amounts = newer === null || older === null ? null : amountsOf(changesBetween(older, newer));
     tellVersion(command, version, found.value, amounts, tell);
+  }
+  for (const other of found.value.versions.filter((each) => !versions.includes(each))) {
+    const message = `--trusted-keys leaves out ${other.isPresent ? "the present" : "a kept"} version: ${lackOf(other)}`;
+    tell.note(
+      `warning: ${message}`,
+      jsonObject("warning", { reason: "not_signed", message, path, image: other.image }),
+    );
   }
   const { silent } = found.value;
   if (silent.length > 0)
@@ -125,6 +134,7 @@ export function amountsSentence({ added, changed, removed, bytes }: Amounts): st
 async function diff(
   command: Extract<HistoryCommand, { kind: "diff" }>,
   found: Versions,
+  trust: Trust,
   tell: Teller,
 ): Promise<number> {
   const { path, from, to } = command;
@@ -138,14 +148,16 @@ async function diff(
   if (!older.ok) return fail(older);
   if (older.value === undefined || newer.value === undefined)
     return fail({ code: "no_such_version", detail: "there is no version before it" });
+  const [other] = [newer.value, older.value].filter((each) => acceptedIn([each], trust).length === 0);
+  if (other !== undefined) return fail({ code: "not_signed", detail: lackOf(other) });
   const readings = [
     await readVersion(command, older.value),
     await readVersion(command, newer.value),
   ] as const;
-  const [one, other] = readings;
+  const [one, next] = readings;
   if (!one.ok) return failed(tell, `${path} ${older.value.image}`, one);
-  if (!other.ok) return failed(tell, `${path} ${newer.value.image}`, other);
-  tellChanges(changesBetween(one.index, other.index), tell);
+  if (!next.ok) return failed(tell, `${path} ${newer.value.image}`, next);
+  tellChanges(changesBetween(one.index, next.index), tell);
   tell.note(`from ${older.value.image}, ${signedSentence(older.value)}`, null);
   tell.note(`to   ${newer.value.image}, ${signedSentence(newer.value)}`, null);
   return SYSEXIT.ok;

@@ -29,7 +29,8 @@ import { sentenceOf } from "../output/reasons.ts";
 import { wordsOfReading } from "../output/unreachable.ts";
 import { createSourceStorage } from "./source-storage.ts";
 import { printable } from "../output/text.ts";
-import type { Trust } from "./trust.ts";
+import { presentSigner } from "./signer.ts";
+import { scopeOf, type Trust } from "./trust.ts";
 
 /** `asksOthers`: false to read from the named servers only. */
 export type From = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> & {
@@ -65,11 +66,17 @@ export async function read(
   );
   const reading = readingOf(state) ?? { ok: false, code: "unreachable", detail: "" };
   if (reading.ok || stop?.aborted === true) return reading;
+  if (reading.code === "not_signed" && asksOthers) return withSigner(reading, path, options, trust);
   const reason = await reasonOf(reading, startedAt);
   return reason ?? read(path, wanted, options, trust, stop, report);
 }
 
 type Failed = Extract<Reading, { ok: false }>;
+
+/** A script has to learn which key its file lacks. */
+export async function withSigner(reading: Failed, path: VPath, options: From, trust: Trust): Promise<Failed> {
+  return { ...reading, detail: (await presentSigner(scopeOf(options, path), trust)) ?? reading.detail };
+}
 
 /** Why nothing was read; null when a question to the user took the time, so that it is worth another try. */
 export async function reasonOf(reading: Failed, startedAt: number): Promise<Failed | null> {

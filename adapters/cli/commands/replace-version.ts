@@ -56,6 +56,7 @@ export async function replaceVersion(
   const facts = createFacts();
   const startedAt = performance.now();
   const refusals: string[] = [];
+  let settleMs = Math.min(SETTLE_MS, command.deadlineMs);
   const stop = new AbortController();
   const done = new AbortController();
   const uploading = upload(
@@ -67,6 +68,7 @@ export async function replaceVersion(
       learn(facts, report);
       if (report.type === "scanned") ours = report.image;
       if (report.type === "rejected" || report.type === "aborted") refusals.push(report.reason);
+      if (report.type === "slow_clock" && report.isDoubted === true) settleMs = 0; // it loses to the present version
       if (report.type === "error") refusals.push(report.code);
       // The end of the upload is reported when the servers have agreed on an image.
       if (report.type === "finished") finished = report;
@@ -83,7 +85,7 @@ export async function replaceVersion(
   const mustSay = command.confirm !== null;
   const first = await Promise.race([uploading, watching]);
   const ended = "succeeded" in first ? first : mustSay && first.kind === "ours" ? await uploading : null;
-  const seen = "succeeded" in first ? await afterUpload(first, refusals, watching, done) : first;
+  const seen = "succeeded" in first ? await afterUpload(first, refusals, watching, done, settleMs) : first;
   const outcome = outcomeOf(ended?.succeeded === true, seen, mustSay, left);
   done.abort();
   stop.abort();
@@ -125,9 +127,10 @@ async function afterUpload(
   refusals: readonly string[],
   watching: Promise<Settled>,
   done: AbortController,
+  settleMs: number,
 ): Promise<Settled> {
   if (succeeded || sourceFailed || !isContested(refusals)) return { kind: "open" };
-  const timer = setTimeout(() => done.abort(), SETTLE_MS);
+  const timer = setTimeout(() => done.abort(), settleMs);
   try {
     return await watching;
   } finally {

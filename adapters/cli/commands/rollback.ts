@@ -12,8 +12,16 @@ import type { RollbackCommand } from "../words/history-line.ts";
 import { amountsOf, changesBetween } from "./changes.ts";
 import { amountsSentence, readVersion, tellChanges, versionsSentence } from "./history.ts";
 import { readingSentence } from "./read.ts";
-import { failing, refusedIn, signAgain, situationOf, tellDryRun, type Telling } from "./sign-again.ts";
-import { chosenIn, type ShownVersion, signedSentence, type Versions } from "./versions.ts";
+import {
+  failing,
+  refusedIn,
+  signAgain,
+  type Situation,
+  situationOf,
+  tellDryRun,
+  type Telling,
+} from "./sign-again.ts";
+import { acceptedIn, chosenIn, type ShownVersion, signedSentence } from "./versions.ts";
 
 /** The exit status. */
 export async function rollback(
@@ -63,11 +71,13 @@ type Chosen =
   | { readonly ok: true; readonly target: ShownVersion }
   | { readonly ok: false; readonly code: "no_such_version" | "ambiguous"; readonly detail: string };
 
-function targetOf(found: Versions, to: string | null): Chosen {
+function targetOf(found: Situation, to: string | null): Chosen {
   const named = to === null ? null : chosenIn(found, to);
   if (named?.ok === false) return named;
   const newest = newestIn(found);
-  const before = newest === null ? null : beforeIn(found, newest);
+  // Where no version of a trusted key is older, the refusal names the key of the other one.
+  const accepted = { versions: acceptedIn(found.versions, found.trust) };
+  const before = newest === null ? null : (beforeIn(accepted, newest) ?? beforeIn(found, newest));
   const target = named?.value ?? comingBackIn(found, Date.now()) ?? before;
   return target === null
     ? { ok: false, code: "no_such_version", detail: "no version before the present one is kept" }

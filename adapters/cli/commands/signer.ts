@@ -7,13 +7,14 @@ import {
   type Signers,
   uploadPayload,
 } from "../../../kernel/client/reader.ts";
-import { type ListedSigning, versionsIn } from "../../../kernel/client/survey.ts";
+import { type ListedSigning, type ListedVersion, versionsIn } from "../../../kernel/client/survey.ts";
 import type { ImageId } from "../../../kernel/ids.ts";
 import { historyPagePath } from "../../../kernel/page.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
-import { parsePublicKeys } from "../../keys/public.ts";
+import { parsePublicKeys, printFingerprint } from "../../keys/public.ts";
 import type { Scope } from "../../trust/trusted-keys.ts";
 import { createVerifier } from "../../verifier.ts";
+import { quoted } from "../output/text.ts";
 import { createServerPages } from "./server-pages.ts";
 import type { Trust } from "./trust.ts";
 
@@ -32,6 +33,7 @@ export type Signing = Pick<Origin, "timestamp" | "signatures">;
 export const NO_SIGNER: Signer = { key: null, comment: null, trust: "none" };
 /** Of the servers that the user has named. */
 const ASKED_MAX = 3;
+const COMMENT_MAX = 100;
 
 /** A server may name any key: it counts when the signature is of that key. */
 export async function signerOf(signing: ListedSigning, trust: Trust): Promise<Signer> {
@@ -50,27 +52,51 @@ export async function signerOf(signing: ListedSigning, trust: Trust): Promise<Si
 
 /** The same of a version that was read: servers are asked for the key only where it is no trusted one. */
 export async function signerAt(
-  { entryPoints, port, path }: Scope,
+  scope: Scope,
   image: ImageId,
   { timestamp, signatures }: Signing,
   trust: Trust,
 ): Promise<Signer> {
   if (timestamp === null) return NO_SIGNER;
-  const signing = { timestamp, signatures, payload: uploadPayload(path, image, timestamp) };
+  const signing = { timestamp, signatures, payload: uploadPayload(scope.path, image, timestamp) };
   const known = await signerOf({ ...signing, key: null, comment: null }, trust);
   if (known.trust === "trusted") return known;
+  const row = await rowAt(scope, (each) => each.image === image);
+  return row === null ? known : signerOf({ ...signing, key: row.key, comment: row.comment }, trust);
+}
+
+/** The key of the present version in words, for a refusal; null where no server names it. */
+export async function presentSigner(scope: Scope, trust: Trust): Promise<string | null> {
+  const row = await rowAt(scope, ({ isPresent }) => isPresent);
+  const signer = row === null ? NO_SIGNER : await signerOf(row, trust);
+  return row === null || signer.key === null || signer.trust === "trusted"
+    ? null
+    : signerSentence(row.image, signer);
+}
+
+/** Of a version without a trusted signature. */
+export function signerSentence(image: ImageId, { key, comment, trust }: Signer): string {
+  const version = image.slice(0, 8);
+  if (key === null) return `${version} has no signature of a key that you trust, and the server names no key`;
+  const name = comment === null ? "" : `, which the server calls ${quoted(comment.slice(0, COMMENT_MAX))}`;
+  const whose =
+    trust === "expired" ? "after the expiry-time of its key" : "by a key that you do not trust yet";
+  return `${version} was signed ${whose}: ${printFingerprint(key)}${name}`;
+}
+
+/** The first such version with a key in the history of a server. */
+async function rowAt(
+  { entryPoints, port, path }: Scope,
+  isWanted: (row: ListedVersion) => boolean,
+): Promise<ListedVersion | null> {
   const pages = createServerPages(port);
-  const ask = async (name: string): Promise<Signer> => {
+  for (const name of entryPoints.slice(0, ASKED_MAX)) {
     const [address] = await pages.resolve(name);
     const page = address === undefined ? null : await pages.get(address, historyPagePath(path));
-    const row = versionsIn(page ?? {}, path).find((each) => each.image === image);
-    return signerOf({ ...signing, key: row?.key ?? null, comment: row?.comment ?? null }, trust);
-  };
-  for (const name of entryPoints.slice(0, ASKED_MAX)) {
-    const said = await ask(name);
-    if (said.key !== null) return said;
+    const row = versionsIn(page ?? {}, path).find(isWanted);
+    if (row !== undefined && row.key !== null) return row;
   }
-  return known;
+  return null;
 }
 
 function verified({ payload, signatures, timestamp }: ListedSigning, signers: Signers): Promise<SignedBy> {

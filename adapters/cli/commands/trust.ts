@@ -119,6 +119,14 @@ async function namedKeys(file: string): Promise<Result<Trust, "keys">> {
   }
   const found = parsePublicKeys(file, bytes);
   const [problem] = found.problems;
+  if (problem !== undefined && /^[ \t]*[^#\s]\S*[ \t]+\//m.test(bytes.toString("latin1")))
+    return refused(
+      "keys",
+      printProblem({
+        ...problem,
+        mend: "leave out hosts and directory: unlike trusted_keys, this file has only lines of .pub files",
+      }),
+    );
   if (problem !== undefined) return refused("keys", printProblem(problem));
   const signers = signersOf(found);
   if (signers.keys.length === 0) return refused("keys", `--trusted-keys ${quoted(file)} has no key`);

@@ -7,7 +7,7 @@ import { printPublicKey } from "../../keys/public.ts";
 import type { ReadOptions } from "../words/look-line.ts";
 import { quoted } from "../output/text.ts";
 import { survey } from "./read.ts";
-import { type Signer, signerOf } from "./signer.ts";
+import { type Signer, signerOf, signerSentence } from "./signer.ts";
 import type { Trust } from "./trust.ts";
 
 /** A signing: when, in milliseconds since 1970, and by which key. */
@@ -41,7 +41,7 @@ export type Versions = Omit<Releases, "versions"> & {
 
 type Code = "unreachable" | "no_history" | "not_signed";
 
-/** Asks all servers of the cluster. */
+/** Asks all servers of the cluster. Versions of other keys stay among the result: which one is present does not depend on trust. */
 export async function versionsAt(
   path: VPath,
   options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
@@ -57,14 +57,28 @@ export async function versionsAt(
   for (const { image, isPresent, isTakenBack, afterFailed, holders, shownBy, ...last } of found.versions) {
     const { first } = last;
     const signed = await signedBy(last, trust);
-    if (signed.trust !== "trusted" && trust.mustBeSigned) continue;
     const came = first === null ? null : await signedBy(first, trust);
     versions.push({ image, isPresent, isTakenBack, afterFailed, holders, shownBy, first: came, ...signed });
   }
-  if (versions.length === 0 && found.versions.length > 0) return refused("not_signed", path);
+  const [newest] = versions;
+  if (newest !== undefined && acceptedIn(versions, trust).length === 0)
+    return refused("not_signed", lackOf(newest));
   const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
   const telling = counted.filter((each) => each.versions !== null).length;
   return accepted({ ...found, versions, servers: counted.length, telling, silent });
+}
+
+/** Those that `--trusted-keys` lets pass; all without it. */
+export function acceptedIn(
+  versions: readonly ShownVersion[],
+  { mustBeSigned }: Trust,
+): readonly ShownVersion[] {
+  return versions.filter(({ trust }) => !mustBeSigned || trust === "trusted");
+}
+
+/** Why a version is not among those. */
+export function lackOf(version: ShownVersion): string {
+  return signerSentence(version.image, version);
 }
 
 /** @param text  an image id, or its first digits */

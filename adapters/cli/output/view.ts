@@ -22,6 +22,7 @@ export type View = {
       | "edits"
       | "difference"
       | "canary"
+      | "clusters"
       | "rollback"
       | "release",
     message: string,

@@ -198,6 +198,8 @@ export function describeClient(version: string, write: (text: string) => void): 
   return program;
 }
 
+const OF_ONE_CLUSTER: readonly CommandName[] = ["patch", "rollback", "release"];
+
 /** A command that uploads: its options say when enough servers have the image. */
 function addUploadCommand(
   program: Command,
@@ -207,7 +209,12 @@ function addUploadCommand(
   write: (text: string) => void,
 ): Command {
   return addCommand(program, name, about, help, SIGNING_KEY, write)
-    .option("-m, --multiple", "treat all entry points as one cluster; `--` separates clusters")
+    .option(
+      "-m, --multiple",
+      OF_ONE_CLUSTER.includes(name)
+        ? "without effect: all hosts belong to one cluster; for another cluster run the command again"
+        : "treat all entry points as one cluster; `--` separates clusters",
+    )
     .addOption(
       new Option("-e, --early-timeout <DUR>", "succeed after this time if enough servers have the image")
         .default(30_000, "30s")
