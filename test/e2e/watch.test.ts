@@ -187,3 +187,33 @@ test("mistakes end it at the start, with what to do", async () => {
     expect(ended.status).toBe(status);
   }
 });
+
+test("while the named server is away, the others that it knew answer", async () => {
+  await rig.stop(1);
+  for (const each of [1, 2]) rig.configure(each, [1, 2]);
+  await rig.startAll(2);
+  await until(
+    "it knows the other one",
+    async () => Object.keys((await rig.page(1, "/peers/")) ?? {}).length > 0,
+  );
+  await put("beside", "1");
+  const client = rig.spawnClient([
+    "watch",
+    "-d",
+    "/site/beside",
+    host,
+    "--",
+    "sh",
+    "-c",
+    "cat $CIRUELA_DIR/a",
+  ]);
+  let seen = "";
+  client.stdout?.on("data", (bytes: Buffer) => (seen += bytes.toString()));
+  await until("it tells the first version", () => seen === "1");
+  await rig.stop(1);
+  const source = plant(rig.path("source-beside"), { a: "2" });
+  const early = ["--early-timeout", "1ms", "--early-hosts", "1", "--early-fraction", "0.1"];
+  await rig.sync("--replace", `${source}:/site/beside`, ...early, rig.addressOf(2));
+  await until("it tells the second version", () => seen === "12");
+  expect(await stopped(client)).toMatchObject({ status: 143, stderr: "" });
+});

@@ -1,4 +1,7 @@
-/** Asks servers of one cluster which version they have at a path, again and again: one that answers is asked until it does not. */
+/**
+ * Asks servers of one cluster which version they have at a path, again and again: one that answers is asked until it does not.
+ * While no named server answers, the other servers that it knew may stand in for it.
+ */
 import { existsSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { networkInterfaces } from "node:os";
@@ -16,7 +19,11 @@ import { normalHost, splitAddress } from "../../net/address.ts";
 import { createNames } from "../../net/names.ts";
 import { createPages } from "../../net/pages.ts";
 import { accessOfRun } from "../access.ts";
+import { serversIn } from "./servers-beside.ts";
 import { type There, versionThere } from "./version-there.ts";
+
+/** Between two looks for other servers, or for the named ones while another stands in. */
+const AROUND_MS = 10_000;
 
 export type Answer =
   | { readonly kind: "version"; readonly version: There; readonly address: Address }
@@ -30,15 +37,22 @@ export type AskOptions = {
   /** Of servers that are named without one. */
   readonly port: number;
   readonly entryPoints: readonly string[];
+  /** Whether the other servers of the cluster may answer, too. */
+  readonly withOthers?: boolean;
 };
 
 export type VersionQuestion = {
   readonly ask: () => Promise<Answer>;
+  /** How long the last answer has taken its server, without the wait for silent ones. */
+  readonly answerMs: () => number;
   /** Where this machine has the path, if the server at this address is on it and says that. */
   readonly directoryOf: (address: Address) => Promise<string | null>;
 };
 
-export function createVersionQuestion(path: VPath, { port, entryPoints }: AskOptions): VersionQuestion {
+export function createVersionQuestion(
+  path: VPath,
+  { port, entryPoints, withOthers = false }: AskOptions,
+): VersionQuestion {
   const access = accessOfRun();
   const plainNames = createNames({ port });
   const names = access?.naming(plainNames) ?? plainNames;
@@ -50,6 +64,10 @@ export function createVersionQuestion(path: VPath, { port, entryPoints }: AskOpt
     ...dialler,
   });
   let answering: Address | null = null;
+  let isStandIn = false;
+  let others: readonly Address[] = [];
+  let aroundAt = 0;
+  let answerMs = 0;
   const keysFailed = new Promise<never>((_, fail) => access?.onFailure(fail));
   keysFailed.catch(() => {}); // the next question has it
 
@@ -82,20 +100,57 @@ export function createVersionQuestion(path: VPath, { port, entryPoints }: AskOpt
     return directory !== null && existsSync(directory) ? directory : null;
   }
 
+  async function askTimed(address: Address): Promise<Answer> {
+    const askedAt = performance.now();
+    const answer = await askAt(address);
+    answerMs = answer.kind === "silent" ? 0 : performance.now() - askedAt;
+    return answer;
+  }
+
+  /** A command beside a named server of this machine relies on its directory, so no other machine stands in for that one. */
+  async function learnOthers(address: Address): Promise<void> {
+    const [peers, configs] = [await get(address, "/peers/"), await get(address, "/cluster/configs/")];
+    const found = serversIn(peers, (machine, other) => {
+      const row = configs?.[machine];
+      const served = isPage(row) ? row["configs"] : null;
+      const serves = !Array.isArray(served) || served.length === 0 || served.includes(`/${keyOf(path)}`);
+      return serves && (isOwn(other) || !isOwn(address));
+    });
+    if (found.length > 0) others = found; // a server that has just started knows none
+  }
+
   async function ask(): Promise<Answer> {
-    let last: Answer = answering === null ? { kind: "silent" } : await askAt(answering);
+    const isDue = performance.now() >= aroundAt;
+    const before = answering;
+    if (isDue && isStandIn) answering = null;
+    const answer = await askAny();
+    if (answering === null || (!isDue && answering === before)) return answer;
+    if (withOthers && !isStandIn) await learnOthers(answering);
+    aroundAt = performance.now() + AROUND_MS;
+    return answer;
+  }
+
+  async function askAny(): Promise<Answer> {
+    let last: Answer = answering === null ? { kind: "silent" } : await askTimed(answering);
     if (last.kind !== "silent") return last;
     answering = null;
     for (const name of entryPoints) {
       const addresses = await new Promise<readonly Address[]>((done) => names.resolve(name, done));
       for (const address of addresses) {
-        const answer = await askAt(address);
+        const answer = await askTimed(address);
         if (answer.kind === "silent") continue;
         last = answer;
         if (answer.kind === "not_configured") continue; // another one may be
-        answering = address;
+        [answering, isStandIn] = [address, false];
         return answer;
       }
+    }
+    for (const address of others) {
+      const answer = await askTimed(address);
+      if (answer.kind === "silent" || answer.kind === "not_configured") continue;
+      [answering, isStandIn] = [address, true];
+      others = [address, ...others.filter((each) => each !== address)];
+      return answer;
     }
     return last;
   }
@@ -107,7 +162,7 @@ export function createVersionQuestion(path: VPath, { port, entryPoints }: AskOpt
     return answer.kind === "silent" && (await access?.wasHeldUp(startedAt)) === true ? askInTime() : answer;
   }
 
-  return { ask: () => Promise.race([askInTime(), keysFailed]), directoryOf };
+  return { ask: () => Promise.race([askInTime(), keysFailed]), answerMs: () => answerMs, directoryOf };
 }
 
 function isOwn(address: Address): boolean {

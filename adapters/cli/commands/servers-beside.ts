@@ -2,6 +2,8 @@
 import type { Origin } from "../../../kernel/client/reader.ts";
 import type { Address } from "../../../kernel/ids.ts";
 import { isPage, type Page, pageOf, textIn } from "../../../kernel/page.ts";
+import { isIP } from "node:net";
+import { splitAddress } from "../../net/address.ts";
 import { createPages } from "../../net/pages.ts";
 import { accessOfRun } from "../access.ts";
 
@@ -19,8 +21,24 @@ export async function serversBeside({ address, hosts }: Origin): Promise<readonl
     setTimeout(done, WAIT_MS, null).unref();
     pages.get(address, "/peers/", (body) => done(pageOf(body)));
   });
+  return serversIn(peers, (machine) => hosts.has(machine as never));
+}
+
+/** @param peers  the page `/peers/` of a server */
+export function serversIn(
+  peers: Page | null,
+  isWanted: (machine: string, address: Address) => boolean,
+): readonly Address[] {
   return Object.entries(peers ?? {})
-    .flatMap(([machine, peer]) => (hosts.has(machine as never) && isPage(peer) ? [textIn(peer, "addr")] : []))
-    .filter((each): each is Address => each !== null)
+    .flatMap(([machine, peer]) => {
+      const address = isPage(peer) ? textIn(peer, "addr") : null;
+      return isAddress(address) && isWanted(machine, address) ? [address] : [];
+    })
     .slice(0, OTHERS_MAX);
+}
+
+function isAddress(text: string | null): text is Address {
+  if (text === null) return false;
+  const { host, port } = splitAddress(text as Address);
+  return isIP(host) !== 0 && Number.isInteger(port) && port > 0 && port < 2 ** 16;
 }

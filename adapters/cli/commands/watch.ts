@@ -139,15 +139,14 @@ async function watchPath(
   tell: Teller,
   stop: AbortSignal,
 ): Promise<number> {
-  const { ask, directoryOf } = createVersionQuestion(path, { port, entryPoints });
+  const { ask, answerMs, directoryOf } = createVersionQuestion(path, { port, entryPoints, withOthers: true });
   const stopped = new Promise<void>((done) => stop.addEventListener("abort", () => done(), { once: true }));
   let told: There | null = null;
   let before: Answer["kind"] | null = null;
   while (!stop.aborted) {
-    const askedAt = performance.now();
     const answer = await Promise.race([ask(), stopped]);
     if (answer === undefined) break;
-    const restMs = Math.max(ASK_MS, (performance.now() - askedAt) * REST_FACTOR);
+    const restMs = Math.max(ASK_MS, answerMs() * REST_FACTOR);
     const failure = before === null ? failureOf(answer, path, entryPoints, tell) : null;
     if (failure !== null) return failure;
     if (answer.kind !== before) tellChange(answer.kind, before, path, tell);
