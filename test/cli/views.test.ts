@@ -269,3 +269,20 @@ test.each([
   const { uploads } = objectsOf([SCANNED, late]).at(-1) as { readonly uploads: readonly object[] };
   expect(uploads).toMatchObject([{ missing: [{ percent: Math.floor(100 * share) }] }]);
 });
+
+test.each([
+  ["refuses", [rejected("no_space")]],
+  ["gives up", [ACCEPTED, ABORTED]],
+])("when the only server that was asked %s, the others are not said to be late", (_, reports) => {
+  const { host: address } = ACCEPTED as Extract<Report, { type: "accepted" }>;
+  const missing = [
+    { ...LACKING, address, hostname: "n1", refusal: "no_space" },
+    { ...LACKING, address: null, hostname: "n2" },
+    LACKING,
+  ];
+  const { err } = linesOf([SCANNED, ...reports, { ...finished(false), received: [], missing } as Report]);
+  expect(err.at(-4)).toMatch(/fetched from 0 hosts \(out of 3 hosts\), \w+ by [^,]* in 1\.2s$/);
+  expect(err.at(-1)).toBe(
+    "missing: n3 (10.0.0.3:24783): no server has taken the upload, so none passes it on to this one",
+  );
+});

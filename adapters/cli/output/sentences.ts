@@ -160,12 +160,23 @@ function timeOf(ms: number): string {
 const MISSING_MAX = 10;
 
 /** Printed at the end, also after a signal: each server that lacks the image, and why. */
-export function missingSentences({ missing }: UploadFacts): readonly string[] {
+export function missingSentences(upload: UploadFacts): readonly string[] {
+  const { missing } = upload;
+  const isRefused = isRefusedByAll(upload);
   const more = missing.length - MISSING_MAX;
   return [
-    ...missing.slice(0, MISSING_MAX).map(missingSentence),
+    ...missing.slice(0, MISSING_MAX).map((server) => missingSentence(server, isRefused)),
     ...(more > 0 ? [`missing: ${more} more servers, which --json lists`] : []),
   ];
+}
+
+/** The upload has ended, and each server that has answered has refused it or given it up. */
+function isRefusedByAll(upload: UploadFacts): boolean {
+  const { finished, accepted, rejected, aborted, missing } = upload;
+  if (finished === null || finished.ok || holdersOf(upload).length > 0 || upload.whole.size > 0) return false;
+  const hasGivenUp = (host: string): boolean =>
+    rejected.has(host) || missing.some(({ address, refusal }) => address === host && refusal !== null);
+  return rejected.size + aborted.size > 0 && accepted.every(hasGivenUp);
 }
 
 /** Names of servers that have the image, and of those from which the client still expects it. */
@@ -227,7 +238,11 @@ export function finishedSentence(upload: UploadFacts): string {
     const { why } = finished;
     const words = why === "received" ? WHY_WORDS.rejected : WHY_WORDS[why];
     const where = why === "source" || why === "hook" ? "" : "network error: ";
-    return `Upload error: ${where}${words}. Overall progress: ${nameOf(upload)}: fetched from ${hostsOf(holdersOf(upload), finished.known)}${confirmedBy(upload)}${failuresOf(upload)}${waitingOf(upload)}${time}${fewerFor(upload)}`;
+    const holders = holdersOf(upload);
+    // `known` lacks a server that has refused at once, and the lines below name each one.
+    const all = Math.max(finished.known, holders.length + upload.missing.length);
+    const left = isRefusedByAll(upload) ? "" : waitingOf(upload);
+    return `Upload error: ${where}${words}. Overall progress: ${nameOf(upload)}: fetched from ${hostsOf(holders, all)}${confirmedBy(upload)}${failuresOf(upload)}${left}${time}${fewerFor(upload)}`;
   }
   if (received.length === 0) {
     return `Upload to ${nameOf(upload)}: skipped, the destination keeps its image${failuresOf(upload)}${time}`; // append_weak

@@ -17,15 +17,21 @@ export function nameOfServer({ address, hostname }: Pick<ServerName, "address" |
   return address === null ? printable(hostname) : `${printable(hostname)} (${address})`;
 }
 
-/** Why a server lacks an image, and what to do, as far as the client knows. */
-export function missingSentence(server: Missing): string {
+/**
+ * Why a server lacks an image, and what to do, as far as the client knows.
+ *
+ * @param isRefused  all servers that were offered the image have refused it, or given it up
+ */
+export function missingSentence(server: Missing, isRefused = false): string {
   const { refusal, problems, share } = server;
   const why = [
     refusal === null ? "" : `it did not take the image: ${printable(refusal)}`,
     silenceSentence(server) ?? "",
     problemsSentence(problems),
   ].filter((each) => each !== "");
-  if (share !== undefined && refusal === null)
+  if (isRefused && refusal === null)
+    why.unshift("no server has taken the upload, so none passes it on to this one");
+  else if (share !== undefined && refusal === null)
     why.unshift(
       share < 1
         ? `it has ${percentOf(share)}% of what is new, and fetches the rest`
