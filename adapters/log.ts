@@ -10,6 +10,8 @@ import { fingerprintOf } from "./keys/public.ts";
 import type { Tracer } from "./port.ts";
 
 const VALUE_CHARACTERS_MAX = 256;
+const SENTENCE_CHARACTERS_MAX = 4_096; // of the server's own words, which end with what to do
+const SENTENCES: ReadonlySet<string> = new Set(["what", "problem", "warning"]);
 const WINDOW_MS = 10_000;
 const SAME_LINES_MAX = 5; // of one event with the same fields, in a window
 const EVENT_LINES_MAX = 1_000; // of one event whatever its fields: 100 a second
@@ -110,13 +112,12 @@ function shownFields(fields: TraceFields, machine: string | null): TraceFields {
       .filter(([name, value]) => name !== "machine_id" || value !== machine)
       .map(([name, value]) => [
         RESERVED.has(name) || (name === "machine_id" && machine !== null) ? `${name}_` : name,
-        typeof value === "string" ? brief(name === "key" ? fingerprintOf(value) : value) : value,
+        typeof value === "string" ? brief(name, name === "key" ? fingerprintOf(value) : value) : value,
       ]),
   );
 }
 
-function brief(text: string): string {
-  return text.length <= VALUE_CHARACTERS_MAX
-    ? text
-    : `${text.slice(0, VALUE_CHARACTERS_MAX - 3).replace(/[\ud800-\udbff]$/, "")}...`;
+function brief(name: string, text: string): string {
+  const max = SENTENCES.has(name) ? SENTENCE_CHARACTERS_MAX : VALUE_CHARACTERS_MAX;
+  return text.length <= max ? text : `${text.slice(0, max - 3).replace(/[\ud800-\udbff]$/, "")}...`;
 }

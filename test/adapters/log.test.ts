@@ -111,3 +111,10 @@ test.each([
 ])("%j logs at %s", (environment, level) => {
   expect(logLevel(environment)).toBe(level);
 });
+
+test("a problem keeps its end, which says what to do", () => {
+  const { log, parsed } = noted("info");
+  const what = `${"a long cause ".repeat(50)}: add this line`;
+  log.trace("problem", { about: "keys", what });
+  expect(parsed()).toMatchObject([{ what }]);
+});
