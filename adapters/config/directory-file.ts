@@ -8,6 +8,8 @@ import { parseDuration } from "./duration.ts";
 import {
   doubtOff,
   type ListedName,
+  type Locate,
+  locatorOf,
   type OptionsFile,
   PROBLEMS_MAX,
   type Values,
@@ -28,6 +30,7 @@ export type DirectoryFile =
       readonly keyNames: readonly KeyName[];
       /** What 0.6.12 takes as well, and is hardly meant. */
       readonly doubts: readonly Problem[];
+      readonly locate: Locate;
     }
   | { readonly ok: false; readonly problems: readonly Problem[] };
 
@@ -61,7 +64,7 @@ export function parseDirectoryFile(file: string, key: string, bytes: Uint8Array)
   const { problems, doubts } = read;
   const found = read.values === null ? null : readDirectory(key, read.values, read);
   if (found === null || problems.length > 0) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
-  return { ok: true, ...found, doubts };
+  return { ok: true, ...found, doubts, locate: locatorOf(read.values ?? new Map(), KNOWN, read.placeOf) };
 }
 
 function readDirectory(

@@ -13,6 +13,8 @@ import { parseVPath } from "../../kernel/ids.ts";
 import { compareText, linesOf } from "../../kernel/text.ts";
 import { type KeyName, parseDirectoryFile } from "./directory-file.ts";
 import { RETIRED, readKeyFiles, ringOf } from "./key-files.ts";
+import { placedInConfigs, placedInServerFile } from "./misplaced.ts";
+import type { Locate, OptionPath } from "./options-file.ts";
 import { overlapOf, truePath } from "./overlap.ts";
 import { type PeerEntry, parsePeers } from "./peers-file.ts";
 import { type Problem, shown, wholeFile } from "./problem.ts";
@@ -28,6 +30,8 @@ export type Folder = {
   readonly settings: ServerSettings;
   /** Doubtful options, read as 0.6.12 and earlier releases read them. */
   readonly odd: readonly Problem[];
+  /** Of `server.yaml` and the files of `configs/`, by their paths. */
+  readonly places: ReadonlyMap<string, Locate>;
 };
 export type ReadFolder = {
   /** Of `server.yaml`, also when other files are wrong. */
@@ -45,17 +49,29 @@ export type ReadFolder = {
 
 type Log = { readonly problems: Problem[]; readonly warnings: Problem[] };
 
+/** The place of the first of some options that a file has. */
+export function placeIn(
+  places: Folder["places"],
+  file: string,
+  ...paths: readonly OptionPath[]
+): Pick<Problem, "file" | "line" | "col"> {
+  const [place = { line: 1, col: 1 }] = paths.flatMap((path) => places.get(file)?.(...path) ?? []);
+  return { file, ...place };
+}
+
 /** @param db  the database directory, which has to lie apart from all that is synchronised, as this folder has to */
 export function readFolder(path: string, db: string): ReadFolder {
   const log: Log = { problems: [], warnings: [] };
-  const { directories, wrong, keyNames, odd: ofDirectories } = readDirectories(path, db, log);
+  const places = new Map<string, Locate>();
+  const { directories, wrong, keyNames, odd: ofDirectories } = readDirectories(path, db, log, places);
   const ring = readKeyFiles(path);
   const keys = ringOf(ring.files);
   log.warnings.push(...ring.warnings);
   const { peers } = peersIn(path, log, log.warnings);
-  const { settings, security, doubts: ofServer } = readServerFile(path, log);
+  const { settings, security, doubts: ofServer, locate } = readServerFile(path, log);
+  places.set(join(path, "server.yaml"), locate);
   const odd = [...ofDirectories, ...ofServer];
-  log.warnings.push(...readerGaps(path, settings, directories, wrong, keys));
+  log.warnings.push(...readerGaps(path, { settings, directories, keys, places }, wrong));
   const gaps = keyNames.flatMap(({ file, name, line, col }): readonly Problem[] => {
     const mend = keyAdvice(path, name);
     const isThere = keys.named.has(name) || keys.ending.some((each) => each.name === name);
@@ -75,7 +91,7 @@ export function readFolder(path: string, db: string): ReadFolder {
     return { ok: false, problems: [...problems, ...doubts], warnings: [...unread, ...warnings], security };
   return {
     ok: true,
-    folder: { directories, keys, peers, settings, odd },
+    folder: { directories, keys, peers, settings, odd, places },
     warnings,
     doubts: [...unread, ...doubts],
     security,
@@ -107,38 +123,31 @@ function keyAdvice(path: string, name: string): string {
  */
 function readerGaps(
   path: string,
-  { enforceDownloadKeys, directories: own }: ServerSettings,
-  directories: readonly DirectoryConfig[],
+  { settings, directories, keys: { named, ending }, places }: Omit<Folder, "peers" | "odd">,
   wrong: ReadonlySet<string>,
-  { named, ending }: KeyRing,
 ): readonly Problem[] {
+  const { enforceDownloadKeys, directories: own } = settings;
+  const noDirectory = (option: string, key: string): Problem => ({
+    ...placeIn(places, join(path, "server.yaml"), [option, key]),
+    what: `${option} names ${shown(key)}, which is no directory of this server`,
+    mend: "name a file of configs/ without .yaml",
+  });
   const strange = [...own.keys()].filter(
     (key) => !wrong.has(key) && !directories.some((each) => each.key === key),
   );
-  const unknown = strange.map((key) =>
-    wholeFile(
-      join(path, "server.yaml"),
-      `directories names ${shown(key)}, which is no directory of this server`,
-      "name a file of configs/ without .yaml",
-    ),
-  );
+  const unknown = strange.map((key) => noDirectory("directories", key));
   const gaps = enforceDownloadKeys.flatMap((key): readonly Problem[] => {
     const directory = directories.find((each) => each.key === key);
     if (wrong.has(key)) return [];
-    if (directory === undefined) {
-      const what = `enforce-download-keys names ${shown(key)}, which is no directory of this server`;
-      return [wholeFile(join(path, "server.yaml"), what, "name a file of configs/ without .yaml")];
-    }
+    if (directory === undefined) return [noDirectory("enforce-download-keys", key)];
     const isThere = (name: string): boolean => named.has(name) || ending.some((each) => each.name === name);
     return (directory.downloadKeys ?? [])
       .filter((name) => !isThere(name))
-      .map((name) =>
-        wholeFile(
-          join(path, "configs", `${key}.yaml`),
-          `no key ${shown(name)} of download-keys`,
-          keyAdvice(path, name),
-        ),
-      );
+      .map((name) => ({
+        ...placeIn(places, join(path, "configs", `${key}.yaml`), ["download-keys", name]),
+        what: `no key ${shown(name)} of download-keys`,
+        mend: keyAdvice(path, name),
+      }));
   });
   return [...unknown, ...gaps];
 }
@@ -146,7 +155,12 @@ function readerGaps(
 type ServerFileContent = Omit<Extract<ServerFile, { ok: true }>, "ok">;
 
 function readServerFile(path: string, log: Log): ServerFileContent {
-  const nothing: ServerFileContent = { settings: DEFAULT_SETTINGS, security: NO_SECURITY, doubts: [] };
+  const nothing: ServerFileContent = {
+    settings: DEFAULT_SETTINGS,
+    security: NO_SECURITY,
+    doubts: [],
+    locate: () => null,
+  };
   const file = join(path, "server.yaml");
   const read = readTextFile(file, path);
   if (read.kind === "missing") return nothing;
@@ -160,7 +174,7 @@ function readServerFile(path: string, log: Log): ServerFileContent {
     );
   const parsed = parseServerFile(file, read.bytes);
   if (parsed.ok) return parsed;
-  log.problems.push(...parsed.problems);
+  log.problems.push(...placedInServerFile(parsed.problems));
   return nothing;
 }
 
@@ -202,6 +216,7 @@ function readDirectories(
   path: string,
   db: string,
   log: Log,
+  located: Map<string, Locate>,
 ): {
   readonly directories: readonly DirectoryConfig[];
   /** Those whose files have errors. */
@@ -243,14 +258,16 @@ function readDirectories(
     }
     const parsed = parseDirectoryFile(file, key, read.bytes);
     if (!parsed.ok) {
-      log.problems.push(...parsed.problems);
+      log.problems.push(...placedInConfigs(file, read.bytes, parsed.problems));
       wrong.add(key);
       continue;
     }
     odd.push(...parsed.doubts);
+    located.set(file, parsed.locate);
+    const atRoot = (problem: Problem): Problem => ({ ...problem, ...parsed.locate("directory") });
     const place = truePath(parsed.directory.root);
-    log.problems.push(...own.flatMap((each) => clash(file, parsed.directory.root, place, each)));
-    log.warnings.push(...places.flatMap((other) => mixture(file, place, other)));
+    log.problems.push(...own.flatMap((each) => clash(file, parsed.directory.root, place, each)).map(atRoot));
+    log.warnings.push(...places.flatMap((other) => mixture(file, place, other)).map(atRoot));
     places.push({ key, place });
     directories.push(parsed.directory);
     keyNames.push(...parsed.keyNames.map((keyName) => ({ ...keyName, file })));

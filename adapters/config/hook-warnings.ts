@@ -2,23 +2,37 @@
 import { isAbsolute, join } from "node:path";
 import type { Hook } from "../../kernel/config.ts";
 import { folderTrouble, programTrouble } from "../program-trouble.ts";
-import type { Folder } from "./folder.ts";
-import { NOT_EXPANDED, type Problem, shown, UNEXPANDED, wholeFile } from "./problem.ts";
+import { type Folder, placeIn } from "./folder.ts";
+import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
 
 /** @param path  the configuration folder */
-export function hookWarnings(path: string, { settings }: Pick<Folder, "settings">): readonly Problem[] {
-  const found = new Map<string, string>(); // directories may share a command
-  const look = (option: "check" | "after", hook: Hook | null): void => {
+export function hookWarnings(
+  path: string,
+  { settings, places }: Pick<Folder, "settings" | "places">,
+): readonly Problem[] {
+  const file = join(path, "server.yaml");
+  const found = new Map<string, Problem>(); // directories may share a line
+  /** @param key  of the directory; null: of all */
+  const look = (key: string | null, option: "check" | "after", hook: Hook | null): void => {
     if (hook === null) return;
+    const warn = (what: string, mend: string, at: string = option): void => {
+      const place =
+        key === null ? placeIn(places, file, [at]) : placeIn(places, file, ["directories", key, at], [at]);
+      found.set(`${place.line}:${what}`, { ...place, what, mend });
+    };
     const { command, directory = null } = hook;
     const outside = directory === null ? null : folderTrouble(directory);
     if (outside !== null) {
-      found.set(`hook-directory ${shown(directory ?? "")}: ${outside}`, "create it, or name another one");
+      warn(
+        `hook-directory ${shown(directory ?? "")}: ${outside}`,
+        "create it, or name another one",
+        "hook-directory",
+      );
       return;
     }
     const [program = ""] = command;
     if (UNEXPANDED.test(program) && programTrouble(program, directory ?? path) !== null) {
-      found.set(`${option} ${shown(program)} cannot be started: ${NOT_EXPANDED}`, "write the whole path");
+      warn(`${option} ${shown(program)} cannot be started: ${NOT_EXPANDED}`, "write the whole path");
       return;
     }
     if (
@@ -28,19 +42,19 @@ export function hookWarnings(path: string, { settings }: Pick<Folder, "settings"
       programTrouble(program, path) === null
     ) {
       const what = `${option} ${shown(program)} is taken from each upload, not from the configuration folder`;
-      found.set(what, "write the whole path");
+      warn(what, "write the whole path");
       return;
     }
     const trouble = program.includes("{}") ? null : programTrouble(program, directory); // it comes with the version
     if (trouble !== null)
-      found.set(
+      warn(
         `${option} ${shown(program)} cannot be started: ${trouble}`,
         "install it, or name another program",
       );
   };
-  for (const { check, after } of [settings.everywhere, ...settings.directories.values()]) {
-    look("check", check);
-    look("after", after);
+  for (const [key, { check, after }] of [[null, settings.everywhere] as const, ...settings.directories]) {
+    look(key, "check", check);
+    look(key, "after", after);
   }
-  return Array.from(found, ([what, mend]) => wholeFile(join(path, "server.yaml"), what, mend));
+  return [...found.values()];
 }

@@ -122,6 +122,36 @@ export function readOptions<Option extends string>(
   return { values, problems, report, doubts, doubt, placeOf };
 }
 
+export function unknownOption(name: string): string {
+  return `unknown option ${shown(name)}`;
+}
+
+/** An option; a name in its list or mapping; an option below that name. */
+export type OptionPath = readonly [option: string, name?: string, inner?: string];
+/** Where a sound file says something, for problems that only other files or the disk show. Null: it does not say that. */
+export type Locate = (...path: OptionPath) => ReturnType<Places> | null;
+
+/** @param known  the options of the file, among which are those below a name */
+export function locatorOf(
+  values: Values<string>,
+  known: ReadonlyMap<string, string>,
+  placeOf: Places,
+): Locate {
+  const offsetOf: (...path: OptionPath) => number | undefined = (option, name, inner) => {
+    const value = values.get(option);
+    if (name === undefined) return value?.keyOffset;
+    const groups = value?.groupsOf() ?? null;
+    if (groups === null)
+      return value?.itemsOf().find(({ node }) => isScalar(node) && node.value === name)?.offset;
+    const group = groups.find((each) => each.name === name);
+    return inner === undefined ? group?.offset : group?.values(known)?.get(inner)?.keyOffset;
+  };
+  return (...path) => {
+    const offset = offsetOf(...path);
+    return offset === undefined ? null : placeOf(offset);
+  };
+}
+
 /** Words with which people switch an option off. */
 export function isOff(text: string): boolean {
   return /^(?:none|false|no|off|null|nil|~|disabled?|never|0)$/i.test(text);
@@ -270,7 +300,7 @@ function readValues<Option extends string>(
       }
       const option = names.get(name);
       if (option === undefined) {
-        report(keyOffset, `unknown option ${shown(name)}`, adviceFor(name, names.values()));
+        report(keyOffset, unknownOption(name), adviceFor(name, names.values()));
         continue;
       }
       // What is written here counts before what is taken in; of two spellings here, the one with `_`.

@@ -1,16 +1,20 @@
 /** Directories that cannot be used now. A server waits for them, since a disk may be mounted later. */
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
-import type { Folder } from "./folder.ts";
-import { NOT_EXPANDED, type Problem, shown, UNEXPANDED, wholeFile } from "./problem.ts";
+import { type Folder, placeIn } from "./folder.ts";
+import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
 import { errnoOf } from "./text-file.ts";
 
 /** @param path  the configuration folder */
-export function rootWarnings(path: string, { directories }: Pick<Folder, "directories">): readonly Problem[] {
+export function rootWarnings(
+  path: string,
+  { directories, places }: Pick<Folder, "directories" | "places">,
+): readonly Problem[] {
   return directories.flatMap(({ key, root }) => {
     const what = rootTrouble(root);
     if (what === null) return [];
-    return [wholeFile(join(path, "configs", `${key}.yaml`), `directory ${shown(root)}: ${what[0]}`, what[1])];
+    const place = placeIn(places, join(path, "configs", `${key}.yaml`), ["directory"]);
+    return [{ ...place, what: `directory ${shown(root)}: ${what[0]}`, mend: what[1] }];
   });
 }
 

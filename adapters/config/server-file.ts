@@ -6,6 +6,8 @@ import type { SecurityMode } from "../../kernel/security.ts";
 import { isZone } from "../../kernel/zone.ts";
 import {
   doubtOff,
+  type Locate,
+  locatorOf,
   PROBLEMS_MAX,
   type Report,
   readOptions,
@@ -57,11 +59,12 @@ export type ServerFile =
       readonly settings: ServerSettings;
       readonly security: SecurityOptions;
       readonly doubts: readonly Problem[];
+      readonly locate: Locate;
     }
   | { readonly ok: false; readonly problems: readonly Problem[] };
 
 export function parseServerFile(file: string, bytes: Uint8Array): ServerFile {
-  const { values, problems, report, doubts, doubt } = readOptions(file, bytes, KNOWN, "zone: NAME");
+  const { values, problems, report, doubts, doubt, placeOf } = readOptions(file, bytes, KNOWN, "zone: NAME");
   if (values === null) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
   const reader = readersOf(values, report);
   const { textAt, number, names } = reader;
@@ -79,7 +82,7 @@ export function parseServerFile(file: string, bytes: Uint8Array): ServerFile {
   };
   const security = readSecurity(values, reader, report);
   if (problems.length > 0) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
-  return { ok: true, settings, security, doubts };
+  return { ok: true, settings, security, doubts, locate: locatorOf(values, KNOWN, placeOf) };
 }
 
 type Option = (typeof SERVER_OPTIONS)[number];

@@ -2,9 +2,9 @@
  * `--check-config`: a line for each directory, key and peer as the server understands them, and a last one that says `sound`,
  * or names what will not work although the server starts.
  */
-import { createHash, X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { accessSync, constants, statSync } from "node:fs";
-import { basename, join } from "node:path";
+import { basename, join, relative } from "node:path";
 import {
   type DirectoryConfig,
   type KeyRing,
@@ -15,6 +15,7 @@ import {
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { Folder } from "../config/folder.ts";
 import { keepListProblems } from "../config/keep-list.ts";
+import { readKeyFiles } from "../config/key-files.ts";
 import { unreachedPeers } from "../config/peers-file.ts";
 import { type Problem, wholeFile } from "../config/problem.ts";
 import { errnoOf } from "../config/text-file.ts";
@@ -22,7 +23,7 @@ import { keyNamesOf } from "../config/unread-files.ts";
 import { escaped } from "../printable.ts";
 import { readTokens } from "../config/tokens-file.ts";
 import type { Trusted } from "../trust/keyring.ts";
-import { printPublicKey } from "../keys/public.ts";
+import { printFingerprint } from "../keys/public.ts";
 
 export type Checked = {
   /** For standard output. */
@@ -69,6 +70,7 @@ export function checkConfig(
   const lines = [
     ...directories.flatMap((each) => linesOfDirectory(each, settings)),
     ...linesOfKeys(keys, keyNamesOf(directories)),
+    ...linesOfWrongKeys(path),
     ...(cantal ? ["peers: those that the local cantal names"] : peers.map(({ text }) => `peer ${text}`)),
     ...(settings.zone === null ? [] : [`zone ${settings.zone}`]),
     ...linesOfRates(settings),
@@ -179,7 +181,7 @@ function linesOfKeys(
 ): readonly string[] {
   const lineOf = (key: PublicKey, file: string, end = ""): string => {
     const comment = comments?.get(key);
-    return `key ${fingerprint(key)}${comment === undefined ? "" : ` ${comment}`} of ${file}${end}`;
+    return `key ${printFingerprint(key)}${comment === undefined ? "" : ` ${comment}`} of ${file}${end}`;
   };
   return [
     ...master.map((key) => lineOf(key, "master.key")),
@@ -195,10 +197,13 @@ function linesOfKeys(
   ];
 }
 
-/** As `ssh-keygen -l` prints it. */
-function fingerprint(key: PublicKey): string {
-  const blob = Buffer.from(printPublicKey(key).split(" ")[1] ?? "", "base64");
-  return `SHA256:${createHash("sha256").update(blob).digest("base64").replace(/=+$/, "")}`;
+/** The keys above are those of a server that starts now. */
+function linesOfWrongKeys(path: string): readonly string[] {
+  return Array.from(
+    new Set(readKeyFiles(path).problems.map(({ file }) => relative(path, file))),
+    (file) =>
+      `${file} is wrong: until it is fixed, a running server keeps the previous keys of it, also removed ones, and names these on its page /status/`,
+  );
 }
 
 /** Keys that may write now: of `master.key`, or of a name. */

@@ -2,14 +2,20 @@
 import type { Event, OperatorFiles } from "../../kernel/event.ts";
 import type { LogEvent } from "../../kernel/log-events.ts";
 import { type Problem, printProblem } from "../config/problem.ts";
+import { escaped } from "../printable.ts";
 import type { Log } from "../log.ts";
 
 export type Complaint = {
-  /** `warnings` are reported if there are no problems; the files are active all the same. */
-  hear(problems: readonly Problem[], log: Log, warnings?: readonly Problem[]): void;
+  /**
+   * @param warnings  are reported if there are no problems; the files are active all the same
+   * @param effects   what follows from the errors of a file, by its path
+   */
+  hear(problems: readonly Problem[], log: Log, warnings?: readonly Problem[], effects?: Effects): void;
   /** The current problem, if it has changed. */
   takeNews(): readonly Event[];
 };
+
+type Effects = ReadonlyMap<string, string>;
 
 const KEPT = {
   configuration: "configuration_kept",
@@ -23,7 +29,7 @@ const KEPT = {
 const STAYS = {
   configuration:
     "the previous configuration stays active, and new keys and peers wait: fix the file, then send SIGHUP",
-  keys: "the previous keys stay active, except those that a sound file has no more",
+  keys: "in a wrong file the previous keys stay active, and its changes wait until it is fixed",
   peers: "the previous peers stay active",
   // The first file may be the wrong one.
   "cluster key": "the server goes on with its previous keys, or in plain if it has none",
@@ -36,13 +42,13 @@ export function createComplaint(files: OperatorFiles): Complaint {
   let heard = "";
   let news: readonly Event[] = [];
   return {
-    hear(problems, log, warnings = []) {
-      const complaint = [...problems, ...warnings].map(printProblem).join("\n");
+    hear(problems, log, warnings = [], effects = new Map()) {
+      const complaint = [...[...problems, ...warnings].map(printProblem), ...effects.values()].join("\n");
       if (complaint === heard) return;
       heard = complaint;
       for (const problem of problems) log.trace(KEPT[files], { problem: printProblem(problem) });
       for (const warning of warnings) log.trace("config_warning", { warning: printProblem(warning) });
-      news = [{ kind: "files_kept", files, why: briefly(files, problems) ?? listed(warnings) }];
+      news = [{ kind: "files_kept", files, why: briefly(files, problems, effects) ?? listed(warnings) }];
     },
     takeNews() {
       const taken = news;
@@ -76,17 +82,30 @@ export function createLastGood<T>(files: OperatorFiles, first: T, textOf: (value
   };
 }
 
-const WARNINGS_MAX = 10; // on the status page; the log has all of them
+const LISTED_MAX = 10; // warnings, or wrong files, on the status page; the log has all of them
 
 function listed(warnings: readonly Problem[]): string | null {
   if (warnings.length === 0) return null;
-  const rest = warnings.length > WARNINGS_MAX ? ` (and ${warnings.length - WARNINGS_MAX} more)` : "";
-  return warnings.slice(0, WARNINGS_MAX).map(printProblem).join("; ") + rest;
+  const rest = warnings.length > LISTED_MAX ? ` (and ${warnings.length - LISTED_MAX} more)` : "";
+  return warnings.slice(0, LISTED_MAX).map(printProblem).join("; ") + rest;
 }
 
-/** For the status page; the log has all of them. */
-function briefly(files: OperatorFiles, [first, ...more]: readonly Problem[]): string | null {
-  if (first === undefined) return null;
-  const rest = more.length === 0 ? "" : ` (and ${more.length} more)`;
-  return `${printProblem(first)}${rest}; ${STAYS[files]}`;
+/** For the status page: the first error of each file, and first the files whose errors have effects. */
+function briefly(files: OperatorFiles, problems: readonly Problem[], effects: Effects): string | null {
+  if (problems.length === 0) return null;
+  const byFile = new Map<string, { readonly first: Problem; readonly more: number }>();
+  for (const problem of problems) {
+    const { first = problem, more = -1 } = byFile.get(problem.file) ?? {};
+    byFile.set(problem.file, { first, more: more + 1 });
+  }
+  const told = [...byFile]
+    .toSorted(([a], [b]) => Number(effects.has(b)) - Number(effects.has(a)))
+    .slice(0, LISTED_MAX)
+    .map(([file, { first, more }]) => {
+      const rest = more === 0 ? "" : ` (and ${more} more in this file)`;
+      const effect = effects.get(file);
+      return `${printProblem(first)}${rest}${effect === undefined ? "" : `; ${escaped(effect)}`}`;
+    });
+  const others = byFile.size > LISTED_MAX ? [`${byFile.size - LISTED_MAX} more files are wrong`] : [];
+  return [...told, ...others, STAYS[files]].join("; ");
 }

@@ -117,12 +117,16 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   function look(log: Log): Look {
     const listEvents = [...security.look(log), ...lists.flatMap((each) => lookAtList(each, log))];
     const isHeldBack = isAwaited && !isSound(log);
-    const { ring, problems, warnings } = keys.look(!isHeldBack);
+    const { ring, problems, warnings, outlasting } = keys.look(!isHeldBack);
     const keyEvents = ring === null ? [] : [{ kind: "keys_changed", keys: ring } as const];
-    if (isHeldBack)
-      return { events: [...keyEvents, ...listEvents, ...configuration.takeNews()], peers: null };
+    // After a failed reload the problem `configuration` has the errors. The keys that outlast them are told all the same.
+    const isTold = isHeldBack && outlasting.size === 0;
+    wrongKeys.hear(isTold ? [] : problems, log, warnings, outlasting);
+    if (isHeldBack) {
+      const news = [configuration, wrongKeys].flatMap((each) => each.takeNews());
+      return { events: [...keyEvents, ...listEvents, ...news], peers: null };
+    }
     if (!isAwaited) configuration.hear([], log, doubts());
-    wrongKeys.hear(problems, log, warnings);
     const found = readPeers(path);
     const lost = lostFolder();
     const unreached = host === null ? [] : unreachedPeers(join(path, "peers.txt"), found.peers, host);

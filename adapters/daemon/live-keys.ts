@@ -6,7 +6,8 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { KeyRing } from "../../kernel/config.ts";
 import { type KeyFile, type KeyFiles, readKeyFiles, ringOf } from "../config/key-files.ts";
-import type { Problem } from "../config/problem.ts";
+import { type Problem, shown } from "../config/problem.ts";
+import { LINE_END_MISSING, printFingerprint } from "../keys/public.ts";
 
 export type LiveKeys = {
   /** The errors that were not there at the start. */
@@ -19,8 +20,10 @@ export type KeysLook = {
   /** Null: no change. */
   readonly ring: KeyRing | null;
   readonly problems: readonly Problem[];
-  /** Invalid lines of the start: the other lines of their files are active, also after a change. */
+  /** Invalid lines of the start, and joined ones: the other keys of their files are active, also after a change. */
   readonly warnings: readonly Problem[];
+  /** For each wrong file or folder that has any: the keys that stay only because it is wrong, in words. */
+  readonly outlasting: ReadonlyMap<string, string>;
 };
 
 /** @param lostFolder  says that the configuration folder, or its `configs/`, is missing */
@@ -37,7 +40,7 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
   return {
     problems: () => readKeyFiles(path).problems.filter(isNew),
     look(mayAdd) {
-      const { files, problems: all } = readKeyFiles(path);
+      const { files, problems: all, warnings: doubts } = readKeyFiles(path);
       const problems = all.filter(isNew);
       const lost = lostFolder();
       // A file system that is not mounted leaves a folder without files: then none of them was deleted.
@@ -52,13 +55,51 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
       sound = next;
       const isWhole = mayAdd && lost.length === 0;
       if (isWhole) granted = sound;
-      const ring = ringOf(isWhole ? sound : withoutNew(sound, granted));
+      const active = isWhole ? sound : withoutNew(sound, granted);
+      const ring = ringOf(active);
       const [before, text] = [told, textOfRing(ring)];
       told = text;
-      const warnings = all.filter((each) => !isNew(each));
-      return { ring: text === before ? null : ring, problems: [...problems, ...lost], warnings };
+      const warnings = [
+        ...all.filter((each) => !isNew(each)),
+        ...doubts.filter(({ what }) => what === LINE_END_MISSING),
+      ];
+      const outlasting = outlastingIn(active, files, wrong);
+      return { ring: text === before ? null : ring, problems: [...problems, ...lost], warnings, outlasting };
     },
   };
+}
+
+const NAMED_MAX = 10; // keys of one wrong file
+
+/** Active keys that the sound lines of their file lack, or let end earlier. */
+function outlastingIn(
+  active: KeyFiles,
+  written: KeyFiles,
+  wrong: ReadonlySet<string>,
+): KeysLook["outlasting"] {
+  const names = new Map<string, readonly string[]>();
+  for (const [path, file] of active) {
+    const cause = [path, dirname(path)].find((each) => wrong.has(each));
+    if (cause === undefined) continue;
+    const now = written.get(path);
+    const ends = now === undefined ? null : endsOf(now);
+    const own = [...endsOf(file)]
+      .filter(([key, until]) => until > (ends?.get(key) ?? -NEVER))
+      .map(([key]) => {
+        const comment = file.comments.get(key);
+        return comment === undefined ? printFingerprint(key) : `${shown(comment)} (${printFingerprint(key)})`;
+      });
+    if (own.length > 0) names.set(cause, [...(names.get(cause) ?? []), ...own]);
+  }
+  return new Map(
+    Array.from(names, ([cause, all]) => {
+      const rest = all.length > NAMED_MAX ? ` and ${all.length - NAMED_MAX} more` : "";
+      return [
+        cause,
+        `keys that still count only because of this error: ${all.slice(0, NAMED_MAX).join(", ")}${rest}`,
+      ];
+    }),
+  );
 }
 
 /** The keys that a file has both times, each until the earlier date. Retired keys let no client in, so they need not wait. */

@@ -25,6 +25,11 @@ const RSA = "ssh-rsa";
 /** What any version of OpenSSH calls a key type; without it, an unsupported type would pass for options. */
 const TYPE = /^(ssh|ecdsa|sk)-[a-z0-9@.-]+$/;
 const OWN_KEY = "use a line of a .pub file made by `ssh-keygen -t ed25519`";
+/** The beginning of a key of any type, as a .pub file has it. */
+const KEY_BEGINS =
+  /(?:(?:sk-)?(?:ssh-(?:ed25519|rsa|dss)|ecdsa-sha2-nistp\d{3})(?:@openssh\.com)?)[ \t]+AAAA[\w+/]{16}/g;
+/** What `cat a.pub >> FILE` makes of a file without a last line end. */
+export const LINE_END_MISSING = "a line end is missing before this key, so it does not count";
 
 /** Bytes, not text: a comment may be in any encoding. */
 export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
@@ -43,8 +48,15 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
   const warnings: Problem[] = [];
   for (const [index, whole] of linesOf(text.replace(/^\u00ef\u00bb\u00bf/, "")).entries()) {
     const start = whole.search(/[^ \t]/);
-    if (start < 0 || whole[start] === "#") continue;
-    const found = parseLine(whole.slice(start, endOf(whole)));
+    if (start < 0) continue;
+    const line = whole.slice(start, endOf(whole));
+    const joined = joinedKeyIn(line);
+    if (joined !== null) {
+      const mend = "put each key on a line of its own";
+      warnings.push({ file, line: index + 1, col: start + joined + 1, what: LINE_END_MISSING, mend });
+    }
+    if (line.startsWith("#")) continue;
+    const found = parseLine(line);
     if (found.kind === "key") {
       const { key, until, comment } = found;
       if (comment !== "" && !comments.has(key)) comments.set(key, comment);
@@ -83,8 +95,21 @@ function endOf(line: string): number {
   return end;
 }
 
+/** Where a key begins behind another one, or in the last word of a note. Behind `#` or a blank it was put there to be left out. */
+function joinedKeyIn(line: string): number | null {
+  const isNote = line.startsWith("#");
+  const from = isNote ? 0 : typeAt(line) + fieldAt(line, typeAt(line)).length;
+  for (const { index } of line.slice(from).matchAll(KEY_BEGINS))
+    if (!isNote || /[\w.\x80-\xff]/.test(line[index - 1] ?? "")) return from + index;
+  return null;
+}
+
+function typeAt(line: string): number {
+  return TYPE.test(fieldAt(line, 0)) ? 0 : afterOptions(line);
+}
+
 function parseLine(line: string): Line {
-  const offset = TYPE.test(fieldAt(line, 0)) ? 0 : afterOptions(line);
+  const offset = typeAt(line);
   const type = fieldAt(line, offset);
   // Messages reach the log and the page, so they never show a secret.
   if (!TYPE.test(type) && line.includes("ciruela-cluster-key"))

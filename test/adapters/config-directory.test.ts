@@ -24,6 +24,7 @@ test("the defaults are those of 0.6.12, and the hash is the vector's", () => {
   expect(parse(GOOD)).toEqual({
     ok: true,
     keyNames: [],
+    locate: expect.any(Function),
     doubts: [],
     directory: {
       key: "a",

@@ -85,8 +85,8 @@ test("enforced readers: a directory or key that does not exist is a warning", ()
   write({ "server.yaml": "enforce-download-keys: [a, b]\n" });
   const { warnings } = read();
   expect(warnings.map((each) => each.replace(/: put.*/, ""))).toEqual([
-    'configs/a.yaml:1:1: no key "gone" of download-keys',
-    'server.yaml:1:1: enforce-download-keys names "b", which is no directory of this server: name a file of configs/ without .yaml',
+    'configs/a.yaml:4:25: no key "gone" of download-keys',
+    'server.yaml:1:28: enforce-download-keys names "b", which is no directory of this server: name a file of configs/ without .yaml',
   ]);
   const result = readFolder(folder, join(base, "db"));
   expect(result).toMatchObject({

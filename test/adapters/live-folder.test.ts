@@ -49,6 +49,11 @@ function summary({ events, peers }: Look): readonly string[] {
   ];
 }
 
+/** Also after a failed reload the keys are named that a wrong file has lost. */
+function outlasting(file: string): readonly unknown[] {
+  return file.endsWith(".key") ? [expect.stringMatching(/^keys: .* only because of this error: "test"/)] : [];
+}
+
 test("a reload takes configs, keys and peers together", () => {
   write("configs/site.yaml", yaml(2));
   write("master.key", key());
@@ -67,7 +72,7 @@ test.each([
     write("peers.txt", "n2\n");
     if (wrong !== "master.key") write("master.key", readFileSync(join(home, "master.key"), "utf8") + key());
     write(wrong, text);
-    expect(summary(live.reload(log))).toEqual([expect.stringMatching(says)]);
+    expect(summary(live.reload(log))).toEqual([expect.stringMatching(says), ...outlasting(wrong)]);
     write("peers.txt", "n3\n");
     expect(summary(live.look(log))).toEqual([]);
     write(wrong, kept);
@@ -75,7 +80,7 @@ test.each([
     const isOther = wrong === "master.key";
     expect(summary(live.look(log))).toEqual([
       ...(isOther
-        ? [expect.stringMatching(/fixed, but not loaded: send SIGHUP/)]
+        ? [expect.stringMatching(/fixed, but not loaded: send SIGHUP/), "keys: sound"]
         : ["keys_changed", "configuration: sound"]),
       "peers n3",
     ]);
@@ -188,7 +193,10 @@ describe("a key ends at once when its own file is sound without it", () => {
 
   const failedReload = (name: string, text: string) => (): void => {
     write(name, text);
-    expect(summary(live.reload(log))).toEqual([expect.stringMatching(/^configuration: /)]);
+    expect(summary(live.reload(log))).toEqual([
+      expect.stringMatching(/^configuration: /),
+      ...outlasting(name),
+    ]);
   };
   const TROUBLES: readonly (readonly [string, () => void])[] = [
     ["another key file is wrong", () => write("keys/other.key", "no key\n")],

@@ -226,3 +226,77 @@ test("the key of a certificate may have a byte-order mark, and UTF-16 is named",
   expect(problemsWith("utf8")).toEqual([]);
   expect(problemsWith("utf16le")).toEqual([expect.stringContaining("UTF-16")]);
 });
+
+describe("a wrong key file", () => {
+  const carl = `${newKeyPair("carl").public}\n`;
+  const TYPO = "ssh-ed25519 AAAA!\n";
+
+  test("is named with the keys that stay because of it, and the check says what a running server does", () => {
+    write("keys/team.key", KEY + carl);
+    const look = running();
+    look();
+    write("keys/team.key", KEY + TYPO + TYPO);
+    write("keys/ci.key", KEY + TYPO);
+    expect(look().page).toEqual([
+      expect.stringMatching(
+        /^\S+team\.key:2:13: .* \(and 1 more in this file\); keys that still count only because of this error: "carl" \(SHA256:\S+\); \S+ci\.key:2:13: [^;]*; in a wrong file/,
+      ),
+    ]);
+    expect(checked().text).toMatch(
+      /^keys\/team\.key is wrong: .* keeps the previous keys of it, also removed/m,
+    );
+    write("keys/team.key", KEY + carl + TYPO + TYPO);
+    expect(look().page).toEqual([expect.not.stringContaining("carl")]);
+    write("keys/team.key", `${KEY}expiry-time="20200101Z" ${carl}${TYPO}`);
+    expect(look().page).toEqual([expect.stringContaining('"carl"')]);
+  });
+
+  test.each([
+    ["a key", KEY.trimEnd()],
+    ["a key and a blank", `${KEY.trimEnd()} `],
+    ["a key without a comment", KEY.split(" ").slice(0, 2).join(" ")],
+    ["a note", "# our team"],
+  ])("with a key behind %s on one line says that a line end is missing", (_, before) => {
+    const look = running();
+    look();
+    write("keys/team.key", before + carl);
+    const says = `keys/team.key:1:${before.length + 1}: a line end is missing before this key`;
+    expect(checked().text).toContain(says);
+    expect(checked().text).toContain("starts, but: ");
+    expect(look().logged).toContain(says);
+  });
+
+  test("keeps the first of two keys on a line, and a key behind # is a note", () => {
+    write("keys/ci.key", KEY.trimEnd() + carl);
+    expect(checked().text).toMatch(/^key \S+ test.* of keys\/ci\.key$/m);
+    expect(running()().page).toEqual([expect.stringContaining("a line end is missing")]);
+    write("keys/ci.key", `${KEY}# ${carl}#${carl}# left: ${carl}`);
+    expect(checked().text).toContain(": sound (");
+  });
+});
+
+test("a warning about an option has the line of that option", () => {
+  write("configs/b.yaml", `# b\n${site("", join(base, "none"))}`);
+  const own = "  site:\n    after: /no/own\n  other:\n    hook-directory: /no/folder\n";
+  write("server.yaml", `zone: a\ncheck: /no/check\ndirectories:\n${own}`);
+  const places = checked().text.match(/^\S+:\d+:\d+: \S+/gm);
+  expect(places?.toSorted()).toEqual([
+    "configs/b.yaml:2:1: directory",
+    "server.yaml:2:1: check",
+    "server.yaml:5:5: after",
+    "server.yaml:6:3: directories",
+    "server.yaml:7:5: hook-directory",
+  ]);
+});
+
+test.each([
+  ["configs/server.yaml", "keep-versions: 5\n", /^configs.server.yaml:1:1: .*move it up one folder[^\n]*$/],
+  ["configs/settings.yaml", "zone: a\n", /move it up one folder, as server\.yaml/],
+  ["configs/server.yaml", "append-only: true\nnum-levels: 1\n", /directory is missing: add a line/],
+  ["configs/server.yaml", site("", db.replace(/db$/, "other")), /^\/server: images at/m],
+  ["configs/site.yaml", site("keep-versions: 5"), /:5:1: .* an option of server\.yaml in the folder above/],
+  ["server.yaml", "auto_clean: true\n", /an option of configs\/NAME\.yaml/],
+])("%s with %j is told where it belongs", (name, text, says) => {
+  write(name, text);
+  expect(checked().text).toMatch(says);
+});

@@ -15,6 +15,7 @@ test.each([
   expect(parse(text)).toEqual({
     ok: true,
     doubts: [],
+    locate: expect.any(Function),
     settings: { ...DEFAULT_SETTINGS, zone },
     security: NO_SECURITY,
   });
@@ -30,6 +31,7 @@ test.each([
   expect(parse(text)).toEqual({
     ok: true,
     doubts: [],
+    locate: expect.any(Function),
     settings: { ...DEFAULT_SETTINGS, ...rates },
     security: NO_SECURITY,
   });

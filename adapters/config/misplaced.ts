@@ -1,0 +1,40 @@
+/** Options in a file of the other kind: `server.yaml` inside of `configs/`, or single lines of the one in the other. */
+import { basename } from "node:path";
+import { DIRECTORY_OPTIONS } from "./directory-file.ts";
+import { readOptions, spellingsOf, unknownOption } from "./options-file.ts";
+import { type Problem, wholeFile } from "./problem.ts";
+import { SERVER_OPTIONS } from "./server-file.ts";
+
+const ALL = spellingsOf([...DIRECTORY_OPTIONS, ...SERVER_OPTIONS]);
+
+/** The problems of a file of `configs/`. A directory may be called `server`, too. */
+export function placedInConfigs(
+  file: string,
+  bytes: Uint8Array,
+  problems: readonly Problem[],
+): readonly Problem[] {
+  const { values } = readOptions(file, bytes, ALL, "");
+  const has = (option: (typeof DIRECTORY_OPTIONS | typeof SERVER_OPTIONS)[number]): boolean =>
+    values?.has(option) === true;
+  const isOfServer = SERVER_OPTIONS.some(has) || (values !== null && basename(file) === "server.yaml");
+  if (!isOfServer || DIRECTORY_OPTIONS.some(has))
+    return withPlace(problems, SERVER_OPTIONS, "it is an option of server.yaml in the folder above");
+  const mend = "move it up one folder, as server.yaml; each file of configs/ describes a directory";
+  return [wholeFile(file, "settings of the server in configs/", mend)];
+}
+
+/** The problems of `server.yaml`. */
+export function placedInServerFile(problems: readonly Problem[]): readonly Problem[] {
+  return withPlace(problems, DIRECTORY_OPTIONS, "it is an option of configs/NAME.yaml");
+}
+
+function withPlace(
+  problems: readonly Problem[],
+  others: readonly string[],
+  where: string,
+): readonly Problem[] {
+  const unknown = new Set(Array.from(spellingsOf(others).keys(), unknownOption));
+  return problems.map((each) =>
+    unknown.has(each.what) ? { ...each, mend: `${where}: move it there` } : each,
+  );
+}
