@@ -1,7 +1,8 @@
 // @ts-check
 /**
  * Reads a directory that Ciruela replaces as a whole: all files of one request are of one version. It has no dependencies:
- * import `ciruela/reader`, or copy this file with its types. How to use it: `docs/applications.md`.
+ * import `ciruela/reader`, or copy this file as `ciruela-reader.mjs`, and its types as `ciruela-reader.d.mts`: these names work in
+ * CommonJS projects, too. How to use it: `docs/applications.md`.
  */
 import { closeSync, constants, existsSync, fstatSync, openSync, statSync, watch } from "node:fs";
 import { basename, dirname, resolve } from "node:path";

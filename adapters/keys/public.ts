@@ -50,11 +50,7 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
     const start = whole.search(/[^ \t]/);
     if (start < 0) continue;
     const line = whole.slice(start, endOf(whole));
-    const joined = joinedKeyIn(line);
-    if (joined !== null) {
-      const mend = "put each key on a line of its own";
-      warnings.push({ file, line: index + 1, col: start + joined + 1, what: LINE_END_MISSING, mend });
-    }
+    warnings.push(...joinedKeys(file, index + 1, whole));
     if (line.startsWith("#")) continue;
     const found = parseLine(line);
     if (found.kind === "key") {
@@ -93,6 +89,14 @@ function endOf(line: string): number {
   let end = line.length;
   while (" \t".includes(line[end - 1] ?? "-")) end--;
   return end;
+}
+
+/** @param text  of that line, a character for each byte */
+export function joinedKeys(file: string, line: number, text: string): readonly Problem[] {
+  const start = Math.max(0, text.search(/[^ \t]/));
+  const at = joinedKeyIn(text.slice(start));
+  const mend = "put each key on a line of its own";
+  return at === null ? [] : [{ file, line, col: start + at + 1, what: LINE_END_MISSING, mend }];
 }
 
 /** Where a key begins behind another one, or in the last word of a note. Behind `#` or a blank it was put there to be left out. */

@@ -13,7 +13,7 @@ import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { type Problem, printProblem, shown, wholeFile } from "../config/problem.ts";
 import { errnoOf, foreignEncoding, readTextFile, strangeBlank } from "../config/text-file.ts";
-import { type PublicKeys, parsePublicKeys, printPublicKey } from "../keys/public.ts";
+import { joinedKeys, type PublicKeys, parsePublicKeys, printPublicKey } from "../keys/public.ts";
 import { normalHost, normalName } from "../net/address.ts";
 import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
 
@@ -53,10 +53,12 @@ export function readTrustedKeys(file: string | null, scope: Scope, known: () => 
   const lines = linesOf(read.bytes.toString("latin1").replace(/^\u00ef\u00bb\u00bf/, "")).map((line, at) => {
     if (/^[ \t]*(#|$)/.test(line)) return "";
     const head = headOf(line);
-    if (typeof head !== "string")
-      return isWithin(scope.path, head.directory) && head.hosts.some(isOurs)
-        ? line.slice(head.length).padStart(line.length)
-        : "";
+    if (typeof head !== "string") {
+      const key = line.slice(head.length).padStart(line.length);
+      if (isWithin(scope.path, head.directory) && head.hosts.some(isOurs)) return key;
+      problems.push(...joinedKeys(file, at + 1, key)); // the second one may be meant for this cluster
+      return "";
+    }
     const blank = strangeBlank(file, at + 1, 0, textOf(line));
     problems.push(blank ?? { file, line: at + 1, col: 1, what: head, mend: FORM });
     return "";

@@ -102,3 +102,8 @@ test("a new file is for its user alone, and one in another encoding is left as i
   expect(addTrustedKey(FILE, scopeOf("node1"), KEY, "")).toContain("UTF-16");
   expect(readFileSync(FILE)).toEqual(wide);
 });
+
+test.each(["node1", "node2"])("a line that goes on behind that of %s is told, with the cause", (first) => {
+  const { problems } = withFile(`${first} /site ${LINE}node1 /site ${LINE}\n`);
+  expect(problems).toMatchObject([{ line: 1, what: expect.stringContaining("a line end is missing") }]);
+});

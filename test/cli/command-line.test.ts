@@ -230,8 +230,11 @@ test("a file of changes has one a line, and says which is wrong", () => {
   for (const line of ["put /a", "put :/a", "rename /a", "copy a:/b", "remove a", "chmod /a", "set-exec"])
     expect(parseChanges(`remove /a\n${line}` as ByteString)).toMatchObject({
       ok: false,
-      detail: expect.stringMatching(/^line 2/),
+      detail: expect.stringMatching(/^line 2(?!.*--)/),
     });
+  expect(parseChanges("put f/flags.json /w.json" as ByteString)).toMatchObject({
+    detail: expect.stringMatching(/write it as in put \.\/file:\/path\/of\/file$/),
+  });
 });
 
 test("what looks is of one cluster, whatever stands between its hosts", () => {

@@ -18,7 +18,7 @@ import type { ClusterOptions } from "../words/cluster-options.ts";
 export type Trust = Signers & {
   /** With `--trusted-keys`: a version that none of them has signed is refused. */
   readonly mustBeSigned: boolean;
-  /** Lines of `trusted_keys` that give no trust: told where a version lacks it. */
+  /** Lines of `trusted_keys` or `--trusted-keys` that give no trust: told where a version lacks it. */
   readonly problems?: readonly string[];
 };
 
@@ -130,5 +130,5 @@ async function namedKeys(file: string): Promise<Result<Trust, "keys">> {
   if (problem !== undefined) return refused("keys", printProblem(problem));
   const signers = signersOf(found);
   if (signers.keys.length === 0) return refused("keys", `--trusted-keys ${quoted(file)} has no key`);
-  return accepted({ ...signers, mustBeSigned: true });
+  return accepted({ ...signers, mustBeSigned: true, problems: found.warnings.map(printProblem) });
 }

@@ -41,11 +41,11 @@ export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
   ],
   replace_doesnt_match_index: [
     "the destination does not have the image that was to be replaced",
-    "another upload came first: look at its image, then try again",
+    "another upload came first: look at its image, and decide whether yours should still replace it",
   ],
   older_than_present: [
     "another upload to this destination was signed later, and stays",
-    "upload again if yours should replace it; if there was no other upload just now, a clock is wrong",
+    "look at that upload, and decide whether yours should replace it; if there was no other upload just now, a clock is wrong",
   ],
   timestamp_in_future: [
     "the signature is dated in the future by the clock of the server",
@@ -85,7 +85,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
   not_running: ["the server is starting or stopping", "try again in a few seconds", "yes"],
   superseded_by_newer: [
     "a newer image was uploaded to this destination meanwhile",
-    "upload again if yours should replace it",
+    "look at that upload, and decide whether yours should replace it",
   ],
   images_of_other_levels: [
     "the server keeps images at this place from before its `num-levels` was changed",

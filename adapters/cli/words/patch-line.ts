@@ -105,7 +105,7 @@ export function decidePatch(
     .toSorted((a, b) => a.at - b.at);
   const changes: Change[] = [];
   for (const { name, text } of written) {
-    const change = parseChange(name, byteStringOfText(text));
+    const change = parseChange(name, byteStringOfText(text), "--");
     if (!change.ok) return refused("usage", `--${name} ${quoted(text)}: ${change.detail}`);
     changes.push(change.value);
   }
@@ -132,14 +132,17 @@ export function decidePatch(
   });
 }
 
-/** @param name  of an option, without its dashes */
-function parseChange(name: string, text: ByteString): Result<Change, "usage"> {
+/**
+ * @param name    of an option, without its dashes
+ * @param dashes  before the name in advice: a line of a file has none
+ */
+function parseChange(name: string, text: ByteString, dashes: "--" | ""): Result<Change, "usage"> {
   switch (name) {
     case "put": {
       const at = text.lastIndexOf(":/");
       const path = at < 1 ? null : parseFileBytes(part(text, at + 1));
       return path === null
-        ? wrong("write it as in --put ./file:/path/of/file")
+        ? wrong(`write it as in ${dashes}put ./file:/path/of/file`)
         : accepted({ kind: name, local: part(text, 0, at), path });
     }
     case "rename":
@@ -148,14 +151,14 @@ function parseChange(name: string, text: ByteString): Result<Change, "usage"> {
       const from = parseFileBytes(part(text, 0, Math.max(0, at)));
       const to = parseFileBytes(part(text, at + 1));
       return at < 0 || from === null || to === null
-        ? wrong(`write it as in --${name} /old:/new`)
+        ? wrong(`write it as in ${dashes}${name} /old:/new`)
         : accepted({ kind: name, from, to });
     }
     case "remove":
     case "set-exec":
     case "clear-exec": {
       const path = parseFileBytes(text);
-      if (path === null) return wrong(`write it as in --${name} /path/of/file`);
+      if (path === null) return wrong(`write it as in ${dashes}${name} /path/of/file`);
       return accepted(
         name === "remove"
           ? { kind: name, path }
@@ -185,7 +188,7 @@ export function parseChanges(text: ByteString): Result<readonly Change[], "usage
     if (line.trim() === "" || line.startsWith("#")) continue;
     const [word = ""] = WORD.exec(line) ?? [];
     const argument = line.slice(word.length).replace(BLANKS_IN_FRONT, "") as ByteString;
-    const change = parseChange(word.toLowerCase(), argument);
+    const change = parseChange(word.toLowerCase(), argument, "");
     if (!change.ok) {
       const note = /[ \t\xa0]#/.test(line) ? "; put a note on a line of its own" : "";
       return wrong(`line ${at + 1}: ${quoted(textOfPath(line))}: ${change.detail}${note}`);
