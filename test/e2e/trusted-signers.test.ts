@@ -210,3 +210,12 @@ describe.runIf(canMount)("a mount", () => {
     expect([there("three"), await mounts.later("end", "m")]).toMatchObject(["three", { status: 0 }]);
   }, 60_000);
 });
+
+test.each(["ls", "history", PUT])(
+  "%s refuses a key that is joined to another line of --trusted-keys, with that cause",
+  async (command) => {
+    const keys = plant(rig.path("joined"), { keys: rig.publicKey.trim() + other.publicLine });
+    const ended = await run(command, "--trusted-keys", `${keys}/keys`);
+    expect(ended.stderr).toMatch(/not_signed.*keys:1:\d+: a line end is missing/);
+  },
+);

@@ -1,6 +1,16 @@
 /** The readers for applications, in both languages, while a directory is replaced and removed under them. */
 import { spawn, spawnSync } from "node:child_process";
-import { mkdirSync, readdirSync, renameSync, rmSync } from "node:fs";
+import {
+  copyFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { expect, test } from "vitest";
@@ -265,4 +275,17 @@ test("the example for Python keeps its prices through a wrong file and a removal
   expect(ended).toMatchObject({ status: 0, stdout: "pagestyle [1]\n[1] [1] [1]\n[1] [3] [3]\n" });
   expect(ended.stderr.match(/\/current: this version was not loaded/g)).toHaveLength(1);
   expect(ended.stderr).toContain("JSONDecodeError");
+});
+
+test("a copy with the name that the manual gives works in a CommonJS project", () => {
+  const top = join(import.meta.dirname, "../..");
+  const [, name = ""] =
+    /reader\.js\) as `(.*)`/.exec(readFileSync(join(top, "docs/applications.md"), "utf8")) ?? [];
+  const cwd = mkdtempSync(join(tmpdir(), "ciruela-copy-"));
+  copyFileSync(join(top, "readers/ciruela-reader.js"), join(cwd, name));
+  writeFileSync(join(cwd, "package.json"), '{"type":"commonjs"}');
+  writeFileSync(join(cwd, "app.mjs"), `import { readVersion } from "./${name}"; readVersion(".", () => {});`);
+  const { status } = spawnSync(process.execPath, ["app.mjs"], { cwd });
+  rmSync(cwd, { recursive: true });
+  expect(status).toBe(0);
 });

@@ -31,9 +31,9 @@ export function refusalOf(base: Base, view: Pick<View, "note">): string | null {
   const { scope, image, signer, trust } = base;
   if (signer.trust === "trusted") return null;
   const { path } = scope;
+  tellProblems(trust, view);
   if (trust.mustBeSigned)
     return `${printable(path)}: not_signed: ${sentenceOf(READING_REASONS.not_signed)} (${signerSentence(image, signer)})`;
-  tellProblems(trust, view);
   const key = signer.key === null ? null : printPublicKey(signer.key);
   const message = `warning: ${strangerSentence(base)}. ${adviceOf(base)}`;
   view.note("untrusted_signer", message, { path, image, key, key_comment: signer.comment });

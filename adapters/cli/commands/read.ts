@@ -30,7 +30,7 @@ import { wordsOfReading } from "../output/unreachable.ts";
 import { createSourceStorage } from "./source-storage.ts";
 import { printable } from "../output/text.ts";
 import { presentSigner } from "./signer.ts";
-import { scopeOf, type Trust } from "./trust.ts";
+import { scopeOf, type Trust, withWrongLine } from "./trust.ts";
 
 /** `asksOthers`: false to read from the named servers only. */
 export type From = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> & {
@@ -75,7 +75,8 @@ type Failed = Extract<Reading, { ok: false }>;
 
 /** A script has to learn which key its file lacks. */
 export async function withSigner(reading: Failed, path: VPath, options: From, trust: Trust): Promise<Failed> {
-  return { ...reading, detail: (await presentSigner(scopeOf(options, path), trust)) ?? reading.detail };
+  const detail = (await presentSigner(scopeOf(options, path), trust)) ?? reading.detail;
+  return { ...reading, detail: withWrongLine(detail, trust) };
 }
 
 /** Why nothing was read; null when a question to the user took the time, so that it is worth another try. */

@@ -58,6 +58,12 @@ export function trustedKeysSentence({ problems: [first, ...more] = [] }: Trust):
   return first === undefined ? null : `warning: ${first}${rest}`;
 }
 
+/** Why a version is refused, with such a line. */
+export function withWrongLine(detail: string, trust: Trust): string {
+  const wrong = trustedKeysSentence(trust);
+  return wrong === null ? detail : `${detail}; ${wrong}`;
+}
+
 /** Keys whose signatures prove a time at a path, in any of the clusters: one signature is made for all of them. */
 export async function timeSignersOf(
   options: ClusterOptions,

@@ -8,7 +8,7 @@ import type { ReadOptions } from "../words/look-line.ts";
 import { quoted } from "../output/text.ts";
 import { survey } from "./read.ts";
 import { type Signer, signerOf, signerSentence } from "./signer.ts";
-import type { Trust } from "./trust.ts";
+import { type Trust, withWrongLine } from "./trust.ts";
 
 /** A signing: when, in milliseconds since 1970, and by which key. */
 export type Signed = Signer & { readonly timestamp: number };
@@ -62,7 +62,7 @@ export async function versionsAt(
   }
   const [newest] = versions;
   if (newest !== undefined && acceptedIn(versions, trust).length === 0)
-    return refused("not_signed", lackOf(newest));
+    return refused("not_signed", withWrongLine(lackOf(newest), trust));
   const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
   const telling = counted.filter((each) => each.versions !== null).length;
   return accepted({ ...found, versions, servers: counted.length, telling, silent });
