@@ -301,17 +301,19 @@ directories:
     expect(status).toBe(0);
     expect(stdout).toContain("/site: replaced versions that stay of each path: 3\n");
     expect(stdout).toContain(": starts, but: ");
-    const found = stderr.split("\n").flatMap((line) => line.split(`${file}:1:1: `)[1] ?? []);
+    const found = stderr
+      .split("\n")
+      .flatMap((line) => line.split(`${file}:`)[1]?.replace(/:\d+:/, ":") ?? []);
     const cannot = "cannot be started: ";
     const mend = ": install it, or name another program";
-    expect(found.filter((each) => !each.startsWith("directories names"))).toEqual([
-      `check "/no/such/program" ${cannot}there is no such file${mend}`,
-      `after "${good}/" ${cannot}its path has a slash after a file${mend}`,
-      `check "${rig.keyFile}" ${cannot}this user may not execute it${mend}`,
-      `after "${rig.path("server-9")}" ${cannot}it is a folder${mend}`,
-      `check "no-such-program" ${cannot}it is in no folder of PATH${mend}`,
-      `after "${loop}" ${cannot}it is a link to itself${mend}`,
-      `hook-directory "${rig.path("server-9/config/no-folder")}": there is no such folder: create it, or name another one`,
+    expect(found.filter((each) => !each.includes("directories names"))).toEqual([
+      `1: check "/no/such/program" ${cannot}there is no such file${mend}`,
+      `2: after "${good}/" ${cannot}its path has a slash after a file${mend}`,
+      `5: check "${rig.keyFile}" ${cannot}this user may not execute it${mend}`,
+      `5: after "${rig.path("server-9")}" ${cannot}it is a folder${mend}`,
+      `6: check "no-such-program" ${cannot}it is in no folder of PATH${mend}`,
+      `6: after "${loop}" ${cannot}it is a link to itself${mend}`,
+      `8: hook-directory "${rig.path("server-9/config/no-folder")}": there is no such folder: create it, or name another one`,
     ]);
   });
 

@@ -216,6 +216,6 @@ test.each(["ls", "history", PUT])(
   async (command) => {
     const keys = plant(rig.path("joined"), { keys: rig.publicKey.trim() + other.publicLine });
     const ended = await run(command, "--trusted-keys", `${keys}/keys`);
-    expect(ended.stderr).toMatch(/not_signed.*keys:1:\d+: a line end is missing/);
+    expect(ended.stderr).toMatch(/do not trust yet.*keys:1:\d+: a line end is missing/);
   },
 );

@@ -48,7 +48,7 @@ export async function history(command: HistoryCommand, tell: Teller): Promise<nu
     tellVersion(command, version, found.value, amounts, tell);
   }
   for (const other of found.value.versions.filter((each) => !versions.includes(each))) {
-    const message = `--trusted-keys leaves out ${other.isPresent ? "the present" : "a kept"} version: ${lackOf(other)}`;
+    const message = `--trusted-keys leaves out ${other.isPresent ? "the present" : "a kept"} version: ${lackOf(other, trust.value)}`;
     tell.note(
       `warning: ${message}`,
       jsonObject("warning", { reason: "not_signed", message, path, image: other.image }),
@@ -149,7 +149,7 @@ async function diff(
   if (older.value === undefined || newer.value === undefined)
     return fail({ code: "no_such_version", detail: "there is no version before it" });
   const [other] = [newer.value, older.value].filter((each) => acceptedIn([each], trust).length === 0);
-  if (other !== undefined) return fail({ code: "not_signed", detail: lackOf(other) });
+  if (other !== undefined) return fail({ code: "not_signed", detail: lackOf(other, trust) });
   const readings = [
     await readVersion(command, older.value),
     await readVersion(command, newer.value),

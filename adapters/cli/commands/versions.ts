@@ -62,7 +62,7 @@ export async function versionsAt(
   }
   const [newest] = versions;
   if (newest !== undefined && acceptedIn(versions, trust).length === 0)
-    return refused("not_signed", withWrongLine(lackOf(newest), trust));
+    return refused("not_signed", lackOf(newest, trust));
   const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
   const telling = counted.filter((each) => each.versions !== null).length;
   return accepted({ ...found, versions, servers: counted.length, telling, silent });
@@ -77,8 +77,8 @@ export function acceptedIn(
 }
 
 /** Why a version is not among those. */
-export function lackOf(version: ShownVersion): string {
-  return signerSentence(version.image, version);
+export function lackOf(version: ShownVersion, trust: Trust): string {
+  return withWrongLine(signerSentence(version.image, version), trust);
 }
 
 /** @param text  an image id, or its first digits */
