@@ -86,7 +86,9 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       throw error;
     });
     const { socket, server: key } = connected;
-    if (expected !== null && !known.withOthers(expected[1]).has(key)) {
+    const believed =
+      expected?.[0] === "named" ? known.withLater(expected[1]) : known.withOthers(expected?.[1] ?? []);
+    if (expected !== null && !believed.has(key)) {
       socket.destroy();
       if (next !== undefined) return connect(address, localAddress, turn + 1);
       tell({ kind: "other_cluster", host, key, expected: expected[0] });
@@ -148,11 +150,12 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       const cluster = known.withOthers(before);
       // A key of another cluster would make one of the two.
       const keys = (parseFingerprints(fingerprints) ?? []).filter(
-        (key) => cluster.has(key) || !known.has(key),
+        (key) => cluster.has(key) || !(known.has(key) || known.isReplaced(key)),
       );
       // Of a server that is believed. What it accepts no more is forgotten.
       const isBelieved = keys.some((key) => cluster.has(key) && met.has(key));
-      if (isBelieved && before.join() !== keys.join()) known.keep(host, keys, before);
+      const isSame = keys.length === before.length && keys.every((key) => before.includes(key));
+      if (isBelieved && !isSame) known.keep(host, keys, before);
     },
     async open(address, localAddress) {
       const isWanted = wantProof.has(address);

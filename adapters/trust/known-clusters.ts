@@ -1,8 +1,9 @@
 /**
- * Clusters that a client has met, in `known_clusters`: a line for each host with the keys that it accepts, the one that it was met
- * with first.
+ * Clusters that a client has met, in `known_clusters`: a line for each host with the keys that it accepts, in the order in
+ * which the client has learnt them. A key that a server has dropped for a later one is believed at no host any more, and a note keeps that.
  *
  *   node1.example.org:24783 SHA256:... SHA256:...
+ *   # replaced SHA256:OLD by SHA256:NEW
  *
  * Keys in one line belong to one cluster, so that all its hosts are known by any of them. People write lines, too: with several hosts,
  * in any form that a command line or ssh's known_hosts has, or without a port, which means every port. Any line of a host may fit.
@@ -31,6 +32,9 @@ export type KnownClusters = {
   has(key: KeyId): boolean;
   /** Those, and all others of their clusters. */
   withOthers(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
+  /** Those, and the keys that have come after them: a script that names a key follows a rotation, and never goes back. */
+  withLater(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
+  isReplaced(key: KeyId): boolean;
   /**
    * Keeps the keys of a host, in the place of those that it had `before`. Other hosts with one of these are of the same cluster, and
    * get the new ones, too: a client may meet them only after a rotation.
@@ -42,6 +46,7 @@ export type KnownClusters = {
 type Environment = Readonly<Record<string, string | undefined>>;
 
 const FINGERPRINT = /^SHA256:[A-Za-z0-9+/]{43}$/;
+const REPLACED = /^# replaced (SHA256:\S{43}) by (SHA256:\S{43})/;
 const LINES_MAX = 10_000;
 
 /** Fingerprints in a text, separated by blanks or commas; null if anything else is in it. */
@@ -63,6 +68,11 @@ export function readKnownClusters(file: string | null): KnownClusters {
   let { lines } = first;
   const own = new Map<string, readonly KeyId[]>(); // of this run, also where the file cannot be written
   const all = (): readonly (readonly KeyId[])[] => [...own.values(), ...lines.map(({ keys }) => keys)];
+  const notes: string[] = []; // the same
+  const replaced = (): readonly (readonly KeyId[])[] =>
+    [...notes, ...lines.map(({ text }) => text)].map(
+      (text) => (REPLACED.exec(text)?.slice(1) ?? []) as KeyId[],
+    );
   const linesOfHost = (host: string): readonly (readonly KeyId[])[] => {
     const [kept, wanted] = [own.get(host), parseHost(host)];
     return kept === undefined ? lines.filter((line) => isOf(line, wanted)).map(({ keys }) => keys) : [kept];
@@ -85,9 +95,25 @@ export function readKnownClusters(file: string | null): KnownClusters {
       }
       return found;
     },
-    keep(host, keys, before = []) {
+    withLater(keys) {
+      const found = new Set(keys);
+      for (const key of found)
+        for (const line of [...all(), ...replaced()])
+          if (line.includes(key)) for (const later of line.slice(line.indexOf(key))) found.add(later);
+      return found;
+    },
+    isReplaced: (key) => replaced().some(([old]) => old === key),
+    keep(host, accepted, before = []) {
+      const keys = [...new Set([...before.filter((key) => accepted.includes(key)), ...accepted])];
+      // A server that lacks a later key is only behind.
+      const [next] = keys;
+      const ended = next === undefined ? [] : before.slice(0, Math.max(0, before.indexOf(next)));
       const withNew = (known: readonly KeyId[]): readonly KeyId[] =>
-        known.some((key) => before.includes(key)) ? [...new Set([...keys, ...known])] : known;
+        known.some((key) => before.includes(key))
+          ? [...new Set([...known, ...keys])].filter((key) => !ended.includes(key))
+          : known;
+      const added = ended.map((key) => `# replaced ${key} by ${next}`);
+      notes.push(...added);
       for (const [other, known] of own) own.set(other, withNew(known));
       own.set(host, keys);
       if (file === null) return "there is no home directory";
@@ -99,6 +125,7 @@ export function readKnownClusters(file: string | null): KnownClusters {
         isOf(line, wanted) && (before.length === 0 || line.keys.some((key) => before.includes(key)));
       const stay = lines.filter((line) => !isOutdated(line) || isShared(line));
       const texts = stay.map((line) => withKeys(line, isOutdated(line) ? keys : withNew(line.keys)));
+      texts.push(...added.filter((note) => !texts.includes(note)));
       if (!stay.some(isOutdated)) texts.push([host, ...keys].join(" "));
       return write(file, texts.slice(-LINES_MAX));
     },

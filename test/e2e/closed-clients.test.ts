@@ -219,7 +219,7 @@ test("uploads go on while the key of the cluster is replaced, also by a client t
           .split("\n")
           .find((line) => line.startsWith(entry)) ?? ""
       ).split(" ");
-      return own.join() === keys.map(({ id }) => id).join();
+      return own.length === keys.length && keys.every(({ id }) => own.includes(id));
     });
   }
 }, 120_000);

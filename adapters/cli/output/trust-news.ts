@@ -28,7 +28,7 @@ export function trustLine(news: TrustNews, file: string | null): TrustLine {
     case "other_cluster": {
       const advice = {
         named: "--cluster names another one: check the host and the fingerprint",
-        known: `${known} has another one: ask the operator of the cluster whether its key was replaced; only then remove the line of ${name} from the file`,
+        known: `${known} has another one: ask the operator of the cluster which key is the present one; if it is this one, remove the line of ${name} from the file, and all lines with the same fingerprints`,
         met: "the cluster that names this server has another one: check peers.txt of its servers",
       }[news.expected];
       const message = `${name}: refused, because its cluster key is ${news.key}, and ${advice}`;

@@ -26,6 +26,8 @@ const one = clusterKeyOf(Buffer.alloc(32, 1));
 const two = clusterKeyOf(Buffer.alloc(32, 2));
 const other = clusterKeyOf(Buffer.alloc(32, 3));
 
+const REPLACED = `# replaced ${one.id} by ${two.id}\n`;
+
 const ends: (() => unknown)[] = [];
 let folder: string;
 beforeEach(() => {
@@ -158,9 +160,8 @@ test("a rotation breaks no client that has met a server meanwhile", async () => 
   const later = client({ hostOf: () => host });
   await later.open(after.address);
   later.dialler.acceptsKeys?.(after.address, two.id);
-  expect([later.news, knownText()]).toEqual([[], `${host} ${two.id}\n`]);
-  // A script that names the key of before: the file knows that both are of one cluster.
-  readKnownClusters(join(folder, "a", "known_clusters")).keep("node:2", [one.id, two.id]);
+  expect([later.news, knownText()]).toEqual([[], `${REPLACED}${host} ${two.id}\n`]);
+  // A script that names the key of before: the file knows which one has come after it.
   await client({ named: [one.id] }).open(after.address);
   // A server that is not believed teaches nothing, nor does text that is no fingerprint.
   later.dialler.acceptsKeys?.(after.address, other.id);
@@ -180,8 +181,27 @@ test("a rotation breaks no client that meets one server during it, and another o
   const last = at("node:1");
   await last.open(after.address);
   last.dialler.acceptsKeys?.(after.address, two.id);
-  expect(knownText()).toBe(`node:2 ${one.id} ${two.id}\nnode:1 ${two.id}\n`);
+  expect(knownText()).toBe(`node:2 ${two.id}\n${REPLACED}node:1 ${two.id}\n`);
   await at("node:2").open(after.address);
+});
+
+test("a removed key is believed nowhere, and no server brings it back; --cluster never goes back to it", async () => {
+  const [stolen, during, after] = [await serverWith(one), await serverWith(two, one), await serverWith(two)];
+  const at = (host: string, more: Partial<ClientTrust> = {}) => client({ hostOf: () => host, ...more });
+  async function meet(host: string, address: Address, ...keys: readonly ClusterKey[]): Promise<void> {
+    const { dialler, open } = at(host);
+    await open(address);
+    dialler.acceptsKeys?.(address, keys.map(({ id }) => id).join(" "));
+  }
+  for (const host of ["node:1", "node:2", "node:5"]) await meet(host, stolen.address, one);
+  await meet("node:1", during.address, two, one);
+  await expect(at("node:5", { named: [two.id] }).open(stolen.address)).rejects.toThrow(one.id);
+  await meet("node:5", stolen.address, one); // it is only behind, as far as the client knows
+  await meet("node:1", after.address, two);
+  await meet("node:2", during.address, two, one);
+  for (const more of [{}, { named: [two.id] }])
+    await expect(at("node:5", more).open(stolen.address)).rejects.toThrow(one.id);
+  await at("node:2", { named: [one.id] }).open(after.address);
 });
 
 test("a server of one cluster cannot claim the key of another one", async () => {
@@ -329,7 +349,7 @@ describe("known_clusters as people write it", () => {
     dialler.acceptsKeys?.(address, `${two.id} ${one.id}`);
     expect([news, knownText()]).toEqual([
       [],
-      `node:1 ${other.id}\nfar:1 ${other.id}\nnode:1 ${two.id} ${one.id}\n`,
+      `node:1 ${other.id}\nfar:1 ${other.id}\nnode:1 ${one.id} ${two.id}\n`,
     ]);
   });
 
@@ -339,7 +359,7 @@ describe("known_clusters as people write it", () => {
     const { dialler, open } = client({ known });
     await open(address);
     dialler.acceptsKeys?.(address, two.id);
-    expect(knownText()).toBe(`Node,far ${two.id} # office\n`);
+    expect(knownText()).toBe(`Node,far ${two.id} # office\n${REPLACED}`);
   });
 });
 
