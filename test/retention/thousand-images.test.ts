@@ -34,6 +34,12 @@ function removedBy(rig: Rig, seconds: number): readonly string[] {
   const removed: string[] = [];
   for (let second = 0; second < seconds; second++) {
     rig.wait(1_000);
+    // A disk that leaves the others without an answer is frozen.
+    for (const { request } of rig.pending.filter((each) => each.request.kind !== "remove"))
+      rig.done(
+        request.kind,
+        request.kind === "list_index_folders" ? { kind: "folders", folders: [] } : { kind: "done" },
+      );
     for (;;) {
       const next = rig.pending.find(({ request }) => request.kind === "remove");
       if (next?.request.kind !== "remove") break;

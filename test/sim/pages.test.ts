@@ -78,7 +78,7 @@ test("downloads, counts and directories are compared with what there is", () => 
   };
   const pages: Record<string, unknown> = {
     "/downloading/": { "/site/b": { image_id: "bbbb", committed: null, waits_for: [] } },
-    "/status/": { problems: [{ about: "clock", since: "2023-11-14T22:13:20Z" }] },
+    "/status/": { run: "one", problems: [{ about: "clock", since: "2023-11-14T22:13:20Z" }] },
     "/configs/": { site: {} },
     "/base-dirs/": { "/site": { num_subdirs: 1 } },
     "/list-dir/site": { a: { image: "aaaa", signatures: [{ timestamp: "2023-11-14T22:13:20Z" }] } },
