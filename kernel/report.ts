@@ -110,6 +110,8 @@ export type Missing = ServerName & {
   readonly refusal: string | null;
   /** What its own page says that may keep the image away. */
   readonly problems: readonly Problem[];
+  /** Its page was not read, so nothing is known of its problems. */
+  readonly isUnread?: true;
   /** Of one that does not answer: since when, by the others. */
   readonly silence: Silence | null;
   /** Of what is new to it, the part that it has, from 0 to 1; absent if that is not known. */

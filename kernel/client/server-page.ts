@@ -145,6 +145,11 @@ export function isObstacle({ about }: Problem): boolean {
   return /^(?:download|upload-keys of|num-levels of|directory|space in|clocks of) /.test(about);
 }
 
+/** The server will miss the next version, also where it has the newest one. */
+export function isCutOff({ about }: Problem): boolean {
+  return about === "network";
+}
+
 /** 0: it is about something else. */
 function weightOf(about: string, path: VPath | null): number {
   const place = OF_PATH.exec(about)?.[1];

@@ -55,7 +55,7 @@ import {
   type UploadJob,
 } from "./uploader/state.ts";
 import { sumsRead } from "./uploader/sums.ts";
-import { judge, progressOf } from "./uploader/verdict.ts";
+import { judge, progressOf, tellEnd } from "./uploader/verdict.ts";
 import { type About, decodeFrame } from "../wire/frame.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../wire/limits.ts";
 import { takeWaiting } from "../operations.ts";
@@ -187,6 +187,7 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     receivedAt: null,
     startedAt: now.mono,
     finished: null,
+    untoldSince: null,
   };
 }
 
@@ -296,6 +297,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
   if (state.transfers.some((transfer) => transfer.signed === null)) return dialAhead(state, now, out);
   for (const cluster of state.clusters) lookAround(state, cluster, now, out);
   for (const transfer of state.transfers) {
+    tellEnd(state, transfer, now, out);
     if (transfer.finished !== null) continue;
     connect(state, transfer, now, out);
     announce(state, transfer, now, out);
@@ -303,7 +305,8 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
     confirm(state, transfer, now, out);
     judge(state, transfer, now, out);
   }
-  if (state.transfers.every((transfer) => transfer.finished !== null)) end(state, out);
+  if (state.transfers.every(({ finished, untoldSince }) => finished !== null && untoldSince === null))
+    end(state, out);
 }
 
 /** While the source is read and signed, servers are dialled, until one cannot be reached. */

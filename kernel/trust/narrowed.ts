@@ -21,10 +21,13 @@ const rows: Narrow = (value, isShown) =>
   listOf(value).filter((row) =>
     ofPath(isShown, Array.isArray(row) ? row[0] : isPage(row) ? row["path"] : row),
   );
+/** Problems of the way between servers keep every directory away, and name none. */
+const OF_THE_WAY = /^(?:network$|key of |connections of )/;
 const problems: Narrow = (value, isShown) =>
   listOf(value).filter((row) => {
-    const key = isPage(row) ? directoryOfProblem(String(row["about"])) : null;
-    return key !== null && isShown(key);
+    const about = isPage(row) ? String(row["about"]) : "";
+    const key = directoryOfProblem(about);
+    return key === null ? OF_THE_WAY.test(about) : isShown(key);
   });
 
 /** What clients look at. */

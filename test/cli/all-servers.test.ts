@@ -1,6 +1,6 @@
 /** `--confirm all` counts servers that others list and have never heard; and what is told of servers that lack the image. */
 import { expect, test } from "vitest";
-import type { Address, ConnId } from "../../kernel/ids.ts";
+import type { Address, ConnId, MachineId } from "../../kernel/ids.ts";
 import type { Report } from "../../kernel/report.ts";
 import { succeeded } from "../../kernel/client/uploader.ts";
 import { ADDRESSES, Bench } from "./bench.ts";
@@ -158,4 +158,36 @@ test.each([
     { host: SECOND, aheadMs: -600_000, wrong },
   ]);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false });
+});
+
+test.each([
+  ["refuses connections", 0],
+  ["swallows them", 2_000],
+])("an upload that fails at once says of a dead server that %s since when it is silent", (_, ms) => {
+  const bench = new Bench(["a"]);
+  const since = "2023-11-14T22:10:00.000Z";
+  const usual = bench.around;
+  bench.around = (address, path) =>
+    address === THIRD
+      ? null
+      : path === "/status/"
+        ? listing([{ ...NEVER_HEARD, since }])
+        : usual(address, path);
+  if (ms > 0) bench.far.add(THIRD);
+  const hosts = new Map([[idOf(3) as MachineId, THIRD]]);
+  const asked = bench.asked.slice(0, 2);
+  for (const { conn, id } of asked) {
+    const response = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
+    bench.say(conn, { kind: "response", id, response });
+  }
+  bench.deaf = true;
+  for (const conn of bench.dialled.slice(2)) bench.feed({ kind: "conn_closed", conn, why: "refused" });
+  for (const [at, { conn }] of asked.entries()) bench.receipt(conn, at + 1, "check_refused");
+  for (const { conn } of asked) bench.feed({ kind: "conn_closed", conn, why: "refused" });
+  expect(bench.stopped).toBe(ms === 0);
+  bench.wait(ms);
+  expect(finished(bench)).toMatchObject({ ok: false, why: "rejected", elapsedMs: 0 });
+  expect(finished(bench)?.missing).toContainEqual(
+    expect.objectContaining({ address: THIRD, silence: expect.objectContaining({ since }) }),
+  );
 });

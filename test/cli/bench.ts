@@ -170,6 +170,7 @@ export class Bench {
         return null;
       }
       case "http_get": {
+        if (this.far.has(effect.address)) return null;
         if (effect.path in AROUND) {
           const page = this.around(effect.address, effect.path);
           const body = page === null ? null : new Uint8Array(Buffer.from(JSON.stringify(page)));

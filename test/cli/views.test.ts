@@ -261,6 +261,7 @@ test("progress says how much of what is new the servers have, once that is known
 });
 
 test.each([
+  [0, "it has 0% of what is new"],
   [0.999, "it has 99% of what is new, and fetches the rest"],
   [1, "it has all that is new, and has not confirmed the image yet"],
 ])("a server with a share of %d lacks the image", (share, why) => {
@@ -268,6 +269,20 @@ test.each([
   expect(linesOf([SCANNED, late]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${why}`);
   const { uploads } = objectsOf([SCANNED, late]).at(-1) as { readonly uploads: readonly object[] };
   expect(uploads).toMatchObject([{ missing: [{ percent: Math.floor(100 * share) }] }]);
+});
+
+const keyOf = (number: number) => ({ about: `key of 10.0.0.${number}:1`, what: "another key" });
+
+test.each([
+  [{ isUnread: true }, "it has not confirmed the image; `ciruela status` may say why"],
+  [{}, "it has not confirmed the image, and reports no problem"],
+  [
+    { share: 0.5, problems: [1, 2, 4].map(keyOf) },
+    "key of 10.0.0.1:1: another key; and 2 more; it has 50% of what is new",
+  ],
+])("of a server that lacks the image no more is said than is known, and a cause first: %j", (known, why) => {
+  const late = { ...finished(false), missing: [{ ...LACKING, ...known }] } as Report;
+  expect(linesOf([SCANNED, late]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${why}`);
 });
 
 test.each([

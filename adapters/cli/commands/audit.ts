@@ -15,6 +15,7 @@ import { contactWords } from "../../../kernel/contact.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { entryOf } from "../../../kernel/index/view.ts";
 import type { Reading } from "../../../kernel/client/reader.ts";
+import { isCutOff } from "../../../kernel/client/server-page.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import type { Surveyed } from "../../../kernel/client/survey.ts";
 import { errnoOf } from "../../config/text-file.ts";
@@ -209,7 +210,7 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, t
   const detail = finding !== null && "detail" in finding ? finding.detail : standing;
   const image = reading.ok ? reading.index.image : null;
   const said = reading.ok ? `  ${originSentence("sent", reading.index.image, reading.origin)}` : "";
-  const reasons = finding === null ? [] : problems; // a server that does not answer says none
+  const reasons = finding === null ? problems.filter(isCutOff) : problems; // a server that does not answer says none
   const isSilent = finding?.kind === "silent";
   const unknown = contactWords(server.answered ? "slow" : "unreachable", address);
   const silence = isSilent && server.answered ? unknown : (silenceSentence(server) ?? unknown);

@@ -8,6 +8,7 @@ import { contactWords } from "../../../kernel/contact.ts";
 import { entryOf } from "../../../kernel/index/view.ts";
 import { IMAGE_NAME_BYTES_MAX } from "../../../kernel/catalog/image-name.ts";
 import type { Reading, ReadingCode } from "../../../kernel/client/reader.ts";
+import { isCutOff } from "../../../kernel/client/server-page.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { Hold, Surveyed } from "../../../kernel/client/survey.ts";
 import { errnoOf } from "../../config/text-file.ts";
@@ -198,7 +199,9 @@ function tellServer(server: Surveyed, newest: ReadonlyMap<string, string>, tell:
   for (const { path, image, since, state, hold } of holdings) {
     const lacks = state !== "complete" || since < (newest.get(path) ?? "");
     // The command `after` may have failed for the version that is there.
-    const told = lacks ? problems : problems.filter(({ about }) => about === `hooks of ${path}`);
+    const told = lacks
+      ? problems
+      : problems.filter((each) => each.about === `hooks of ${path}` || isCutOff(each));
     const signed = since === "" ? "not signed" : `signed ${printable(since)}`;
     tellOne(`${name}  ${printable(path)}  ${image}  ${state}  ${signed}${holdSentence(hold)}${whyOf(told)}`, {
       path,

@@ -31,13 +31,14 @@ export function missingSentence(server: Missing, isRefused = false): string {
   ].filter((each) => each !== "");
   if (isRefused && refusal === null)
     why.unshift("no server has taken the upload, so none passes it on to this one");
-  else if (share !== undefined && refusal === null)
-    why.unshift(
-      share < 1
-        ? `it has ${percentOf(share)}% of what is new, and fetches the rest`
-        : "it has all that is new, and has not confirmed the image yet",
-    );
-  const all = why.length === 0 ? "it has not confirmed the image, and reports no problem" : why.join("; ");
+  else if (share === 1 && refusal === null)
+    why.unshift("it has all that is new, and has not confirmed the image yet");
+  else if (share !== undefined && refusal === null) {
+    const isFetching = share > 0 && why.length === 0;
+    why.push(`it has ${percentOf(share)}% of what is new${isFetching ? ", and fetches the rest" : ""}`);
+  }
+  const unknown = server.isUnread === true ? "; `ciruela status` may say why" : ", and reports no problem";
+  const all = why.length === 0 ? `it has not confirmed the image${unknown}` : why.join("; ");
   return `missing: ${nameOfServer(server)}: ${all}`;
 }
 
@@ -91,9 +92,14 @@ export function silenceObject({
   return isSilent ? { since: silence.since, listed_as: silence.name } : {};
 }
 
+/** One cause is a problem for each peer, or for each directory of a disk: the first one stands for the others. */
+const REPEATED = /^(?:key of|space in|disk of|frozen disk) /;
+
 export function problemsSentence(problems: readonly Problem[]): string {
-  const told = problems.slice(0, PROBLEMS_MAX).map(({ about, what }) => `${about}: ${what}`);
-  const more = problems.length > PROBLEMS_MAX ? [`and ${problems.length - PROBLEMS_MAX} more`] : [];
+  const kinds = problems.map(({ about }) => REPEATED.exec(about)?.[0] ?? about);
+  const shown = problems.filter((_, at) => kinds.indexOf(kinds[at] ?? "") === at).slice(0, PROBLEMS_MAX);
+  const told = shown.map(({ about, what }) => `${about}: ${what}`);
+  const more = problems.length > shown.length ? [`and ${problems.length - shown.length} more`] : [];
   return printable([...told, ...more].join("; "));
 }
 

@@ -8,7 +8,7 @@ import { type Address, joinVPath, keyOf, parseImageId, type VPath } from "../../
 import { isPage, type Page, textIn } from "../../page.ts";
 import { parseRfc3339, rfc3339 } from "../../rfc3339.ts";
 import { unmetServers } from "../../shared-name.ts";
-import { hindrances, type Silence } from "../server-page.ts";
+import { hindrances, isCutOff, type Silence } from "../server-page.ts";
 import { versionOf } from "../../catalog/version.ts";
 import type { Heard, Holding, Server, Surveyed, SurveyState } from "./state.ts";
 
@@ -132,9 +132,13 @@ function silenceOf(state: SurveyState, server: Server): Silence | null {
   const [unheard] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
   const before = heardOf(state, server);
   const answered = server.phase === "done";
-  const causes = (unheard?.by ?? []).map((each) => ({ each, cause: causeAt(each, server, before) }));
-  // A server that has no reason of its own speaks first.
-  const { each: by = null, cause = null } = causes.find((one) => one.cause === null) ?? causes[0] ?? {};
+  const missers = unheard?.by ?? [];
+  // A datagram that is dropped for its key has passed the firewall. Next speaks a server that has no reason of its own.
+  const ofKey = missers.find((each) => keyWords(each, server) !== null);
+  const by = ofKey ?? missers.find((each) => !isDeaf(each, server, before)) ?? missers[0] ?? null;
+  const ofDeaf = answered && by !== null && isDeaf(by, server, before);
+  const cause =
+    ofKey !== undefined ? keyWords(ofKey, server) : ofDeaf ? wordsOfDeaf(nameOf(by), by.address) : null;
   if (answered ? by === null : unheard === undefined && before === undefined) return null;
   const times = [unheard?.since ?? "", before?.lastHeard ?? ""];
   const since = times.reduce((a, b) => (a > b ? a : b));
@@ -150,24 +154,36 @@ function silenceOf(state: SurveyState, server: Server): Silence | null {
           ? "udp_only"
           : "unreachable",
     by: answered && by !== null ? nameOf(by) : null,
-    ...(answered && cause !== null ? { cause } : {}),
+    ...(cause === null ? {} : { cause }),
     isGone:
       since < rfc3339(dayAgo) &&
       Math.min(unheard?.from ?? state.wall, parseRfc3339(since) ?? state.wall) < dayAgo,
   };
 }
 
-/** Why `by` does not hear a server, as far as its own page tells. */
-function causeAt(by: Server, { names }: Server, heard: Heard | undefined): string | null {
-  const problems = by.page?.problems ?? [];
-  const ofKey = problems.find(
+/** What one of two servers says of the cluster key of the other; null where neither does. */
+function keyWords(one: Server, other: Server): string | null {
+  return saidOfKey(one, other) ?? saidOfKey(other, one);
+}
+
+function saidOfKey(by: Server, { names }: Server): string | null {
+  const found = by.page?.problems.find(
     ({ about }) => about.startsWith(KEY_OF) && names.has(about.slice(KEY_OF.length)),
   );
-  if (ofKey !== undefined) return `${nameOf(by)} says: ${ofKey.what}`;
-  const isDeaf = by.page?.knowsNone === true || problems.some(({ about }) => about === "network");
-  return isDeaf && (heard?.hearers ?? 0) > 0 ? wordsOfDeaf(nameOf(by), by.address) : null;
+  return found === undefined ? null : `${nameOf(by)} says: ${found.what}`;
 }
 const KEY_OF = "key of ";
+
+/** Whether `by` is itself the reason why it does not hear a server: others hear that one, or `by` alone misses several. */
+function isDeaf(by: Server, server: Server, heard: Heard | undefined): boolean {
+  if (!hearsNone(by)) return false;
+  const missesSeveral = by.page?.problems.some(isCutOff) === true && (by.page.silent?.length ?? 0) > 1;
+  return (heard?.hearers ?? 0) > 0 || (missesSeveral && !hearsNone(server));
+}
+
+function hearsNone({ page }: Server): boolean {
+  return page !== null && (page.knowsNone || page.problems.some(isCutOff));
+}
 
 function nameOf({ page, address }: Server): string {
   return page?.hostname ?? address;
@@ -175,7 +191,11 @@ function nameOf({ page, address }: Server): string {
 
 function isMostlyHeard(state: SurveyState, server: Server): boolean {
   const [unheard] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
-  return (heardOf(state, server)?.hearers ?? 0) >= (unheard?.by.length ?? 0);
+  const heard = heardOf(state, server);
+  // The row of a server with the problem `network` says that itself.
+  const isExcused = (by: Server): boolean =>
+    by.page?.problems.some(isCutOff) === true && isDeaf(by, server, heard);
+  return (heard?.hearers ?? 0) >= (unheard?.by ?? []).filter((by) => !isExcused(by)).length;
 }
 
 function holdingsOf({ config }: SurveyState, { listings, downloading }: Server): readonly Holding[] {

@@ -22,6 +22,8 @@ const AGAIN_MS_MAX = 30_000;
 const CURIOUS_MS = 2_000;
 /** So long a server that has taken an upload alone may hold up its end, until it has said which others it does not hear. */
 const ALONE_MS = 1_000;
+/** So long the report of a failure waits for the first survey. */
+const FAILED_MS = 2_000;
 /** So often it is tried to read the pages of servers that hold the image; a proxy may keep them back. */
 const LOOKS_MIN = 3;
 
@@ -30,13 +32,17 @@ export function createAround(now: Now): Around {
 }
 
 export function lookAround(state: UploaderState, cluster: Cluster, now: Now, out: Effect[]): void {
-  const { around, job } = cluster;
+  const { around } = cluster;
   if (around.survey !== null) {
     if (now.mono >= wakeAt(around.survey)) feed(state, cluster, { kind: "wake" }, now, out);
     return;
   }
   const isWanted = state.transfers.some((each) => each.cluster === cluster && isCurious(state, each, now));
-  if (!isWanted || now.mono < around.nextAt) return;
+  if (isWanted && now.mono >= around.nextAt) begin(state, cluster, now, out);
+}
+
+function begin(state: UploaderState, cluster: Cluster, now: Now, out: Effect[]): void {
+  const { around, job } = cluster;
   const config = { path: null, entryPoints: job.entryPoints, deadlineMs: LOOK_MS, holdings: false };
   around.survey = createSurvey(config, now);
   feed(state, cluster, { kind: "wake" }, now, out);
@@ -63,6 +69,22 @@ export function mayNameOthers(state: UploaderState, transfer: Transfer, now: Now
   transfer.receivedAt ??= now.mono;
   if (now.mono - transfer.receivedAt < ALONE_MS) return true;
   if (cluster.around.survey !== null) note(state, cluster, cluster.around.survey);
+  return false;
+}
+
+/** An upload has failed before any survey has ended: one is made now, and may still say why servers lack the image. */
+export function maySayWhy(
+  state: UploaderState,
+  { cluster }: Transfer,
+  waitedMs: number,
+  now: Now,
+  out: Effect[],
+): boolean {
+  const { around } = cluster;
+  if (around.looks === 0 && around.survey === null) begin(state, cluster, now, out);
+  if (around.looks > 0 || around.survey === null) return false;
+  if (waitedMs < FAILED_MS) return true;
+  note(state, cluster, around.survey);
   return false;
 }
 

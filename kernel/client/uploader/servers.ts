@@ -38,7 +38,8 @@ export function missingOf(transfer: Transfer): readonly Missing[] {
   const add = (name: ServerName, seen: Surveyed | null, refusal: string | null): void => {
     const { problems = [], silence = null, isCopy = false } = seen ?? {};
     const key = (isCopy ? null : name.machine) ?? name.address ?? name.hostname ?? "";
-    if (!out.has(key)) out.set(key, { ...name, refusal, problems, silence });
+    const unread = seen?.answered === true ? {} : ({ isUnread: true } as const);
+    if (!out.has(key)) out.set(key, { ...name, refusal, problems, silence, ...unread });
   };
   const byMachine = cluster.around.seen.get(job.path)?.byMachine;
   for (const machine of discovered.keys()) {

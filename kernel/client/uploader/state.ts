@@ -220,6 +220,8 @@ export type Transfer = {
   receivedAt: MonoMs | null;
   startedAt: MonoMs;
   finished: { readonly ok: boolean; readonly why: Why } | null;
+  /** When it has finished, as long as that is not reported. */
+  untoldSince: MonoMs | null;
 };
 
 export type Tag = { readonly kind: "upload" | "confirm"; readonly at: number; readonly conn: ConnId };

@@ -4,7 +4,7 @@ import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
 import type { EarlyRule, Progress, Why } from "../../report.ts";
 import { plainName } from "../told-name.ts";
-import { mayNameOthers } from "./around.ts";
+import { mayNameOthers, maySayWhy } from "./around.ts";
 import { reportBehind } from "./behind.ts";
 import { isConfirmed, isLost, isSettled } from "./confirm.ts";
 import { bytesPerSecond, remainingMs } from "./meter.ts";
@@ -28,16 +28,27 @@ export function judge(state: UploaderState, transfer: Transfer, now: Now, out: E
   const isReceivedByAll = why === "received" && !isLost(transfer);
   const ok = isReceivedByAll && transfer.troubled.size === 0;
   transfer.finished = { ok, why: ok || why !== "received" ? why : isReceivedByAll ? "hook" : "rejected" };
+  transfer.untoldSince = now.mono;
+  tellEnd(state, transfer, now, out);
+}
+
+/** The verdict stands. A failure is reported when it is known why servers lack the image that have not said so themselves. */
+export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
+  const { finished, untoldSince, accepted } = transfer;
+  if (finished === null || untoldSince === null) return;
+  const isEarly = !finished.ok && finished.why !== "deadline" && accepted.size > 0;
+  const isOpen = isEarly && missingOf(transfer).some(({ refusal }) => refusal === null);
+  if (isOpen && maySayWhy(state, transfer, now.mono - untoldSince, now, out)) return;
+  transfer.untoldSince = null;
   const subject = subjectOf(transfer);
   assert(subject !== null, "what is finished was scanned");
   if (transfer.done.size === 0) reportBehind(transfer, subject, out);
   report(out, {
     type: "finished",
-    ok,
-    why: transfer.finished.why,
+    ...finished,
     servers: [...transfer.done.values()],
     known: knownServers(transfer),
-    elapsedMs: now.mono - transfer.startedAt,
+    elapsedMs: untoldSince - transfer.startedAt,
     ...subject,
     ...progressOf(state, transfer),
   });

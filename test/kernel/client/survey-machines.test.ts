@@ -226,3 +226,30 @@ test("what a server says of itself is told where it may be why an image is not t
   const found = look({ [ONE]: server(1, [], status) })[0]?.problems.map(({ about }) => about);
   expect(found).toEqual(["download /site/current", "upload-keys of site", "clock", "space in /srv/site"]);
 });
+
+const saying = (number: number, silent: readonly string[], ...abouts: readonly string[]): Pages => {
+  const problems = abouts.map((about) => ({ about, what: "so" }));
+  const peers = { silent: silent.map((addr) => silentAt(addr)) };
+  return server(number, [], {
+    "/status/": { machine_id: idOf(number), hostname: `n${number}`, peers, problems },
+  });
+};
+
+test("a sound server is not blamed for a deaf one, also where no third one answers the user", () => {
+  const [deaf, sound] = look({ [ONE]: saying(1, [TWO, THREE], "network"), [TWO]: server(2) });
+  expect(deaf?.problems).toMatchObject([{ about: "network" }]);
+  expect(sound).toMatchObject({
+    isHeard: true,
+    silence: { cause: expect.stringMatching(/^n1 hears no other/) },
+  });
+});
+
+test.each<readonly [string, readonly string[], Pages, string]>([
+  ["only one of the others says it", [`key of ${THREE}`], server(3), "n2 says: so"],
+  ["only that server says it", [], saying(3, [], `key of ${ONE}`), "n3 says: so"],
+  ["that server does not answer the user", [`key of ${THREE}`], {}, "n2 says: so"],
+])("another cluster key is the cause, and no port, where %s", (_, abouts, three, cause) => {
+  const one = { ...saying(1, [THREE]), "/peers/": heardAt(2, TWO) };
+  const found = look({ [ONE]: one, [TWO]: saying(2, [THREE], ...abouts), [THREE]: three });
+  expect(found.find(({ address }) => address === THREE)?.silence?.cause).toBe(cause);
+});

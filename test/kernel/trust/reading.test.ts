@@ -126,6 +126,9 @@ test("a page of all directories becomes one of those that a user may read", () =
   problem(node, "download /site/a", "its disk is full");
   problem(node, "upload-keys of secret", "none");
   problem(node, "configuration", "configs/secret.yaml is wrong");
+  problem(node, "space in /srv/secret", "make room");
+  problem(node, "key of 10.0.0.9:1", "it differs");
+  problem(node, "network", "none is heard");
   const page = (proof: Proof, target: string) => {
     const shown = pageFor(node, proof, target);
     return shown === null ? null : statusPage(node, shown);
@@ -133,7 +136,11 @@ test("a page of all directories becomes one of those that a user may read", () =
   expect(pageFor(node, by(TEAM), "/status/")).toBe("/status/?only=site");
   expect(page(by(TEAM), "/status/")).toMatchObject({
     hostname: "n0",
-    problems: [{ about: "download /site/a", what: "its disk is full" }],
+    problems: [
+      { about: "download /site/a", what: "its disk is full" },
+      { about: "key of 10.0.0.9:1" },
+      { about: "network" },
+    ],
   });
   const wide = pageFor(node, by(READER, TEAM), "/configs/") ?? "";
   expect(Object.keys(statusPage(node, wide) ?? {})).toEqual(["secret", "site"]);
