@@ -26,11 +26,20 @@ groups:
       - record: job:ciruela_absent_servers:count
         expr: count by (job) (up{job="ciruela"} == 0 or instance:ciruela_cut_off:bool)
 
-      # Servers with a problem that stops their downloads.
+      # 1 while servers drop datagrams for their cluster key, unless all servers that are missed have an alert for their absence.
+      - record: job:ciruela_keys_differ:bool
+        expr: >-
+          group by (job) (ciruela_problems{kind="key"} > 0)
+          unless on (job) (
+            max by (job) (ciruela_silent_peers unless on (job, instance) instance:ciruela_cut_off:bool)
+            <= on (job) job:ciruela_absent_servers:count
+          )
+
+      # Servers with a problem that stops their downloads. A server with the wrong key has that problem for each other one.
       - record: instance:ciruela_hindered:bool
         expr: >-
           max by (job, instance)
-          (ciruela_problems{kind=~"space|disk|frozen_disk|network|connections"} > 0)
+          (ciruela_problems{kind=~"space|disk|frozen_disk|network|connections"} > 0 or ciruela_problems{kind="key"} > 1)
 
       - alert: CiruelaProblem
         # First the kinds of one server, then what may follow from those, then the kinds that many servers see of one cause.
@@ -41,7 +50,7 @@ groups:
           or (ciruela_problems{kind="download"} > 0
             unless on (job, instance) (instance:ciruela_hindered:bool or ciruela_stalled_downloads > 0))
           or count by (job, kind) (ciruela_problems{kind=~"connections|listing|machine_id|num_levels|hooks"} > 0)
-          or (count by (job, kind) (ciruela_problems{kind="key"} > 0) unless on (job) job:ciruela_absent_servers:count)
+          or (count by (job, kind) (ciruela_problems{kind="key"} > 0) and on (job) job:ciruela_keys_differ:bool)
         for: 10m
         labels:
           severity: warning
@@ -59,11 +68,22 @@ groups:
 
       - alert: CiruelaPeerSilent
         # More servers are missed than other alerts name: Prometheus does not read them, or only some servers miss them.
+        # A server that hears no other one still answers over TCP, so it explains no peer that is heard and does not answer.
         expr: >-
           max by (job) (
-            (ciruela_silent_peers > 0 or ciruela_problems{kind="peer"} > 0)
+            (
+              (
+                ciruela_silent_peers - on (job) group_left () (job:ciruela_keys_differ:bool or 0 * count by (job) (up))
+                unless on (job, instance) ciruela_problems{kind="key"} > 1
+              )
+              or ciruela_problems{kind="peer"}
+            ) unless on (job, instance) ciruela_problems{kind="network"} > 0
+          ) > on (job) (job:ciruela_absent_servers:count or 0 * count by (job) (up))
+          or max by (job) (
+            (ciruela_problems{kind="peer"} > on (job, instance) ciruela_silent_peers)
             unless on (job, instance) ciruela_problems{kind="network"} > 0
-          ) > on (job) (job:ciruela_absent_servers:count or 0 * count by (job) (ciruela_silent_peers))
+            unless on (job) (instance:ciruela_cut_off:bool and on (job, instance) ciruela_silent_peers == 0)
+          ) > on (job) count by (job) (up{job="ciruela"}) - sum by (job) (up{job="ciruela"})
         for: 10m
         labels:
           severity: warning

@@ -70,6 +70,19 @@ const missing = (server: number, own = 0): Figures => {
   return { "ciruela_silent_peers{}": counts, [problems("peer")]: counts };
 };
 const DOWN: Figures = { ...missing(4), "up{}": { 4: 0 } };
+const SILENT = "ciruela_silent_peers{}";
+const ODD_KEY: Figures = {
+  [SILENT]: { ...allBut(7, 1), 7: 9 },
+  [problems("key")]: { ...allBut(7, 1), 7: 9 },
+  [CHANGE]: { 7: 100 },
+};
+/** Its datagrams still reach the others. */
+const DOWN_AND_DEAF: Figures = {
+  ...DOWN,
+  [SILENT]: { ...allBut(4, 1), 7: 9 },
+  [problems("network")]: { 7: 1 },
+};
+const DEAF_ALERT = 'alertname="CiruelaProblem",instance="n7",kind="network"';
 const STUCK: Figures = { [problems("download")]: { 7: 1 }, [BEHIND]: { 7: 1 }, [CHANGE]: { 7: 100 } };
 const STALLED: Figures = { ...STUCK, "ciruela_stalled_downloads{}": { 7: 1 } };
 
@@ -117,6 +130,33 @@ const CAUSES: readonly (readonly [string, Figures, alerts: readonly string[], re
     "a server has another cluster key",
     { ...missing(7, 9), [problems("network")]: { 7: 1 }, [problems("key")]: allBut(0, 1) },
     [problemOf('instance="n7",kind="network"')],
+  ],
+  ["a server is left on the old key", ODD_KEY, [problemOf('kind="key"')]],
+  [
+    "only some servers have seen the old key",
+    { ...ODD_KEY, [problems("key")]: { 1: 1, 7: 2 } },
+    [problemOf('kind="key"')],
+  ],
+  [
+    "a server on the old key refuses Prometheus",
+    { ...ODD_KEY, "up{}": { 7: 0 } },
+    ['alertname="CiruelaServerDown",instance="n7"'],
+  ],
+  [
+    "a server is down, and another one on the old key",
+    { ...DOWN, ...ODD_KEY, [SILENT]: { ...allBut(7, 2), 7: 9 } },
+    [DOWN_ALERT, problemOf('kind="key"')],
+  ],
+  ["a server is down, and another one is deaf", DOWN_AND_DEAF, [DOWN_ALERT, DEAF_ALERT]],
+  [
+    "a server is down, another one is deaf, and a third one misses a peer over TCP",
+    { ...DOWN_AND_DEAF, [problems("peer")]: { ...allBut(4, 1), 3: 2 } },
+    [DOWN_ALERT, DEAF_ALERT, 'alertname="CiruelaPeerSilent"'],
+  ],
+  [
+    "TCP of a server is closed for the others",
+    { [problems("network")]: { 7: 1 }, [problems("peer")]: allBut(7, 1) },
+    [DEAF_ALERT],
   ],
   [
     "a disk is full",
