@@ -18,10 +18,10 @@ export function tellTrouble(node: NodeState, path: VPath): void {
 
 export function refusedSentence({ image, why }: Trouble): string {
   const words = why === undefined ? "" : `: ${why}`;
-  return `\`check\` has refused ${image.slice(0, 8)}${words}; when that is mended, \`ciruela release retry\` tries it again`;
+  return `\`check\` has refused ${image.slice(0, 8)}${words}; when the version is wrong, upload a corrected one; when the server is mended, \`ciruela release retry\` tries it again`;
 }
 
 function failedSentence({ image, why }: Trouble): string {
   const words = why === undefined ? "" : `: ${why}`;
-  return `\`after\` has failed for ${image.slice(0, 8)}${words}; when that is mended, \`ciruela release retry\` runs it again`;
+  return `\`after\` has failed for ${image.slice(0, 8)}${words}; when the version is wrong, upload a corrected one; when the server is mended, \`ciruela release retry\` runs it again`;
 }

@@ -6,7 +6,14 @@ import { recentOf } from "../../adapters/page/browser/recent.ts";
 import { spreadWords } from "../../adapters/page/browser/spread.ts";
 import { summaryOf } from "../../adapters/page/browser/summary.ts";
 import { troublesOf } from "../../adapters/page/browser/trouble.ts";
-import { fullTimeOf, holdWords, refusalWords, withLocalTimes } from "../../adapters/page/browser/words.ts";
+import {
+  fullTimeOf,
+  holdWords,
+  lostWords,
+  refusalWords,
+  withLocalTimes,
+} from "../../adapters/page/browser/words.ts";
+import { wordsOfDisk } from "../../kernel/storage/words.ts";
 
 const PATH = "/site/x";
 const overview = (more: object) => ({
@@ -165,6 +172,35 @@ test("a cause stands before what follows from it, and a server that hears no oth
   expect(rowsOf(cluster)).toEqual(["n2 network", "n4 no answer", "n1 space in /srv", "n1 download /site/x"]);
   const many = clusterOf(has("clock"), "silent", "silent", "silent", "silent");
   expect(rowsOf(many)).toEqual(["n2,n3,n4,n5 no answer", "n1 clock"]);
+});
+
+test("a server with another cluster key is one row, which names the key and no port", () => {
+  const others = clusterOf(has("key of 10.0.0.3:1"), has("key of 10.0.0.3:1", "clock"), "silent");
+  expect(rowsOf(others)).toEqual(["n3 key of 10.0.0.3:1", "n2 clock"]);
+  expect(troublesOf(others.servers)[0]).toMatchObject({ tone: "bad", what: "so" });
+  const keys = has(...[2, 3, 4, 5].map((number) => `key of 10.0.0.${number}:1`));
+  expect(rowsOf(clusterOf(keys, "silent", "silent", "silent", "silent"))).toEqual([
+    "n2,n3,n4,n5 key of 10.0.0.2:1",
+  ]);
+});
+
+test.each([
+  ["space in", "the image needs 9 MiB (no_space): make room"],
+  ["space in", wordsOfDisk({ code: "no_space", detail: "ENOSPC" })],
+  ["disk of", wordsOfDisk({ code: "read_only", detail: "" })],
+  ["frozen disk", "nothing has arrived for minutes: the disk of /a does not answer: thaw it"],
+])("one disk is one row `%s`, with the downloads that say: %s", (kind, what) => {
+  const { problems: own } = has(`${kind} /a`, `${kind} /b`, `${kind} /c`, "download /c/other");
+  const waiting = ["/a/x", "/b/y"].map((path) => ({ about: `download ${path}`, what }));
+  expect(troublesOf(clusterOf({ problems: [...own, ...waiting] }).servers)).toMatchObject([
+    { about: `${kind} /a, /b, /c`, what: "so; this holds up /a/x, /b/y" },
+    { about: "download /c/other" },
+  ]);
+});
+
+test("a server that refuses the token has answered", () => {
+  expect(lostWords("n1", "noon", 401)).toMatch(/^Your token has ended: n1 .* enter a valid token\.$/);
+  expect(lostWords("n1", "noon", 502)).toBe("n1 has not answered since noon (HTTP status 502).");
 });
 
 test("a problem of several servers lasts since the first one had it", () => {

@@ -13,6 +13,8 @@ import {
   fewNames,
   heardWords,
   holdWords,
+  lostWords,
+  NO_TOKEN,
   percent,
   refusalWords,
   shortImage,
@@ -45,11 +47,10 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
     fill(summary, summaryOf(cluster.servers, isLost));
     state.classList.toggle("lost", isLost);
     const of = cluster.self?.hostname ?? location.host;
-    const links = isLost ? linksTo(cluster.servers) : [];
-    const status = lostStatus === null ? "" : ` (HTTP status ${lostStatus})`;
+    const links = isLost && lostStatus !== NO_TOKEN ? linksTo(cluster.servers) : [];
     const sentences = isLost
       ? [
-          `${of} has not answered since ${zonedTimeOf(lostSince + aheadMs)}${status}.`,
+          lostWords(of, zonedTimeOf(lostSince + aheadMs), lostStatus),
           answeredAt === null ? "" : `The page shows its answer of ${timeOf(answeredAt + aheadMs)}.`,
           links.length === 0 ? "" : "Open another server: ",
         ]

@@ -4,7 +4,9 @@
  */
 import { contactWords } from "../../../kernel/contact.ts";
 import { isEcho } from "../../../kernel/echoes.ts";
+import type { Problem } from "./answers.ts";
 import type { Server } from "./server.ts";
+import { fewNames } from "./words.ts";
 
 export type Trouble = {
   readonly tone: "bad" | "warn";
@@ -28,19 +30,51 @@ export function troublesOf(servers: readonly Server[]): readonly Trouble[] {
     known.servers.push(server);
     if (trouble.since !== null) known.since = pick(known.since ?? trouble.since, trouble.since);
   }
+  const told = new Map(servers.flatMap(({ problems }) => problems.map(({ about, what }) => [about, what])));
+  const keysOfSilent = new Set(silent.map(({ address }) => `key of ${address}`));
   for (const server of silent) {
-    const what = contactWords(server.contact, server.address);
-    const key = silent.length > SILENT_ROWS_MAX ? what : server.address;
-    add(key, server, { tone: "bad", about: "no answer", what, since: server.heard }, Math.max);
+    // A server whose datagrams are dropped for their key runs, and its port is open.
+    const ofKey = told.get(`key of ${server.address}`);
+    const what = ofKey ?? contactWords(server.contact, server.address);
+    const about = ofKey === undefined ? "no answer" : `key of ${server.address}`;
+    const key = silent.length <= SILENT_ROWS_MAX ? server.address : ofKey === undefined ? what : "key";
+    add(key, server, { tone: "bad", about, what, since: server.heard }, Math.max);
   }
   for (const server of servers) {
-    for (const problem of server.problems) {
+    for (const problem of oneForEachDisk(server.problems)) {
+      if (keysOfSilent.has(problem.about)) continue;
       // Texts with other times or numbers are one problem.
       const key = `${problem.about}\0${problem.what.replace(/\d+/g, "0")}`;
       add(key, server, { tone: "warn", ...problem }, Math.min);
     }
   }
   return [...found.values()].toSorted((a, b) => rankOf(a) - rankOf(b));
+}
+
+/** Kinds that a server has for each directory of one disk, and how a download says that it waits for such a disk. */
+const OF_DISKS = [
+  ["space in ", /\(no_space\b/],
+  ["disk of ", /\(read_only\b/],
+  ["frozen disk ", /the disk of .* does not answer/],
+] as const;
+const DOWNLOAD = "download ";
+
+/** One row names the places, and the downloads that wait for them. The view of the server has each problem. */
+function oneForEachDisk(all: readonly Problem[]): readonly Problem[] {
+  return OF_DISKS.reduce((problems, [kind, waits]) => {
+    const places = problems.filter(({ about }) => about.startsWith(kind));
+    const [first] = places;
+    if (first === undefined) return problems;
+    const alike = places.filter(({ what }) => what === first.what);
+    const waiting = problems.filter(({ about, what }) => about.startsWith(DOWNLOAD) && waits.test(what));
+    const names = (some: readonly Problem[], before: string): string =>
+      fewNames(some.map(({ about }) => ({ name: about.slice(before.length) })));
+    const more = waiting.length === 0 ? "" : `; this holds up ${names(waiting, DOWNLOAD)}`;
+    const joined = { ...first, about: kind + names(alike, kind), what: first.what + more };
+    return problems.flatMap((each) =>
+      each === first ? [joined] : alike.includes(each) || waiting.includes(each) ? [] : [each],
+    );
+  }, all);
 }
 
 /** If the server of this page is cut off, that is why the others do not answer. */

@@ -91,3 +91,13 @@ export function holdWords(running: Pick<Running, "isChecked" | "waitsFor" | "ste
 export function percent(share: number): string {
   return `${Math.floor(share * 100)} %`;
 }
+
+/** The HTTP status for a token that opens nothing. Other servers have the same tokens. */
+export const NO_TOKEN = 401;
+
+/** @param status  of HTTP; null where nothing has answered */
+export function lostWords(server: string, since: string, status: number | null): string {
+  if (status === NO_TOKEN)
+    return `Your token has ended: ${server} has refused it since ${since}. Load the page again, and enter a valid token.`;
+  return `${server} has not answered since ${since}${status === null ? "" : ` (HTTP status ${status})`}.`;
+}

@@ -323,12 +323,12 @@ test.each([
   [
     "one without words, of an older release",
     { refused: { image: B, timestamp: WALL + 5 } },
-    "`check` has refused 00000000; when",
+    "`check` has refused 00000000; when the version is wrong, upload a corrected one",
   ],
   [
     "a failed command",
     { failed: { image: A, timestamp: WALL, why: "exit code 2" } },
-    "`after` has failed for 00000000: exit code 2",
+    "`after` has failed for 00000000: exit code 2; when the version is wrong, upload a corrected one",
   ],
 ])("after a restart the page still tells of %s", (_, mark, words) => {
   const rig = hooked({ check: HOOK, after: HOOK }, { ...NO_MARK, ...mark }, stateOf(A, WALL));
