@@ -28,7 +28,7 @@ import type { Asked, Heard, Server, Surveyed, SurveyConfig, SurveyState } from "
 
 export type { Hold } from "./arriving.ts";
 export { type ListedSigning, type ListedVersion, versionsIn } from "./survey/versions.ts";
-export type { Problem, Silence } from "./server-page.ts";
+export { isCutOff, type Problem, type Silence } from "./server-page.ts";
 export type { Holding, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
 
 /** Servers that are asked; a cluster is at most some thousands. */
