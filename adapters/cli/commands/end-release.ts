@@ -12,7 +12,7 @@ import type { View } from "../output/view.ts";
 import type { ClusterOptions } from "../words/cluster-options.ts";
 import { type Ended, upload } from "./upload.ts";
 
-const DEADLINE_MS = 10_000;
+const DEADLINE_MS = 30_000; // as long as an upload waits for all servers
 
 /**
  * The uploads that end the releases which are complete. They have no plan, so that all servers would take the version at once: none is
