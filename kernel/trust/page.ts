@@ -4,7 +4,7 @@ import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { isOwnPlace } from "../peers/silence.ts";
 import type { KeyId, SecurityMode } from "../security.ts";
-import { compareText } from "../text.ts";
+import { compareText, fromHex, toBase64 } from "../text.ts";
 import { shortId } from "./envelope.ts";
 import { namesOf } from "./names.ts";
 import { hasGoneBack } from "./problems.ts";
@@ -63,9 +63,13 @@ function serverOf({ trust, config }: NodeState, { address, name }: ListedAddress
     mode: trust.modes.get(address)?.mode ?? null,
     proved: proved !== undefined,
     uses: proved?.uses ?? null,
-    // Of a key that this server lacks only the beginning of the fingerprint is known, in hex.
-    accepts: ids.map((id) => known.get(id) ?? id),
+    accepts: ids.map((id) => known.get(id) ?? beginningOf(id)),
   };
+}
+
+/** Of a key that this server lacks it knows four bytes: they fix five characters of the fingerprint. */
+function beginningOf(id: string): string {
+  return `SHA256:${toBase64(fromHex(id)).slice(0, 5)}...`;
 }
 
 function idsOf(accepts: string): readonly string[] {
@@ -93,10 +97,13 @@ function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | 
   const unproved = without(({ address }) => trust.proved.has(address));
   if (unproved !== null) return `wait until these servers have proved a cluster key: ${unproved}`;
   if (second !== undefined) {
-    const lacking = without(({ address }) =>
-      idsOf(trust.proved.get(address)?.accepts ?? "").includes(second),
-    );
-    if (lacking !== null) return `add the second key to cluster.key of these servers: ${lacking}`;
+    for (const [at, key] of keys.entries()) {
+      const lacking = without(({ address }) =>
+        idsOf(trust.proved.get(address)?.accepts ?? "").includes(shortId(key)),
+      );
+      const which = ["the first key", "the second key"][at] ?? `the key ${key}`;
+      if (lacking !== null) return `add ${which} to cluster.key of these servers: ${lacking}`;
+    }
     const others = without(({ address }) => trust.proved.get(address)?.uses === keys[0]);
     if (others !== null) return `put the same key first in cluster.key of these servers: ${others}`;
     return "all servers have both keys and use the first one: if it is the old key, put the new one first everywhere; if it is the new key, remove the old one";

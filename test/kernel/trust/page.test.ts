@@ -34,7 +34,7 @@ test("the page names each listed server with its proof, its key and the keys tha
         mode: "mixed",
         proved: true,
         uses: K1,
-        accepts: [K1, expect.stringMatching(/^[0-9a-f]{8}$/)],
+        accepts: [K1, `${K2.slice(0, 12)}...`],
       },
     ],
     next_step: "wait until these servers have proved a cluster key: n1",
@@ -75,6 +75,15 @@ test("each step of a rotation says which servers it waits for, and when it is co
   expect(nextStep(rig)).toBe("these servers accept further keys: n2; give all servers the same cluster.key");
   peers[1].send({ keys: [K2] });
   expect(nextStep(rig)).toBeNull();
+});
+
+test("a server that has missed the first step of a rotation is told to add the key, not to put it first", () => {
+  const rig = serverIn("closed");
+  const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
+  for (const peer of peers) peer.prove();
+  rig.feed({ kind: "security_changed", security: securityOf("closed", K2, K1) });
+  peers[0].send({ keys: [K2, K1] });
+  expect(nextStep(rig)).toBe("add the first key to cluster.key of these servers: n2");
 });
 
 test.each(["mixed", "closed"] as const)(
