@@ -88,6 +88,7 @@ export type Effect =
 /** Why a reader that lives on does not give a block. */
 export type BlockCode =
   | "gone" // all servers have refused it
+  | "may_not_read" // the same, and one because of the user's keys
   | "forged" // no server gives it, and one has sent other bytes
   | "deadline"
   | "stopped";

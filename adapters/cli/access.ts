@@ -16,7 +16,7 @@ import { createClientDialler, type TrustNews } from "../trust/client-dialler.ts"
 import type { Dialler } from "../trust/dialler.ts";
 import { knownClustersFile, parseFingerprints, readKnownClusters } from "../trust/known-clusters.ts";
 import { quoted } from "./output/text.ts";
-import { noteRefusal } from "./output/unreachable.ts";
+import { noteRefusal, noteTry } from "./output/unreachable.ts";
 
 export type Access = {
   readonly dialler: Dialler;
@@ -118,6 +118,7 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
         for (const [address, host] of hosts) if (host === news.host) noteRefusal(address, news);
         options.tell(news, file);
       },
+      tried: noteTry,
       failed: (error) => failed(error),
     }),
   };

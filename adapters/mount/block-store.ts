@@ -39,12 +39,21 @@ const LOST_MS = 2_000;
 const MEMORY_BYTES = 32 * 1024 * 1024;
 const ERRNO: Readonly<Record<BlockCode, string>> = {
   gone: "ESTALE",
+  may_not_read: "EACCES",
   forged: "EIO",
   deadline: "ETIMEDOUT",
   stopped: "EIO",
 };
 
-export function createBlockStore(index: PackedIndex, cache: BlockCache | null, ask: Ask): BlockStore {
+/** How many of the servers that had the version know none of the user's keys now. */
+export type Refusing = () => "none" | "some" | "all";
+
+export function createBlockStore(
+  index: PackedIndex,
+  cache: BlockCache | null,
+  ask: Ask,
+  refusing: Refusing = () => "none",
+): BlockStore {
   /** The one that was read last is the last. */
   const memory = new Map<number, Uint8Array>();
   let memoryBytes = 0;
@@ -54,6 +63,22 @@ export function createBlockStore(index: PackedIndex, cache: BlockCache | null, a
   const ahead = createReadAhead(index.blockCount);
   let isClosed = false;
   let isLost = false;
+  let looking: NodeJS.Timeout | undefined;
+
+  function errorOf(code: BlockCode): ErrnoError {
+    return new ErrnoError(ERRNO[code === "deadline" && refusing() !== "none" ? "may_not_read" : code]);
+  }
+
+  /** No program waits for the deadline where all servers refuse the user. The blocks stay asked for: the key may be added again. */
+  function lookLater(): void {
+    looking ??= setTimeout(() => {
+      looking = undefined;
+      if (refusing() === "all")
+        for (const [block, waiters] of coming)
+          if (!onDisk.has(block)) for (const { failed } of waiters.splice(0)) failed(errorOf("may_not_read"));
+      if (coming.size > 0) lookLater();
+    }, LOST_MS).unref();
+  }
 
   function remember(block: number, bytes: Uint8Array): void {
     if (memory.has(block)) return;
@@ -83,7 +108,7 @@ export function createBlockStore(index: PackedIndex, cache: BlockCache | null, a
     if (given.ok) remember(block, given.value);
     for (const waiter of waiters) {
       if (!given.ok) {
-        waiter.failed(new ErrnoError(ERRNO[given.code]));
+        waiter.failed(errorOf(given.code));
         continue;
       }
       waiter.pieces[block - waiter.first] = given.value;
@@ -132,7 +157,8 @@ export function createBlockStore(index: PackedIndex, cache: BlockCache | null, a
           ? pieces
           : new Promise<readonly Uint8Array[]>((done, failed) => {
               fetch(first, count, { first, pieces, left, done, failed });
-              if (isLost) setTimeout(failed, LOST_MS, new ErrnoError(ERRNO.deadline)).unref();
+              if (isLost) setTimeout(() => failed(errorOf("deadline")), LOST_MS).unref();
+              lookLater();
             });
       const next = ahead.next(first, count, end);
       if (next !== null) fetch(next.first, next.count, null);

@@ -17,8 +17,8 @@ export type Demand =
   /** Takes the mount away, without an upload. */
   | { readonly ask: "end" };
 
-/** Null: it is done; else why not. */
-export type Reply = { readonly trouble: string | null };
+/** `trouble`: null when it is done; else why not. `note`: what else the user has to know. */
+export type Reply = { readonly trouble: string | null; readonly note?: string };
 
 export type Control = { close(): void };
 export type Talk = {

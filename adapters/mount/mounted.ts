@@ -23,8 +23,10 @@ export type MountedOptions = {
   readonly accessMs: number;
   /** Bytes of the version. */
   readonly totalBytes: () => number;
-  /** Shows another version, without the changes: the one that they were uploaded with, or with null the newest. */
-  readonly settle: (image: ImageId | null) => Promise<Outdated>;
+  /** Shows the version that the changes were uploaded with, without the changes. */
+  readonly settle: (image: ImageId) => Promise<Outdated>;
+  /** Drops the changes. `note`: why the newest version is not shown. */
+  readonly discard: () => Promise<{ readonly outdated: Outdated; readonly note?: string }>;
   /** An upload of the changes has ended: programs go on. */
   readonly released: () => void;
   readonly crashed: (error: unknown) => void;
@@ -57,6 +59,7 @@ export async function mountTree(
     accessMs,
     totalBytes,
     settle,
+    discard,
     released,
     crashed,
   } = options;
@@ -109,10 +112,12 @@ export async function mountTree(
           release(); // also when no server gives the version: the changes stay then
         }
         break;
-      case "discard":
-        await renew(await settle(null));
+      case "discard": {
+        const { outdated, ...more } = await discard();
+        await renew(outdated);
         released();
-        break;
+        return { trouble: null, ...more };
+      }
       case "end":
         detach();
         break;
@@ -121,7 +126,10 @@ export async function mountTree(
   };
   const control: Control | null = await openControl(
     folder,
-    (demand) => answer(demand).catch((error: unknown) => ({ trouble: String(error) })),
+    (demand) =>
+      answer(demand).catch((error: unknown) => ({
+        trouble: error instanceof Error ? error.message : String(error),
+      })),
     release,
   );
   return accepted({ detach, gone, renew });

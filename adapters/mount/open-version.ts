@@ -15,9 +15,10 @@ import { drive } from "../cli/commands/drive.ts";
 import { type From, reasonOf, withSigner } from "../cli/commands/read.ts";
 import type { Trust } from "../cli/commands/trust.ts";
 import { createSourceStorage } from "../cli/commands/source-storage.ts";
+import { refusalAt } from "../cli/output/unreachable.ts";
 import { now } from "../clock.ts";
 import { shareBlockCache } from "./block-cache.ts";
-import { type BlockStore, createBlockStore } from "./block-store.ts";
+import { type Ask, type BlockStore, createBlockStore } from "./block-store.ts";
 import type { Version } from "./version.ts";
 
 export type VersionOptions = {
@@ -82,9 +83,14 @@ export async function openVersion(
           const found = openedBy(state);
           if (found === null) return;
           const { index } = found;
-          const blocks = createBlockStore(index, cache, (first, count, isAhead) =>
-            feed({ kind: "want_blocks", first, count, isAhead }),
-          );
+          const ask: Ask = (first, count, isAhead) => feed({ kind: "want_blocks", first, count, isAhead });
+          const blocks = createBlockStore(index, cache, ask, () => {
+            const known = state.givers?.known ?? [];
+            const refusing = known.filter((address) => refusalAt(address) === "key_not_allowed");
+            if (refusing.length > 0 && refusing.length === known.length) return "all";
+            // The first one has sent the index: another one may never have known the user.
+            return refusing.length > 0 && refusing[0] === known[0] ? "some" : "none";
+          });
           store = blocks;
           done({ ...found, read: (...which) => blocks.read(...which), close: () => stop.abort() });
         },

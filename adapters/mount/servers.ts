@@ -106,7 +106,7 @@ export function serversOf(
       return { index, newest: newestOf(origin), arriving, entryPoints: reading.entryPoints };
     },
     async had(images) {
-      const all = await survey(path, { port, entryPoints, deadlineMs: READ_MS }, true);
+      const all = await survey(path, { port, entryPoints, deadlineMs: READ_MS });
       const { versions } = releasesAt(all.filter(({ answered }) => answered));
       return versions.some(({ image, isTakenBack }) => images.includes(image) && !isTakenBack);
     },

@@ -15,8 +15,8 @@ export type Version = {
   readonly times: Float64Array | null;
   /**
    * The verified bytes of blocks that follow each other, one piece for each: from memory, from the cache on the disk, or from any
-   * server. Rejects with an `ErrnoError`: `ESTALE` when no server has this version any more, `ETIMEDOUT` when none has answered in time, or
-   * `EIO`.
+   * server. Rejects with an `ErrnoError`: `ESTALE` when no server has this version any more, `ETIMEDOUT` when none has answered in time,
+   * `EACCES` when the servers refuse the user's keys, or `EIO`.
    * @param end  the block behind the last one of the file: nothing from there on is read ahead
    */
   read(first: number, count: number, end: number): Answer<readonly Uint8Array[]>;

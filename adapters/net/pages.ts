@@ -34,6 +34,8 @@ export type PagesOptions = {
   readonly bytesMax?: number;
   /** Opens TLS sessions; without it all is in plain. */
   readonly dialler?: Dialler;
+  /** Hears before the answer that a closed server knows the user's key, and does not let it read this page. */
+  readonly forbidden?: (address: Address, path: string) => void;
 };
 
 /** To one server: a client signs each, and an agent may ask its user before. */
@@ -108,6 +110,7 @@ export function createPages(options: PagesOptions): Pages {
       if (dialler !== undefined && isToRepeat(dialler, address, statusCode, agent !== null))
         return answer(null, undefined, secure);
       if (agent !== null) hearKeys(dialler, address, response);
+      if (agent !== null && statusCode === 403) options.forbidden?.(address, path);
       if (statusCode !== 200) return answer(null);
       response.on("data", (part: Buffer) => {
         if (answered) return;

@@ -28,6 +28,8 @@ export type TrustNews =
   | { readonly kind: "no_tls"; readonly host: string; readonly expected: "named" | "known" | "met" }
   | { readonly kind: "key_not_allowed"; readonly host: string; readonly keys: readonly SigningKey[] };
 
+export type Refused = Exclude<TrustNews["kind"], "new_cluster">;
+
 export type ClientTrust = {
   readonly known: KnownClusters;
   /** Of `--cluster`; null without it. */
@@ -40,12 +42,14 @@ export type ClientTrust = {
   readonly keys: (mayAsk: boolean) => Promise<readonly SigningKey[]>;
   /** Each once for a host. */
   readonly tell: (news: TrustNews) => void;
+  /** Each time: why an address that runs cannot be used; null when it can, or does not answer. */
+  readonly tried?: (address: Address, refused: Refused | null) => void;
   /** The user cannot go on: an agent refuses to sign, or a key cannot be read. */
   readonly failed: (error: unknown) => void;
 };
 
 export function createClientDialler(trust: ClientTrust): Dialler {
-  const { known, named, hostOf } = trust;
+  const { known, named, hostOf, tried = () => {} } = trust;
   const met = new Set<KeyId>();
   const shown = new Map<Address, KeyId>();
   const closed = new Set<Address>();
@@ -82,6 +86,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     const [first, next] = [...new Set(firsts)].slice(turn);
     const serverName = first === undefined ? FIRST_KEY_NAME : serverNameOf(first);
     const connected = await connectTls({ address, localAddress, serverName }).catch((error: unknown) => {
+      tried(address, expected !== null && isNoTls(error) ? "no_tls" : null);
       if (expected !== null && isNoTls(error)) tell({ kind: "no_tls", host, expected: expected[0] });
       throw error;
     });
@@ -91,6 +96,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     if (expected !== null && !believed.has(key)) {
       socket.destroy();
       if (next !== undefined) return connect(address, localAddress, turn + 1);
+      tried(address, "other_cluster");
       tell({ kind: "other_cluster", host, key, expected: expected[0] });
       throw new Error(`${host} has the key ${key}, which is not believed`);
     }
@@ -132,6 +138,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     proofRefused(address) {
       const open = unproved.get(address) ?? 0;
       if (open === 0) {
+        tried(address, "key_not_allowed");
         const tellKeys = (keys: readonly SigningKey[]): void =>
           tell({ kind: "key_not_allowed", host: hostOf(address), keys });
         void trust.keys(false).then(tellKeys, trust.failed);
@@ -142,6 +149,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       return true;
     },
     acceptsKeys(address, fingerprints) {
+      tried(address, null);
       const host = hostOf(address);
       // Other lines of the host may be of other clusters.
       const own = known.withOthers([shown.get(address) ?? []].flat());

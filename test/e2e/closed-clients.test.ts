@@ -1,5 +1,7 @@
 /** Every command of the client against closed servers: what it may do with which key, and what it says where it may not. */
+import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { clusterKeyOf } from "../../adapters/trust/cluster-key.ts";
@@ -17,6 +19,9 @@ let rig: Rig;
 let team: Key;
 let reader: Key;
 let stranger: Key;
+/** Reads /pay, which server 3 does not have. */
+let bob: Key;
+let leaver: Key;
 let entry: string;
 const known = (): string => rig.path("home/.config/ciruela/known_clusters");
 
@@ -24,17 +29,26 @@ beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.37");
   [team, reader, stranger] = [rig.newKey("team"), rig.newKey("reader"), rig.newKey("stranger")];
+  [bob, leaver] = [rig.newKey("bob"), rig.newKey("leaver")];
   entry = rig.addressOf(1);
   const keys = {
     masterKeys: [rig.publicKey],
-    namedKeys: { team: [team.publicLine], reader: [reader.publicLine] },
+    namedKeys: {
+      team: [team.publicLine, leaver.publicLine],
+      reader: [reader.publicLine],
+      bob: [bob.publicLine],
+    },
   };
   const more = "upload-keys: [team]\ndownload-keys: [reader]\n";
   for (const each of NUMBERS) {
-    rig.writeFiles(each, NUMBERS, { site: { more }, secret: { more }, other: {} }, keys);
+    const pay = each === 3 ? {} : { pay: { more: "download-keys: [bob]\n" } };
+    rig.writeFiles(each, NUMBERS, { site: { more }, secret: { more }, other: {}, ...pay }, keys);
     closeServer(rig.configOf(each));
     const file = join(rig.configOf(each), "server.yaml");
-    writeFileSync(file, `${readFileSync(file, "utf8")}enforce-download-keys: [secret]\n`);
+    writeFileSync(
+      file,
+      `${readFileSync(file, "utf8")}enforce-download-keys: [secret${each === 3 ? "" : ", pay"}]\n`,
+    );
   }
   await Promise.all(NUMBERS.map((each) => rig.start(each)));
   plant(rig.path("source"), { "a.txt": "first", "b/c.txt": "second" });
@@ -98,6 +112,28 @@ test("with enforced download-keys an uploader does not read, and a reader does n
   expect((await as(reader, "status")).stdout).not.toMatch(/site|other/);
 }, 30_000);
 
+test("a server that refuses a key or a reader is not called dead, nor said to lack the directory", async () => {
+  const source = rig.path("source");
+  const upload = await rig.sync("--replace", `${source}:/pay/a`, entry);
+  expect(upload).toMatchObject({ status: 0 });
+  const home = rig.path("bob-home");
+  plant(home, { ".config/ciruela/known_clusters": `${rig.addressOf(2)}:${rig.port} ${OTHER.id}\n` });
+  const status = await as(bob, "status");
+  const audit = await as(bob, "audit", "--json", "-d", "/pay/a", "--local", source);
+  const foreign = await rig.client(["status", "--json", "-i", bob.file, entry], { HOME: home });
+  expect(status.stdout, status.stderr).toContain("  refused  runs, but knows none of your keys\n");
+  expect(status.stdout).not.toMatch(/does not answer|open its port|site/);
+  const states = rowsOf(audit).flatMap(({ state }) => state ?? []);
+  expect([audit.status, states], audit.stdout).toEqual([0, ["ok", "ok", "not_configured"]]);
+  expect(rowsOf(foreign)).toContainEqual(
+    expect.objectContaining({ state: "refused", reason: "other_cluster_key" }),
+  );
+  for (const command of ["status", "audit", "history"]) {
+    const refused = await as(team, command, "--json", "-d", "/pay/a");
+    expect(resultOf(refused), command).toMatchObject({ status: 77, reason: "may_not_read" });
+  }
+}, 60_000);
+
 test("watch tells versions of a directory that a key may read", async () => {
   const watch = (key: Key, path: string) =>
     // The command ends the client that has started it.
@@ -115,8 +151,8 @@ test("watch tells versions of a directory that a key may read", async () => {
     ]);
   expect(await watch(reader, "/secret/a")).toMatchObject({ status: 143, stdout: "/secret/a\n" });
   const refused = await watch(team, "/secret/a");
-  expect(refused).toMatchObject({ status: 66, stdout: "" });
-  expect(refused.stderr).toContain("none of your keys may read it");
+  expect(refused).toMatchObject({ status: 77, stdout: "" });
+  expect(refused.stderr).toContain("none of your keys may read this directory");
   expect(await watch(stranger, "/site/a")).toMatchObject({ status: 77, stdout: "" });
 }, 30_000);
 
@@ -153,6 +189,36 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
       await arrived("after a kill");
     } finally {
       mounts.close();
+    }
+  },
+  30_000,
+);
+
+test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
+  "a user whose key was removed hears that from a mount and from watch, and can drop changes",
+  async () => {
+    const at = rig.path("left");
+    const watch = rig.spawnClient(["watch", "-i", leaver.file, "-d", "/site/a", entry]);
+    let said = "";
+    for (const stream of [watch.stdout, watch.stderr])
+      stream?.on("data", (part: Buffer) => (said += part.toString()));
+    try {
+      const words = ["mount", "-i", leaver.file, "-d", "/site/a", "--write", "--cache-size", "0", at, entry];
+      expect(await rig.client(words)).toMatchObject({ status: 0 });
+      writeFileSync(join(at, "new"), "never uploaded");
+      await until("watch has begun", () => said.includes("signed"));
+      for (const each of NUMBERS)
+        writeFileSync(join(rig.configOf(each), "keys/team.key"), `${team.publicLine}\n`);
+      await until("watch is refused", () => said.includes("none of your keys may read it any more"));
+      expect(said).not.toContain("no server answers");
+      await expect(readFile(join(at, "b/c.txt"))).rejects.toMatchObject({ code: "EACCES" });
+      const dropped = await rig.client(["mount", "discard", at]);
+      expect([dropped.status, existsSync(join(at, "new"))]).toEqual([0, false]);
+      expect(dropped.stderr).toContain("may not be the newest");
+      expect(await rig.client(["mount", "end", at])).toMatchObject({ status: 0 });
+    } finally {
+      watch.kill();
+      spawnSync("umount", ["-l", at]);
     }
   },
   30_000,

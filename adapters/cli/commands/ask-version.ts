@@ -19,6 +19,7 @@ import { normalHost, splitAddress } from "../../net/address.ts";
 import { createNames } from "../../net/names.ts";
 import { createPages } from "../../net/pages.ts";
 import { accessOfRun } from "../access.ts";
+import { refusalAt } from "../output/unreachable.ts";
 import { serversIn } from "./servers-beside.ts";
 import { type There, versionThere } from "./version-there.ts";
 
@@ -31,6 +32,8 @@ export type Answer =
   /** A newer version is on its way, and the server does not say what is there. */
   | { readonly kind: "unsaid" }
   | { readonly kind: "not_configured"; readonly address: Address }
+  /** None of the user's keys may read the path there. */
+  | { readonly kind: "refused" }
   | { readonly kind: "silent" };
 
 export type AskOptions = {
@@ -57,7 +60,9 @@ export function createVersionQuestion(
   const plainNames = createNames({ port });
   const names = access?.naming(plainNames) ?? plainNames;
   const dialler = access === null ? {} : { dialler: access.dialler };
+  let isForbidden = false;
   const pages = createPages({
+    forbidden: () => (isForbidden = true),
     localHost: "0.0.0.0",
     keepAlive: true,
     bytesMax: LIST_PAGE_BYTES_MAX,
@@ -76,15 +81,18 @@ export function createVersionQuestion(
   }
 
   async function askAt(address: Address): Promise<Answer> {
+    isForbidden = false;
     const listing = await get(address, listPagePath(parentOf(path) ?? path));
     if (listing === null) {
+      if (isForbidden || refusalAt(address) === "key_not_allowed") return { kind: "refused" };
       // There is no list before the first image.
       const configs = await get(address, "/configs/");
-      if (configs === null) return { kind: "silent" };
+      if (configs === null) return isForbidden ? { kind: "not_configured", address } : { kind: "silent" };
       return Object.hasOwn(configs, keyOf(path)) ? { kind: "nothing" } : { kind: "not_configured", address };
     }
     const downloading = await get(address, "/downloading/");
-    if (downloading === null) return { kind: "silent" };
+    if (downloading === null)
+      return { kind: isForbidden || refusalAt(address) === "key_not_allowed" ? "refused" : "silent" };
     const version = versionThere(path, listing, downloading);
     if (version === undefined) return { kind: "unsaid" };
     return version === null ? { kind: "nothing" } : { kind: "version", version, address };
@@ -132,22 +140,23 @@ export function createVersionQuestion(
 
   async function askAny(): Promise<Answer> {
     let last: Answer = answering === null ? { kind: "silent" } : await askTimed(answering);
-    if (last.kind !== "silent") return last;
+    if (last.kind !== "silent" && last.kind !== "refused") return last;
     answering = null;
     for (const name of entryPoints) {
       const addresses = await new Promise<readonly Address[]>((done) => names.resolve(name, done));
       for (const address of addresses) {
         const answer = await askTimed(address);
         if (answer.kind === "silent") continue;
-        last = answer;
-        if (answer.kind === "not_configured") continue; // another one may be
+        if (last.kind !== "refused") last = answer;
+        if (answer.kind === "not_configured" || answer.kind === "refused") continue; // another one may serve
         [answering, isStandIn] = [address, false];
         return answer;
       }
     }
     for (const address of others) {
       const answer = await askTimed(address);
-      if (answer.kind === "silent" || answer.kind === "not_configured") continue;
+      if (answer.kind === "refused") last = answer;
+      if (answer.kind === "silent" || answer.kind === "refused" || answer.kind === "not_configured") continue;
       [answering, isStandIn] = [address, true];
       others = [address, ...others.filter((each) => each !== address)];
       return answer;

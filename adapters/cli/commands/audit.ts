@@ -16,15 +16,16 @@ import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { entryOf } from "../../../kernel/index/view.ts";
 import type { Reading } from "../../../kernel/client/reader.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import { isCutOff, type Surveyed } from "../../../kernel/client/survey.ts";
+import { isCutOff } from "../../../kernel/client/survey.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import type { AuditCommand } from "../words/audit-line.ts";
 import { SYSEXIT } from "../exit.ts";
 import { indexInFile, indexOfDirectory } from "./local-index.ts";
-import { lineOf, objectOf } from "./look.ts";
+import { failed, lineOf, objectOf } from "./look.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originObject, originSentence } from "../output/origin.ts";
-import { read, readingSentence, survey } from "./read.ts";
+import { mayNotRead, type Seen } from "./denials.ts";
+import { MAY_NOT_READ, read, readingSentence, survey } from "./read.ts";
 import { type Trust, trustOf } from "./trust.ts";
 import {
   nameOfServer,
@@ -36,6 +37,7 @@ import {
 } from "../output/servers.ts";
 import type { Teller } from "../output/teller.ts";
 import { printable, quoted, textOfPath } from "../output/text.ts";
+import { denialWords, isOfUser, reasonOfDenial } from "../output/unreachable.ts";
 
 const AT_ONCE = 8; // servers; each may send an index of some megabytes
 const SERVER_MS = 10_000; // that a server lists another image than it sends for longer is a finding
@@ -43,7 +45,7 @@ const SERVER_MS = 10_000; // that a server lists another image than it sends for
 const AGAIN_MS = [2_000, 4_000];
 const LINES_MAX = 1_000; // entries of one image that differ, for people; programs get all
 
-type Audited = { readonly server: Surveyed; readonly reading: Reading };
+type Audited = { readonly server: Seen; readonly reading: Reading };
 type Expected = Expectation & { readonly name: string };
 type Row = Audited & { readonly finding: Finding | null };
 /** `expected`: null when none is named and no server has sent a sound index. */
@@ -65,6 +67,7 @@ export async function audit(command: AuditCommand, tell: Teller): Promise<number
   }
   const rows = found.flatMap((each) => each.rows);
   const readings = (found[0]?.rows ?? []).map(({ reading }) => reading);
+  if (mayNotRead(rows.map(({ server }) => server))) return failed(tell, command.path, MAY_NOT_READ);
   if (readings.every(isSilent)) {
     const message = readingSentence(command.path, {
       ok: false,
@@ -92,7 +95,11 @@ export async function audit(command: AuditCommand, tell: Teller): Promise<number
   if (kinds.size > 0 || (isElsewhere && !isHere && open.length === 0)) return SYSEXIT.different;
   if (open.includes("arriving")) return SYSEXIT.again;
   const remembered = remember(command, readings, tell);
-  return remembered === SYSEXIT.ok && open.length > 0 ? SYSEXIT.again : remembered;
+  if (remembered !== SYSEXIT.ok || open.length === 0) return remembered;
+  const isForKeys = rows.every(
+    ({ server, finding }) => finding?.kind !== "silent" || isOfUser(server.denial),
+  );
+  return isForKeys ? SYSEXIT.refused : SYSEXIT.again;
 }
 
 /** Nothing is known of what the server has. */
@@ -157,12 +164,22 @@ async function readAll(command: AuditCommand, trust: Trust): Promise<readonly Au
       const isUnheard = !server.answered && server.machine === null && server.silence !== null;
       const reading: Reading = isUnheard
         ? { ok: false, code: "unreachable", detail: `${server.address}: no answer` }
-        : await read(command.path, { kind: "index" }, from, trust);
+        : (readingOfDenied(server) ?? (await read(command.path, { kind: "index" }, from, trust)));
       out.push({ server, reading });
     }
   };
   await Promise.all(Array.from({ length: AT_ONCE }, work));
   return out.toSorted((a, b) => (a.server.address < b.server.address ? -1 : 1));
+}
+
+/** Null: the server is worth a question. */
+function readingOfDenied({ denial, isConfigured }: Seen): Reading | null {
+  if (denial === null) return null;
+  return {
+    ok: false,
+    code: isConfigured === false ? "nothing_there" : "unreachable",
+    detail: reasonOfDenial(denial),
+  };
 }
 
 /** Each server beside each thing that is expected; with none named, what the newest signature says. */
@@ -203,7 +220,8 @@ function tellNowhere(path: VPath, rows: readonly Row[], tell: Teller): void {
 
 function tellRow({ server, reading, finding }: Row, expected: Expected | null, tell: Teller): void {
   const { address, problems } = server;
-  const state = finding?.kind ?? "ok";
+  const denial = finding?.kind === "silent" ? server.denial : null;
+  const state = denial === null ? (finding?.kind ?? "ok") : "refused";
   const stalled = finding === null ? null : stalledAt(server);
   const standing = stalled === null ? "" : `its download of ${stalled} stands still`;
   const detail = finding !== null && "detail" in finding ? finding.detail : standing;
@@ -211,11 +229,16 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, t
   const said = reading.ok ? `  ${originSentence("sent", reading.index.image, reading.origin)}` : "";
   const reasons = finding === null ? problems.filter(isCutOff) : problems; // a server that does not answer says none
   const isSilent = finding?.kind === "silent";
-  const unknown = contactWords(server.answered ? "slow" : "unreachable", address);
+  const unknown =
+    denial === null ? contactWords(server.answered ? "slow" : "unreachable", address) : denialWords(denial);
   const silence = isSilent && server.answered ? unknown : (silenceSentence(server) ?? unknown);
   // Of a server without an answer the other words say more.
   const about = isSilent && !server.answered ? "" : printable(detail);
-  const why = [about, isSilent || !server.isHeard ? silence : "", problemsSentence(reasons)]
+  const why = [
+    about,
+    isSilent || (server.answered && !server.isHeard) ? silence : "",
+    problemsSentence(reasons),
+  ]
     .filter((each) => each !== "")
     .join("; ");
   const word = state === "absent" && stalled !== null ? "stalled" : state;

@@ -14,14 +14,15 @@ import { quoted } from "../output/text.ts";
 import { adviceOnRefusal } from "../output/unreachable.ts";
 import type { View } from "../output/view.ts";
 import { refusalOf } from "./build-on.ts";
-import { survey } from "./read.ts";
+import { byCause, mayNotRead } from "./denials.ts";
+import { MAY_NOT_READ, readingSentence, survey } from "./read.ts";
 import { NO_SIGNER, signerOf } from "./signer.ts";
 import { scopeOf, trustOf } from "./trust.ts";
 
 const LOOK_MS = 10_000;
 const NAMES_MAX = 3;
 
-type Refusal = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed";
+type Refusal = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed" | "may_not_read";
 
 /** The uploads with their steps. Refused before any server hears of them where one could not wait. */
 export async function withCanaries(
@@ -43,7 +44,9 @@ export async function withCanaries(
       deadlineMs: Math.min(LOOK_MS, deadlineMs),
     };
     const about = nameOf({ cluster: cluster.name, path: job.path });
-    const servers = (await survey(job.path, from, true)).filter(({ isConfigured }) => isConfigured !== false);
+    const all = await survey(job.path, from);
+    if (mayNotRead(all)) return refused("may_not_read", readingSentence(`${about}: --canary`, MAY_NOT_READ));
+    const servers = all.filter(({ isConfigured }) => isConfigured !== false);
     const answering = servers.filter(({ answered }) => answered);
     if (answering.length === 0)
       return refused(
@@ -57,10 +60,10 @@ export async function withCanaries(
         `${about}: ${namesOf(unable)} cannot wait for other servers: install this version there, or leave out --canary; nothing was sent`,
       );
     const silent = servers.filter(({ answered }) => !answered);
-    if (silent.length > 0)
+    for (const [words, some] of byCause(silent))
       view.note(
         "canary",
-        `note: ${about}: ${namesOf(silent)} does not answer, and takes the version with the last step`,
+        `note: ${about}: ${namesOf(some)} ${words}, and takes the version with the last step`,
       );
     const groups = groupsOf(answering, steps);
     if (!groups.ok) return groups;

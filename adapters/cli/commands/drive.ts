@@ -9,7 +9,7 @@ import { createDigester } from "../../digester.ts";
 import { createDriver, type Driver } from "../../driver.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { createNames } from "../../net/names.ts";
-import { createPages } from "../../net/pages.ts";
+import { createPages, type PagesOptions } from "../../net/pages.ts";
 import type { Machine, Storage, Taker } from "../../port.ts";
 import { createVerifier } from "../../verifier.ts";
 import { createWebSocketLinks } from "../../net/websocket.ts";
@@ -27,11 +27,12 @@ export type DriveOptions = {
   /** Of a reader that lives on: called once, when it may be asked for blocks; and what takes these. */
   readonly ready?: (feed: Driver["feed"]) => void;
   readonly taker?: Taker;
+  readonly forbidden?: PagesOptions["forbidden"];
 };
 
 export async function drive(
   machine: Machine,
-  { port, features, storage, keys, report, stop, ready, taker }: DriveOptions,
+  { port, features, storage, keys, report, stop, ready, taker, forbidden = () => {} }: DriveOptions,
 ): Promise<void> {
   const clock = createClock();
   const digester = await createDigester();
@@ -69,7 +70,7 @@ export async function drive(
         ready: () => ready?.((event) => driver?.feed(event)),
         stopped,
         verifier: createVerifier(),
-        pages: createPages({ localHost: "0.0.0.0", bytesMax: LIST_PAGE_BYTES_MAX, ...dialler }),
+        pages: createPages({ localHost: "0.0.0.0", bytesMax: LIST_PAGE_BYTES_MAX, forbidden, ...dialler }),
         // Of servers alone.
         datagrams: { send: () => never("datagrams") },
       });

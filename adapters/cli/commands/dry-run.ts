@@ -15,7 +15,7 @@ import { nameOfServer } from "../output/servers.ts";
 import { nameOf } from "../output/sentences.ts";
 import type { Teller } from "../output/teller.ts";
 import { formatBytes, quoted } from "../output/text.ts";
-import { adviceOnRefusal } from "../output/unreachable.ts";
+import { adviceOnRefusal, denialWords } from "../output/unreachable.ts";
 import type { View } from "../output/view.ts";
 
 const READ_MS = 30_000;
@@ -96,10 +96,10 @@ async function tellUpload(
     new_bytes: fresh,
     present: old?.image ?? null,
     entries_changed: changed,
-    hosts: servers.map(({ address, hostname, answered, holdings }) => ({
+    hosts: servers.map(({ address, hostname, answered, denial, holdings }) => ({
       address,
       hostname,
-      answered,
+      answered: answered || denial === "may_not_read",
       image: holdings[0]?.image ?? null,
       state: holdings[0]?.state ?? null,
     })),
@@ -108,13 +108,16 @@ async function tellUpload(
   for (const server of servers) {
     const [holding] = server.holdings;
     const has = !server.answered
-      ? "unreachable"
+      ? server.denial === null
+        ? "unreachable"
+        : denialWords(server.denial)
       : holding === undefined
         ? "has no image there"
         : `has ${holding.image}`;
     tell.data(`  ${nameOfServer(server)}  ${holding?.image === index.image ? "has this image" : has}`, null);
   }
-  return servers.some(({ answered }) => answered);
+  // A key may upload where it may not read.
+  return servers.some(({ answered, denial }) => answered || denial === "may_not_read");
 }
 
 function countsOf(index: PackedIndex): { files: number; directories: number; links: number } {

@@ -12,6 +12,7 @@ import { namesOf } from "../output/servers.ts";
 import type { Teller } from "../output/teller.ts";
 import { formatBytes, printable, textOfPath } from "../output/text.ts";
 import { type Amounts, amountsOf, CHANGE_WORDS, type Changed, changesBetween } from "./changes.ts";
+import { byCause } from "./denials.ts";
 import { failed } from "./look.ts";
 import { read } from "./read.ts";
 import { NO_TRUST, type Trust, trustOf } from "./trust.ts";
@@ -54,14 +55,14 @@ export async function history(command: HistoryCommand, tell: Teller): Promise<nu
       jsonObject("warning", { reason: "not_signed", message, path, image: other.image }),
     );
   }
-  const { silent } = found.value;
-  if (silent.length > 0)
-    tell.note(`note: ${namesOf(silent)} does not answer, and may have other versions`, null);
+  for (const [words, silent] of byCause(found.value.silent))
+    tell.note(`note: ${namesOf(silent)} ${words}, and may have other versions`, null);
   return SYSEXIT.ok;
 }
 
 const EXIT_OF = {
   unreachable: SYSEXIT.unreachable,
+  may_not_read: SYSEXIT.refused,
   no_history: SYSEXIT.noInput,
   not_signed: SYSEXIT.data,
   no_such_version: SYSEXIT.noInput,
@@ -72,7 +73,9 @@ type Refusal = { readonly code: keyof typeof EXIT_OF; readonly detail: string };
 
 export function versionsSentence(path: string, { code, detail }: Refusal): string {
   const words =
-    code === "unreachable" || code === "not_signed" ? wordsOfReading(code) : COMMAND_REASONS[code];
+    code === "unreachable" || code === "not_signed" || code === "may_not_read"
+      ? wordsOfReading(code)
+      : COMMAND_REASONS[code];
   const more = detail === path ? "" : ` (${printable(detail)})`;
   return `${printable(path)}: ${code}: ${sentenceOf(words)}${more}`;
 }

@@ -17,7 +17,8 @@ import type { LookCommand } from "../words/look-line.ts";
 import { originObject, originSentence } from "../output/origin.ts";
 import { type JsonObject, jsonObject, type Members, type Part } from "../output/objects.ts";
 import { createOutput } from "../output/output.ts";
-import { read, readingSentence, survey } from "./read.ts";
+import { mayNotRead, type Seen } from "./denials.ts";
+import { MAY_NOT_READ, read, readingSentence, survey } from "./read.ts";
 import { trustedKeysSentence, type Trust, trustOf } from "./trust.ts";
 import {
   nameOfServer,
@@ -30,6 +31,7 @@ import {
 } from "../output/servers.ts";
 import type { Teller } from "../output/teller.ts";
 import { formatBytes, printable, quoted, textOfPath } from "../output/text.ts";
+import { denialWords, reasonOfDenial } from "../output/unreachable.ts";
 import { beginsNowhere } from "./working-directory.ts";
 
 const STDERR = 2;
@@ -161,6 +163,7 @@ function wrongTarget(output: string): string | null {
 
 async function status(command: Extract<LookCommand, { kind: "status" }>, tell: Teller): Promise<number> {
   const servers = await survey(command.path, command);
+  if (mayNotRead(servers)) return failed(tell, command.path ?? "status", MAY_NOT_READ);
   if (!servers.some(({ answered }) => answered)) {
     const reading = { ok: false, code: "unreachable", detail: command.entryPoints.join(" ") } as const;
     return failed(tell, command.path ?? "status", reading);
@@ -173,8 +176,8 @@ async function status(command: Extract<LookCommand, { kind: "status" }>, tell: T
 }
 
 /** A line for each image of a server, or one that it has none, with the reasons why it lacks the newest one. */
-function tellServer(server: Surveyed, newest: ReadonlyMap<string, string>, tell: Teller): void {
-  const { answered, holdings, problems } = server;
+function tellServer(server: Seen, newest: ReadonlyMap<string, string>, tell: Teller): void {
+  const { answered, holdings, problems, denial } = server;
   const itself = objectOfServer(server);
   const tellOne = (line: string, more: Omit<Members<"server of status">, keyof typeof itself>): void =>
     tell.data(line, jsonObject("server of status", { ...itself, ...more }));
@@ -185,12 +188,17 @@ function tellServer(server: Surveyed, newest: ReadonlyMap<string, string>, tell:
     return why === "" ? "" : `  (${why})`;
   };
   const reasonsOf = (all: Surveyed["problems"]) => (all.length === 0 ? {} : { problems: all });
-  if (!answered) {
+  const isElsewhere = server.isConfigured === false;
+  if (denial !== null && !isElsewhere)
+    return tellOne(`${name}  refused  ${denialWords(denial)}`, {
+      state: "refused",
+      reason: reasonOfDenial(denial),
+    });
+  if (!answered && denial === null) {
     const line = `${name}  unreachable  ${silenceSentence(server) ?? contactWords("unreachable", server.address)}`;
     return tellOne(line, { state: "unreachable", ...silenceObject(server) });
   }
   if (holdings.length === 0) {
-    const isElsewhere = server.isConfigured === false;
     const line = `${name}  absent${isElsewhere ? "  (the server is not configured for this path)" : whyOf(problems)}`;
     const more = isElsewhere ? { configured: false } : reasonsOf(problems);
     return tellOne(line, { state: "absent", ...more });

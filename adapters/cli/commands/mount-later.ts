@@ -122,12 +122,11 @@ async function discard(
   run: MountRun,
 ): Promise<number | typeof ENDED> {
   if (talk === null) folder.remove();
-  else {
-    const { trouble } = await talk.ask({ ask: "discard" });
-    if (trouble === ENDED) return ENDED;
-    if (trouble !== null) return run.tell.fail("no_mount", `${quoted(written)}: ${trouble}`, SYSEXIT.local);
-  }
+  const { trouble, note } = talk === null ? DONE : await talk.ask({ ask: "discard" });
+  if (trouble === ENDED) return ENDED;
+  if (trouble !== null) return run.tell.fail("no_mount", `${quoted(written)}: ${trouble}`, SYSEXIT.local);
   run.tell.note(`the changes of ${quoted(written)} were dropped`, null);
+  if (note !== undefined) run.tell.note(`note: ${quoted(written)} shows ${note}`, null);
   return SYSEXIT.ok;
 }
 

@@ -14,6 +14,7 @@ import type { Version } from "../../mount/version.ts";
 import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originSentence } from "../output/origin.ts";
+import { READING_REASONS } from "../output/reasons.ts";
 import type { Teller } from "../output/teller.ts";
 import { quoted } from "../output/text.ts";
 import { noteArrival } from "./mount-arrived.ts";
@@ -21,7 +22,7 @@ import { follow, type Follower } from "./mount-follow.ts";
 import { endOf } from "./mount-end.ts";
 import { failState, recordOf, type Shown } from "./mount-run.ts";
 import { type Signed, signedOf } from "./mount-signer.ts";
-import { settleTree } from "./mount-versions.ts";
+import { newestSoon, settleTree } from "./mount-versions.ts";
 
 export async function show(first: Version, signed: Signed, shown: Shown): Promise<number> {
   const { command, others, uploading, wanted, run, place, versions } = shown;
@@ -55,23 +56,27 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
       // Programs can write again as soon as the disk has room.
     }
   };
-  const settle = async (image: ImageId | null): Promise<Outdated> => {
-    if (image === null) return discard();
+  const settle = async (image: ImageId): Promise<Outdated> => {
     const settled = await settleTree(tree, version.index.image, image, folder, versions, noteOwn);
     version = settled.version;
     return settled.outdated;
   };
-  const discard = async (): Promise<Outdated> => {
-    const next = await versions.newest();
-    if (!next.ok) throw new Error(next.code);
+  const discard = async (): Promise<{ outdated: Outdated; note?: string }> => {
+    const next = await newestSoon(versions);
     takeRoom(folder.path); // a full disk is a reason to drop them
+    if (!next.ok) {
+      const outdated = tree.discard();
+      folder.sent.clear();
+      const [why] = READING_REASONS[next.code];
+      return { outdated, note: `the version that they were made in, which may not be the newest: ${why}` };
+    }
     const note = noteOf(next.value);
     const times = await versions.times.of(next.value);
     version = next.value;
     const outdated = tree.discard({ version, times });
     note();
     folder.sent.clear();
-    return outdated;
+    return { outdated };
   };
   const ended = new AbortController();
   const watchSent = (): void => {
@@ -90,6 +95,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     accessMs,
     totalBytes: () => version.index.totalBytes,
     settle,
+    discard,
     released() {
       renewRoom();
       watchSent();

@@ -1,7 +1,8 @@
 /** Versions of a mounted directory, and how its tree goes on with another one. */
+import { setTimeout } from "node:timers/promises";
 import type { ReadingCode } from "../../../kernel/client/reader.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import type { Result } from "../../../kernel/result.ts";
+import { refused, type Result } from "../../../kernel/result.ts";
 import type { MountFolder } from "../../mount/folder.ts";
 import { type KeptTimes, openKeptTimes } from "../../mount/kept-times.ts";
 import { openVersion } from "../../mount/open-version.ts";
@@ -12,6 +13,7 @@ import type { MountCommand } from "../words/mount-line.ts";
 import { NO_TRUST, type Trust } from "./trust.ts";
 
 const READ_MS = 60_000;
+const SOON_MS = 10_000;
 
 export type Versions = {
   readonly newest: () => Promise<Result<Version, ReadingCode>>;
@@ -43,6 +45,15 @@ export function versionsOf(
       }),
     times,
   };
+}
+
+/** For what goes on without the newest version, too. */
+export async function newestSoon({ newest }: Versions): ReturnType<Versions["newest"]> {
+  const opening = newest().catch(() => refused("unreachable")); // as when an agent has gone
+  const opened = await Promise.race([opening, setTimeout(SOON_MS, null, { ref: false })]);
+  if (opened !== null) return opened;
+  void opening.then((late) => late.ok && late.value.close());
+  return refused("deadline");
 }
 
 export type Settled = { readonly version: Version; readonly outdated: Outdated };

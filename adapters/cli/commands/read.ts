@@ -1,7 +1,7 @@
 /** Reads images and asks servers what they have, with the state machines of the kernel; and why that failed. */
 import { randomBytes } from "node:crypto";
 import { setTimeout } from "node:timers/promises";
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
+import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import {
   createReader,
   type Reading,
@@ -15,13 +15,13 @@ import type { Report } from "../../../kernel/report.ts";
 import {
   createSurvey,
   step as surveyStep,
-  type Surveyed,
   surveyed,
   wakeAt as surveyAt,
 } from "../../../kernel/client/survey.ts";
 import { now } from "../../clock.ts";
 import { accessOfRun } from "../access.ts";
 import { newerElsewhere } from "./newer-elsewhere.ts";
+import { type Seen, withDenials } from "./denials.ts";
 import { drive } from "./drive.ts";
 import type { ClusterOptions } from "../words/cluster-options.ts";
 import type { ReadOptions } from "../words/look-line.ts";
@@ -145,20 +145,24 @@ export async function readForChange(
 export async function survey(
   path: VPath | null,
   options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
-  history = false,
-): Promise<readonly Surveyed[]> {
+): Promise<readonly Seen[]> {
   const { entryPoints, deadlineMs, port } = options;
   const startedAt = performance.now();
-  const state = createSurvey({ path, entryPoints, deadlineMs, history }, now());
+  // The page of versions also tells whether the user may read the path.
+  const state = createSurvey({ path, entryPoints, deadlineMs, history: true }, now());
+  const closed = new Set<string>();
+  const forbidden = (address: Address, page: string): void => void closed.add(`${address} ${page}`);
   await drive(
     { step: (event, at) => surveyStep(state, event, at), wakeAt: () => surveyAt(state) },
-    { port, features: [], storage: await createSourceStorage(1), keys: [], report: () => {} },
+    { port, features: [], storage: await createSourceStorage(1), keys: [], report: () => {}, forbidden },
   );
   const found = surveyed(state);
-  if (found.length > 0 && found.every(({ answered }) => answered)) return found;
-  const wasHeldUp = (await accessOfRun()?.wasHeldUp(startedAt)) === true;
-  return wasHeldUp ? survey(path, options, history) : found;
+  const isWhole = found.length > 0 && found.every(({ answered }) => answered);
+  if (!isWhole && (await accessOfRun()?.wasHeldUp(startedAt)) === true) return survey(path, options);
+  return withDenials(found, path, port, (address, page) => closed.has(`${address} ${page}`));
 }
+
+export const MAY_NOT_READ = { ok: false, code: "may_not_read", detail: "" } as const;
 
 /** Codes whose message has the details of the failure too. */
 const DETAILED: readonly ReadingCode[] = [

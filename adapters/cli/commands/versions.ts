@@ -1,11 +1,12 @@
 /** The versions of a path that the servers of a cluster have, by their pages `/history/PATH/`. */
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import type { ListedSigning, Surveyed } from "../../../kernel/client/survey.ts";
+import type { ListedSigning } from "../../../kernel/client/survey.ts";
 import { type Releases, releasesAt } from "../../../kernel/client/releases.ts";
 import { printPublicKey } from "../../keys/public.ts";
 import type { ReadOptions } from "../words/look-line.ts";
 import { quoted } from "../output/text.ts";
+import { mayNotRead, type Seen } from "./denials.ts";
 import { survey } from "./read.ts";
 import { type Signer, signerOf, signerSentence } from "./signer.ts";
 import { type Trust, withWrongLine } from "./trust.ts";
@@ -36,10 +37,10 @@ export type Versions = Omit<Releases, "versions"> & {
   readonly servers: number;
   /** Those that say which versions they keep: servers of 0.6.12 do not. */
   readonly telling: number;
-  readonly silent: readonly Surveyed[];
+  readonly silent: readonly Seen[];
 };
 
-type Code = "unreachable" | "no_history" | "not_signed";
+type Code = "unreachable" | "may_not_read" | "no_history" | "not_signed";
 
 /** Asks all servers of the cluster. Versions of other keys stay among the result: which one is present does not depend on trust. */
 export async function versionsAt(
@@ -47,9 +48,10 @@ export async function versionsAt(
   options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
   trust: Trust,
 ): Promise<Result<Versions, Code>> {
-  const all = await survey(path, options, true);
+  const all = await survey(path, options);
+  if (mayNotRead(all)) return refused("may_not_read", path);
   const servers = all.filter(({ answered }) => answered);
-  const silent = all.filter(({ answered }) => !answered);
+  const silent = all.filter(({ answered, isConfigured }) => !answered && isConfigured !== false);
   if (servers.length === 0) return refused("unreachable", `no answer from ${options.entryPoints.join(" ")}`);
   const found = releasesAt(servers);
   if (found.versions.length === 0 && found.arriving === null) return refused("no_history", path);

@@ -12,9 +12,10 @@ import { SYSEXIT } from "../exit.ts";
 import { jsonObject, type Members } from "../output/objects.ts";
 import type { Teller } from "../output/teller.ts";
 import { printable, quoted } from "../output/text.ts";
+import { lastingRefusal } from "../output/unreachable.ts";
 import type { WatchCommand } from "../words/watch-line.ts";
 import { type Answer, createVersionQuestion } from "./ask-version.ts";
-import { readingSentence } from "./read.ts";
+import { MAY_NOT_READ, readingSentence } from "./read.ts";
 import { runCommand } from "./run-command.ts";
 import { isLater, type There } from "./version-there.ts";
 
@@ -197,14 +198,18 @@ function failureOf(
     const sentence = readingSentence(path, { ok: false, code: "unreachable", detail: entryPoints.join(" ") });
     return tell.fail("unreachable", `${sentence}; a command to run comes behind --`, SYSEXIT.unreachable);
   }
+  if (kind === "refused")
+    return tell.fail("may_not_read", readingSentence(path, MAY_NOT_READ), SYSEXIT.refused);
   if (kind !== "not_configured") return null;
-  const what = "the server is not configured for it, or none of your keys may read it";
+  const what = "the server is not configured for it";
   const advice = "check the path; for a directory of this machine name no host";
   return tell.fail("nothing_there", `${path}: ${what}; ${advice}`, SYSEXIT.noInput);
 }
 
 function tellChange(kind: Answer["kind"], before: Answer["kind"] | null, path: VPath, tell: Teller): void {
-  if (kind === "silent") tell.note(`warning: ${path}: no server answers; asking again`, null);
-  else if (before === "silent") tell.note(`${path}: a server answers again`, null);
+  const warn = (what: string): void => tell.note(`warning: ${path}: ${what}; asking again`, null);
+  if (kind === "silent") warn(lastingRefusal() ?? "no server answers");
+  else if (kind === "refused") warn("none of your keys may read it any more");
+  else if (before === "silent" || before === "refused") tell.note(`${path}: a server answers again`, null);
   else if (kind === "nothing" && before === null) tellWaiting(path, tell);
 }

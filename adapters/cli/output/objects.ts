@@ -174,6 +174,7 @@ export const OBJECTS = {
     "signed?": "string or null",
     ...SILENCE,
     "configured?": "boolean",
+    "reason?": "string",
     "waits?": "waits",
     "problems?": "problem[]",
   },

@@ -6,6 +6,7 @@ import { type Members, jsonObject, type Part } from "./objects.ts";
 import type { WARNING_REASONS } from "./reasons.ts";
 import type { Teller } from "./teller.ts";
 import { printable } from "./text.ts";
+import { denialWords, refusalAt } from "./unreachable.ts";
 
 /** Problems of one server that people read; its page /status/ has all. */
 const PROBLEMS_MAX = 3;
@@ -24,9 +25,10 @@ export function nameOfServer({ address, hostname }: Pick<ServerName, "address" |
  */
 export function missingSentence(server: Missing, isRefused = false): string {
   const { refusal, problems, share } = server;
+  const denial = refusalAt(server.address);
   const why = [
     refusal === null ? "" : `it did not take the image: ${printable(refusal)}`,
-    silenceSentence(server) ?? "",
+    denial === null ? (silenceSentence(server) ?? "") : denialWords(denial),
     problemsSentence(problems),
   ].filter((each) => each !== "");
   if (isRefused && refusal === null)

@@ -3,16 +3,53 @@
  * process runs one command, so the refusals are those of this run.
  */
 import type { ReadingCode } from "../../../kernel/client/reader.ts";
-import type { TrustNews } from "../../trust/client-dialler.ts";
-import { READING_REASONS, type Words } from "./reasons.ts";
+import type { Address } from "../../../kernel/ids.ts";
+import type { Refused, TrustNews } from "../../trust/client-dialler.ts";
+import { READING_REASONS, type Reason, type Words } from "./reasons.ts";
 
 const CAUSES = {
   other_cluster: "has another cluster key than expected",
   no_tls: "does not speak TLS",
   key_not_allowed: "knows none of your keys",
+  may_not_read: "none of your keys may read this there",
 } as const;
 
-const refusals = new Map<string, keyof typeof CAUSES>();
+/** Why a server that runs tells this user nothing. */
+export type Denial = keyof typeof CAUSES;
+
+const refusals = new Map<string, Refused>();
+/** By the last try at each address: a command that lives on may get in again, or the server may stop. */
+const lasting = new Map<Address, Refused>();
+
+export function noteTry(address: Address, refused: Refused | null): void {
+  if (refused === null) lasting.delete(address);
+  else lasting.set(address, refused);
+}
+
+export function refusalAt(address: Address | null): Refused | null {
+  return address === null ? null : (lasting.get(address) ?? null);
+}
+
+/** Null where the last try at no server has ended so. */
+export function lastingRefusal(): string | null {
+  const [refused] = lasting.values();
+  return refused === undefined ? null : `a server ${denialWords(refused)}`;
+}
+
+/** Whether the user's keys are the cause, and not those of the server. */
+export function isOfUser(denial: Denial | null): boolean {
+  return denial === "key_not_allowed" || denial === "may_not_read";
+}
+
+/** What goes behind the name of the server. */
+export function denialWords(denial: Denial): string {
+  return `runs, but ${CAUSES[denial]}`;
+}
+
+/** As `--json` names it in errors. */
+export function reasonOfDenial(denial: Denial): Reason {
+  return denial === "other_cluster" ? "other_cluster_key" : denial;
+}
 
 export function noteRefusal(address: string, { kind }: TrustNews): void {
   if (kind !== "new_cluster") refusals.set(address, kind);

@@ -44,7 +44,7 @@ const HELP: Help = {
   ],
   remarks: [
     "The client downloads the index of the image from every server of the cluster, verifies it, and compares it with the expected one: the newest signed image, or what the options name.",
-    "States of a server: ok; wrong_image (it has another image); corrupt_index (its index does not match its own hash); wrong_id (the entries are right, the id is not); not_as_listed (it sends another image than it lists); not_signed; absent; stalled (it has no image, and its download stands still; absent with --json); not_configured (it does not serve the path, which is no difference); arriving (it is downloading the image); silent (it does not answer).",
+    "States of a server: ok; wrong_image (it has another image); corrupt_index (its index does not match its own hash); wrong_id (the entries are right, the id is not); not_as_listed (it sends another image than it lists); not_signed; absent; stalled (it has no image, and its download stands still; absent with --json); not_configured (it does not serve the path, which is no difference); arriving (it is downloading the image); refused (it runs, but your keys or its cluster key do not fit); silent (it does not answer).",
     "Below a server that differs, each entry that differs: missing, extra, type, mode (the executable bit), content, or target (of a link).",
   ],
 };

@@ -19,6 +19,7 @@ import {
   sizeOf,
 } from "../../index/view.ts";
 import { ask, hasCalls, isFull } from "../../rpc/links.ts";
+import { MAY_NOT_READ } from "../../security.ts";
 import { accepted } from "../../result.ts";
 import type { DiskResult } from "../../storage/request.ts";
 import { ownBytes, textOfByteString } from "../../text.ts";
@@ -245,10 +246,19 @@ export function answerOf(
   if (response.type === "Error" && isPassing(response.text)) return askLater(state, conn, asked, now);
   const isRefusal = response.type === "Error" || response.type === "GetBlocks";
   const isFinal = response.type === "Error" && response.text === NO_SUCH_BLOCK;
+  const isForbidden = response.type === "Error" && response.text === MAY_NOT_READ;
   for (const block of asked) {
     const slot = fetching.slots.get(block);
     if (slot !== undefined)
-      refusedBy(state, givers, conn, slot, { of: isRefusal ? way : "forged", isFinal }, now, out);
+      refusedBy(
+        state,
+        givers,
+        conn,
+        slot,
+        { of: isRefusal ? way : "forged", isFinal, isForbidden },
+        now,
+        out,
+      );
   }
 }
 const ONE = Uint8Array.of(1);

@@ -231,7 +231,8 @@ export function endGone(fetching: Fetching, slot: Slot, { mono }: Now, out: Effe
   const { checked, asked, goneAt, refusals } = slot;
   if (checked !== null || asked.length > 0 || goneAt === null || mono < goneAt) return false;
   const isForged = refusals.some(({ of }) => of === "forged");
-  answerWanted(fetching, slot, refused(isForged ? "forged" : "gone"), out);
+  const code = refusals.some(({ isForbidden }) => isForbidden === true) ? "may_not_read" : "gone";
+  answerWanted(fetching, slot, refused(isForged ? "forged" : code), out);
   return true;
 }
 

@@ -34,6 +34,8 @@ export type Refusal = {
   readonly of: Way | "forged";
   /** The server has said that it stays so. */
   readonly isFinal: boolean;
+  /** None of the user's keys may read it there. */
+  readonly isForbidden?: boolean;
 };
 
 export type Fetching = {

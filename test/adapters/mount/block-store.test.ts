@@ -7,6 +7,26 @@ import { madeVersion } from "./made-version.ts";
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
+test("a read fails for the user's keys: soon if all servers refuse them, else at its deadline", async () => {
+  const { index } = madeVersion({ a: { bytes: "a" }, b: { bytes: "b" } }, 0);
+  let refusing: "some" | "all" = "some";
+  const store = createBlockStore(
+    index,
+    null,
+    () => {},
+    () => refusing,
+  );
+  const errors: unknown[] = [];
+  for (const block of [0, 1])
+    Promise.resolve(store.read(block, 1, block + 1)).catch((error: unknown) => errors.push(error));
+  await vi.advanceTimersByTimeAsync(10_000);
+  expect(errors).toEqual([]);
+  store.take(0, refused("deadline"));
+  refusing = "all";
+  await vi.advanceTimersByTimeAsync(2_000);
+  expect(errors).toMatchObject([{ errno: "EACCES" }, { errno: "EACCES" }]);
+});
+
 test("after a deadline without any server further reads fail soon, until one gives a block again", async () => {
   const { index } = madeVersion({ a: { bytes: "a" }, b: { bytes: "b" }, c: { bytes: "c" } }, 0);
   const asked: number[] = [];

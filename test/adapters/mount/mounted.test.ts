@@ -32,6 +32,7 @@ describe.runIf(canMount)("programs in a mounted directory", () => {
       accessMs: 1_000,
       totalBytes: () => 0,
       settle: () => Promise.reject(new Error("there are no servers")),
+      discard: () => Promise.reject(new Error("there are no servers")),
       released: () => undefined,
       crashed: (error) => {
         throw error;

@@ -231,6 +231,12 @@ describe("a version whose index the user has", () => {
     expect(open(() => "silent", { own: IMAGE }).missed).toEqual(Array(3).fill("deadline"));
   });
 
+  test("tells a server that lets none of the user's keys read from one that has lost the blocks", () => {
+    const missed = (text: string) => open(() => ({ type: "Error", text }), { own: IMAGE }).missed;
+    expect(missed("may_not_read")).toEqual(Array(3).fill("may_not_read"));
+    expect(missed("no")).toEqual(Array(3).fill("gone"));
+  });
+
   test("does not open with the index of another one", () => {
     const { reading, before } = open(honest, { own: "cd".repeat(32) as ImageId });
     expect(reading).toMatchObject({ ok: false, code: "index_invalid", text: TEXT });
