@@ -47,6 +47,13 @@ function withSocketName<T>(folder: string, use: (name: string, close: () => void
   });
 }
 
+/** The reader of lines repeats the errors of its socket, whose `close` follows. */
+function onLine(socket: Socket, take: (line: string) => void): void {
+  createInterface(socket)
+    .on("error", () => {})
+    .on("line", take);
+}
+
 /**
  * One command at a time has changes held: others are refused meanwhile.
  * @param dropped  it has ended without an upload
@@ -75,7 +82,7 @@ export function openControl(
       holder = null;
       dropped();
     });
-    createInterface(socket).on("line", (line) => {
+    onLine(socket, (line) => {
       void reply(socket, JSON.parse(line) as Demand).then((said) =>
         socket.write(`${JSON.stringify(said)}\n`),
       );
@@ -118,7 +125,7 @@ export function talkTo(folder: string): Promise<Talk | null> {
     });
     socket.once("connect", () => {
       opened.close();
-      createInterface(socket).on("line", (line) => waiting.shift()?.(JSON.parse(line) as Reply));
+      onLine(socket, (line) => waiting.shift()?.(JSON.parse(line) as Reply));
       done({
         closed: new Promise((ended) => socket.once("close", () => ended())),
         ask: (demand) =>
