@@ -15,7 +15,7 @@ const { fed, sim } = simulator();
  * for when the plans have changed.
  */
 const BY_SEEDS: Readonly<Record<string, readonly [oracle: RegExp, seeds: string]>> = {
-  files_not_synced: [/mixed_tree/, "10..69"],
+  files_not_synced: [/mixed_tree/, "17..76"],
   moved_bytes_not_owed: [/too_fast/, "38..57"],
   reported_early: [/acked_lost|false_success/, "10..29"],
 };

@@ -5,6 +5,7 @@
 import { RELEASE_END_MS } from "../../../kernel/client/releases.ts";
 import { isConflict } from "../../../kernel/client/settle.ts";
 import type { UploaderState, UploadJob } from "../../../kernel/client/uploader.ts";
+import type { Report } from "../../../kernel/report.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { AgentRefused, type SigningKey } from "../../keys/private.ts";
 import { printable } from "../output/text.ts";
@@ -13,6 +14,8 @@ import type { ClusterOptions } from "../words/cluster-options.ts";
 import { type Ended, upload } from "./upload.ts";
 
 const DEADLINE_MS = 30_000; // as long as an upload waits for all servers
+/** One server has the signature on its disk, and passes it on: so long the others are waited for. */
+const OTHERS_MS = 1_000;
 
 /**
  * The uploads that end the releases which are complete. They have no plan, so that all servers would take the version at once: none is
@@ -39,19 +42,16 @@ export async function endReleases(
   keys: readonly SigningKey[],
   view: Pick<View, "note">,
 ): Promise<void> {
-  const brief = {
-    ...options,
-    confirm: null,
-    earlyMs: 0,
-    earlyHosts: 1,
-    earlyShare: 0,
-    deadlineMs: DEADLINE_MS,
-  };
+  // No early success: receipts come at once, since the servers have the image, and say nothing of this signature.
+  const brief = { ...options, confirm: null, earlyMs: DEADLINE_MS, deadlineMs: DEADLINE_MS };
   for (const job of lastUploadsOf(transfers)) {
     let isOver = false;
-    await upload([job], brief, DEADLINE_MS, keys, (report) => {
+    const stop = new AbortController();
+    const heard = (report: Report): void => {
+      if (report.type === "accepted") setTimeout(() => stop.abort(), OTHERS_MS).unref();
       isOver ||= report.type === "accepted" || (report.type === "rejected" && isConflict(report.reason));
-    }).catch((error: unknown) => {
+    };
+    await upload([job], brief, DEADLINE_MS, keys, heard, { stop: stop.signal }).catch((error: unknown) => {
       if (!(error instanceof AgentRefused)) throw error;
     });
     if (isOver) continue;
