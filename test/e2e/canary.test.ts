@@ -85,10 +85,15 @@ test("the way back from a complete release turns nothing back", async () => {
   socket.send(
     encodeFrame({ kind: "request", id: 1, request: { type: "ReplaceDir", ...upload, signatures } }),
   );
-  const [bytes] = (await once(socket, "message")) as [Buffer];
+  // Receipts of other servers may come before the answer.
+  const answer = await new Promise((done) =>
+    socket.on("message", (bytes: Buffer) => {
+      const frame = decodeFrame(Uint8Array.from(bytes));
+      if (frame.ok && frame.message.kind === "response") done(frame.message.response);
+    }),
+  );
   socket.terminate();
-  const response = { accepted: false, reason: "older_than_present" };
-  expect(decodeFrame(Uint8Array.from(bytes))).toMatchObject({ message: { response } });
+  expect(answer).toMatchObject({ accepted: false, reason: "older_than_present" });
   const history = await rig.client(["history", "-d", DEST, rig.addressOf(1)]);
   expect(history.stdout.split("\n")[0]).toMatch(/ present .* on 4 of 4 servers$/);
 }, 60_000);
