@@ -80,7 +80,10 @@ test("commands that read work with a key that may read, also of one directory al
   await text("get", "-d", "/site/a", "-o", rig.path("copy"));
   expect(readFileSync(rig.path("copy/b/c.txt"), "utf8")).toBe("second");
   const status = await text("status", "--json");
-  expect(rowsOf({ stdout: status }).filter(({ state }) => state === "complete")).toHaveLength(3);
+  expect(
+    rowsOf({ stdout: status }).filter(({ state }) => state === "complete"),
+    status,
+  ).toHaveLength(3);
   expect(await text("audit", "-d", "/site/a", "--local", rig.path("source"))).toMatch(/ ok /);
   const upload = ["--early-hosts", "3"] as const;
   await text("patch", "-d", "/site/a", "--rename", "/a.txt:/d.txt", ...upload);
