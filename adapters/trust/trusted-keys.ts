@@ -67,7 +67,7 @@ export function readTrustedKeys(file: string | null, scope: Scope, known: () => 
   return { ...found, problems: [...problems, ...found.problems, ...found.warnings] };
 }
 
-/** What stands before the key; or what is wrong with that. */
+/** The hosts and the directory at the start of a line; or the error in them. */
 function headOf(
   line: string,
 ): { readonly hosts: readonly Host[]; readonly directory: string; readonly length: number } | string {

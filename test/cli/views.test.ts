@@ -102,8 +102,8 @@ test("at the deadline it is said who was still waited for", () => {
   expect(linesOf([SCANNED, late]).err.at(-1)).toBe(
     "Upload error: network error: deadline reached. Overall progress: n1.example.org:/site/current: fetched from n1, n2 (out of 3 hosts), 1 servers left: n3 in 1.2s; to succeed with fewer servers, lower --early-hosts and --early-fraction",
   );
-  const nobody = linesOf([SCANNED, { ...late, received: [], unmet: [] } as Report]).err.at(-1);
-  expect(nobody).toMatch(/, 1 servers left: n3 in 1.2s$/);
+  const none = linesOf([SCANNED, { ...late, received: [], unmet: [] } as Report]).err.at(-1);
+  expect(none).toMatch(/, 1 servers left: n3 in 1.2s$/);
 });
 
 test("while nothing moves and some have it, it is said before the deadline how fewer are enough", () => {
