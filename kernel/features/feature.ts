@@ -9,6 +9,7 @@ export const FEATURES = [
   "hooks", // receipts say what hooks of a server have said
   "canary", // some servers try a version first, and the others wait for them
   "times", // when the files of a version were changed on a server
+  "long-answers", // answers with many blocks may be four times as long
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -16,6 +16,7 @@ import { type Feature, type Features, inCommon, speaksFeature } from "../feature
 import { parseOffer } from "../features/offer.ts";
 import type { Address, ConnId, MonoMs } from "../ids.ts";
 import { encodeFrame } from "../wire/frame.ts";
+import { BLOCKS_ANSWER_BYTES_MAX, LONG_ANSWER_BYTES_MAX } from "../wire/limits.ts";
 import type { Proof } from "../security.ts";
 import type { Message, Request, RequestId } from "../wire/message.ts";
 import { TOLD_BYTES_MIN } from "./credit.ts";
@@ -127,6 +128,11 @@ export function opened<Tag>(
   conn.proof = proof ?? null;
   links.failures.delete(conn.address);
   for (const bytes of conn.waiting.splice(0)) out.push(frameOf(id, bytes));
+}
+
+/** Bytes of blocks that one answer on this connection may have, in either direction. */
+export function answerBytesMax<Tag>(links: Links<Tag>, id: ConnId): number {
+  return speaks(links, id, "long-answers") ? LONG_ANSWER_BYTES_MAX : BLOCKS_ANSWER_BYTES_MAX;
 }
 
 /** The tags of the requests that will have no answer. */

@@ -13,8 +13,8 @@ import { cacheIndex, cachedIndex } from "../index/cache.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { bitsOf, placesOf, wholeBlocks } from "../index/some-blocks.ts";
 import { hashOfBlock, pathOf, placeOfBlock } from "../index/view.ts";
+import { answerBytesMax } from "../rpc/links.ts";
 import type { DiskResult } from "../storage/request.ts";
-import { BLOCKS_ANSWER_BYTES_MAX } from "../wire/limits.ts";
 import { BLOCK_NOT_FOUND, NO_SUCH_BLOCK, type Request } from "../wire/message.ts";
 import { answer, answerError } from "./answers.ts";
 import { countMoved } from "../chores/transfer.ts";
@@ -137,11 +137,12 @@ function serveFrom(
     block < index.blockCount && (download === null || hasStored(download, block));
   const given: number[] = [];
   const parts: { readonly place: ReturnType<typeof placeOfBlock> }[] = [];
+  const bytesMax = answerBytesMax(node.links, asker.conn);
   let bytes = 0;
   for (const [at, block] of asked.entries()) {
     if (!isHere(block)) continue;
     const place = placeOfBlock(index, block);
-    if (parts.length > 0 && bytes + place.length > BLOCKS_ANSWER_BYTES_MAX) break;
+    if (parts.length > 0 && bytes + place.length > bytesMax) break;
     bytes += place.length;
     given.push(at);
     parts.push({ place });

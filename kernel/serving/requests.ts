@@ -13,9 +13,9 @@ import { heldListing } from "../catalog/listings.ts";
 import { type Arrival, receive } from "../publish/publish.ts";
 import { watchPath } from "../receipts/watchers.ts";
 import { begin, INDEX_CREDIT_BYTES_MAX, next, stuck } from "../rpc/credit.ts";
-import { beginAnswer, proofOf, send, speaks } from "../rpc/links.ts";
+import { answerBytesMax, beginAnswer, proofOf, send, speaks } from "../rpc/links.ts";
 import { beginBytes, roomIn } from "../rpc/pace.ts";
-import { BLOCKS_ANSWER_BYTES_MAX, TIMES_ENTRIES } from "../wire/limits.ts";
+import { TIMES_ENTRIES } from "../wire/limits.ts";
 import { BUSY, type Request, type Response, TOO_MANY_REQUESTS } from "../wire/message.ts";
 import { listedNames } from "../retention/retention.ts";
 import { digestOfKeepList } from "../wire/state-file.ts";
@@ -73,7 +73,7 @@ export function request(
     case "GetBlocks":
     case "GetTimes":
     case "GetBaseDir": {
-      const credit = creditFor(message);
+      const credit = creditFor(message, answerBytesMax(node.links, conn));
       const question: Parked = { asker: { ...asker, credit }, request: message, at: now.mono };
       const isHeld = message.type !== "GetBaseDir" && !mayUpload(node, now);
       const ask = { bytes: credit, imageBytes: sizeFor(node, message), isHeld };
@@ -133,11 +133,11 @@ function refuse(node: NodeState, asker: Asker, message: Request, now: Now, out: 
 }
 
 /** What an answer counts before its length is known. */
-function creditFor(message: BulkRequest): number {
+function creditFor(message: BulkRequest, blocksBytesMax: number): number {
   if (message.type === "GetIndex" || message.type === "GetIndexAt") return INDEX_CREDIT_BYTES_MAX;
   if (message.type === "GetTimes") return TIMES_ENTRIES * TIME_BYTES;
   if (message.type !== "GetBlocks") return BLOCK_BYTES;
-  return Math.min(message.blocks.length * BLOCK_BYTES, BLOCKS_ANSWER_BYTES_MAX);
+  return Math.min(message.blocks.length * BLOCK_BYTES, blocksBytesMax);
 }
 
 /** The size of the image whose blocks are requested. Listings and indexes come first, since downloads begin with them. */

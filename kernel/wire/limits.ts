@@ -20,6 +20,8 @@ export const SIGNATURES_MAX = 16;
 export const BLOCKS_ASKED_MAX = 64;
 /** Bytes of its answer: eight large blocks, which a line of a megabit carries in two seconds. */
 export const BLOCKS_ANSWER_BYTES_MAX = 256 * 1024;
+/** The same with the feature `long-answers`: 32 large blocks, which a line of a gigabit carries in 8 ms. */
+export const LONG_ANSWER_BYTES_MAX = 1024 * 1024;
 /** Blocks whose sums are one answer, of 64 KiB: 256 MiB of a file, which a client reads in less than a second. */
 export const SUMS_BLOCKS = 8_192;
 /** Entries whose times are one answer, of 256 KiB: a server looks at as many files in about a quarter of a second. */

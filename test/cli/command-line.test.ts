@@ -26,7 +26,7 @@ test("without options the defaults are those of 0.6.12", () => {
     port: 24783,
     diskThreads: 4,
     cache: true,
-    features: ["many-blocks", "follow", "moved-blocks", "hooks", "canary", "times"],
+    features: ["many-blocks", "follow", "moved-blocks", "hooks", "canary", "times", "long-answers"],
     uploads: [{ source: "./build", path: "/site/current", mode: "replace", oldImage: null }],
     clusters: [{ name: "n1", entryPoints: ["n1"] }],
     identityFiles: [],
@@ -52,7 +52,7 @@ test("every option reaches the command, and uploads stand in the order append, a
   expect(sync(...`${words} ${more}`.split(" "))).toMatchObject({
     port: 80,
     diskThreads: 0,
-    features: ["follow", "moved-blocks", "hooks", "canary", "times"],
+    features: ["follow", "moved-blocks", "hooks", "canary", "times", "long-answers"],
     uploads: [{ mode: "append" }, { mode: "append_weak" }, { mode: "replace" }],
     identityFiles: ["f", "g"],
     identityVariables: ["V"],

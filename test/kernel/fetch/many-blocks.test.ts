@@ -40,13 +40,13 @@ function fetching(count: number) {
   return { rig, questions: asked(rig.prepare(IMAGE, count, all(count))) };
 }
 
-function open(rig: Rig, conn: number): void {
+function open(rig: Rig, conn: number, offer = "many-blocks"): void {
   const event: Event = {
     kind: "conn_open",
     conn: conn as ConnId,
     address: "10.9.9.9:40000" as Address,
     side: "accepted",
-    offer: "many-blocks",
+    offer,
   };
   rig.feed(event);
 }
@@ -127,6 +127,22 @@ test("a server gives those that it has, up to the first that its disk cannot rea
   expect(refusal).toMatchObject({ id: 10, response: { type: "Error", text: "block not found" } });
   const [other] = sentFrames(rig.request(2, 11, { ...ask, image: imageOf(8) }), 2);
   expect(other).toMatchObject({ id: 11, response: { type: "Error", text: "block not found" } });
+});
+
+test.each([
+  ["many-blocks", 8],
+  ["many-blocks, long-answers", 32],
+])("a server answers a side that offers %s with at most %i large blocks", (offer, count) => {
+  const rig = createRig();
+  rig.start();
+  open(rig, 2, offer);
+  rig.upload(2, 1, "a", IMAGE);
+  rig.done("put_promise");
+  rig.prepare(IMAGE, 41, [40]);
+  rig.request(2, 9, { type: "GetBlocks", image: IMAGE, path: pathOf("a"), blocks: all(40) });
+  const read = rig.pending.find(({ request }) => request.kind === "read_blocks")?.request;
+  expect(read).toMatchObject({ offsets: all(count).map((at) => at * BLOCK_BYTES) });
+  expect(rig.node.serving.credit.strangers).toBe(count * BLOCK_BYTES);
 });
 
 test("a server that has another version of the path is asked again, for the block of that hash", () => {
