@@ -1,0 +1,47 @@
+/** Runs of equal entries, by a slow twin that compares path by path. */
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import type { IndexBody } from "../../../kernel/index/builder.ts";
+import { entryBefore, equalRuns, gapsOf } from "../../../kernel/index/runs.ts";
+import { entryOf, hashesOf } from "../../../kernel/index/view.ts";
+import { anyTree, indexOf, type Tree } from "../trees.ts";
+
+function linesOf(index: IndexBody): readonly string[] {
+  return Array.from({ length: index.entryCount }, (_, at) =>
+    JSON.stringify([entryOf(index, at), [...hashesOf(index, at)]]),
+  );
+}
+
+/** The second tree over a part of the first. */
+function mixed(one: Tree, two: Tree, left: number): Tree {
+  const meets = (path: string): boolean =>
+    Object.keys(two).some((other) => other.startsWith(`${path}/`) || path.startsWith(`${other}/`));
+  const kept = Object.entries(one).filter(([path], at) => at !== left && !meets(path));
+  return { ...Object.fromEntries(kept), ...two };
+}
+
+test("runs have all equal entries and no others, and gaps have the rest", () => {
+  fc.assert(
+    fc.property(anyTree, anyTree, fc.nat(5), (one, two, left) => {
+      const [before, after] = [indexOf(one), indexOf(mixed(one, two, left))];
+      const [old, own] = [linesOf(before), linesOf(after)];
+      const runs = equalRuns(before, after);
+      expect(own.map((_, at) => entryBefore(runs, at))).toEqual(own.map((line) => old.indexOf(line)));
+      const inGaps = (side: "before" | "after", lines: readonly string[]) =>
+        gapsOf(runs, side, lines.length).flatMap(({ first, end }) => lines.slice(first, end));
+      expect(inGaps("before", old)).toEqual(old.filter((line) => !own.includes(line)));
+      expect(inGaps("after", own)).toEqual(own.filter((line) => !old.includes(line)));
+      expect(equalRuns(after, after)).toEqual([{ before: 0, after: 0, count: after.entryCount }]);
+    }),
+    { numRuns: 300 },
+  );
+});
+
+test("what is below a directory comes before a sibling whose name is longer", () => {
+  const file = { size: 1, mark: 1, executable: false };
+  const runs = equalRuns(indexOf({ "/a/b/c": file, "/a-b/c": file }), indexOf({ "/a-b/c": file }));
+  expect(runs).toEqual([
+    { before: 0, after: 0, count: 1 },
+    { before: 4, after: 1, count: 2 },
+  ]);
+});
