@@ -2,18 +2,13 @@
  * A server announces only blocks that it has: of each image at most as many as its disk has confirmed. And it fetches no block again that
  * its disk has confirmed.
  */
-import type { Effect } from "../../kernel/effect.ts";
-import type { Event } from "../../kernel/event.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { toHex } from "../../kernel/text.ts";
 import { memberOf, type Plain, readFrame } from "./frames.ts";
+import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
-export type Announced = {
-  started(host: string): void;
-  /** `doubt`: messages may have been damaged, or be of a server that lies. */
-  stepped(host: string, event: Event, effects: readonly Effect[], doubt: boolean): void;
-};
+export type Announced = Judge<"started" | "stepped">;
 
 /** One download: blocks that its disk has confirmed, and those that each follower has been told, by connection. */
 type Stage = {
@@ -44,7 +39,8 @@ export function createAnnounced(): Announced {
 
   return {
     started: (host) => void hosts.delete(host),
-    stepped(host, event, effects, doubt) {
+    stepped({ host, event, effects, doubt: isDoubted, isHostile }) {
+      const doubt = isDoubted || isHostile;
       const known = knownOf(host);
       if (event.kind === "disk_done") {
         const request = known.requests.get(event.op);

@@ -4,8 +4,8 @@
  */
 import type { TraceFields } from "../../kernel/log-events.ts";
 import { hasTextNames } from "../disk/content.ts";
+import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
-import type { Site } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 const ACCUSING = ["block_refused", "index_refused"];
@@ -16,13 +16,10 @@ const ACCUSING = ["block_refused", "index_refused"];
  *
  * @param isBesideOld  whether a server has always listed one of 0.6.12
  */
-export function createGuests(
-  ledger: Ledger,
-  isBesideOld: (host: string) => boolean,
-): { said(site: Site, mark: string, fields: TraceFields): void } {
+export function createGuests(ledger: Ledger, isBesideOld: (host: string) => boolean): Judge<"said"> {
   const brought = new Set<string>();
   return {
-    said({ host, isOld }, mark, fields) {
+    said({ host, site: { isOld }, mark, fields }) {
       const path = `${host} ${String(fields["path"])}`;
       // Also if it refuses the upload, it has asked the client for the index by then.
       if (mark === "upload_accepted" || mark === "upload_refused") brought.add(path);

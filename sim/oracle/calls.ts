@@ -1,12 +1,12 @@
 /** What storage programs do to files, call by call. */
 import type { FsCall } from "../../kernel/storage/call.ts";
 import { equalWords } from "../digest/pieces.ts";
+import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Calls = {
-  judge(site: Site, call: FsCall): void;
+export type Calls = Judge<"performed"> & {
   /** A file of an image on this host has other bytes now. */
   damaged(host: string): void;
 };
@@ -51,7 +51,7 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
 
   return {
     damaged: (host) => void damagedHosts.add(host),
-    judge(site, call) {
+    performed(site, call) {
       switch (call.call) {
         case "write":
           judgeChange(trees, site, call);

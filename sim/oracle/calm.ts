@@ -2,12 +2,12 @@
  * What is promised where nothing goes wrong: a change is told at once and not with the next round, and servers that have
  * the same ask each other for nothing.
  */
+import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Questions } from "./questions.ts";
 import { Violation } from "./violation.ts";
 
-export type Calm = {
-  said(host: string, mark: string, path: string, image: string, time: number): void;
+export type Calm = Judge<"said"> & {
   /** At the end. `servers`: all there are. */
   judge(servers: readonly string[]): void;
 };
@@ -25,7 +25,7 @@ export function createCalm(ledger: Ledger, questions: Questions): Calm {
   let isAlone = true;
 
   return {
-    said(host, mark, path, image, time) {
+    said({ host, mark, path, image, time }) {
       if (mark !== "download_started") return;
       if (first === null) first = { path, image, begunAt: new Map() };
       const begun = first.begunAt.values().next().value ?? time;

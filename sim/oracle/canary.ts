@@ -1,13 +1,12 @@
 /** A version that some servers try first is on no other server before these have it. */
+import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Canaries = {
+export type Canaries = Judge<"said"> & {
   /** `steps`: servers by name, of an upload. */
   expect(upload: number, steps: readonly (readonly string[])[]): void;
-  /** A server has a version, by its own word. */
-  committed(host: string, path: string, image: string): void;
 };
 
 export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): Canaries {
@@ -28,7 +27,8 @@ export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): C
 
   return {
     expect: (upload, steps) => void plans.set(upload, steps),
-    committed(host, path, image) {
+    said({ host, mark, path, image }) {
+      if (mark !== "download_done") return;
       had.add(`${host} ${path} ${image}`);
       const uploads = ledger.uploadsOf(path, image);
       // Uploaded without a plan as well, it is for all; but not by a further signature of the same moment.

@@ -3,21 +3,17 @@
  * hears that the server has it.
  */
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
-import type { Effect } from "../../kernel/effect.ts";
 import { byteString, fromHex } from "../../kernel/text.ts";
 import { blocksOf } from "./blocks.ts";
 import { memberOf, readFrame } from "./frames.ts";
+import type { Judge } from "./judge.ts";
 import { type Ledger, placeOf } from "./ledger.ts";
 import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Damage = {
-  /** Times are virtual microseconds. */
-  started(host: string): void;
+export type Damage = Judge<"started" | "said" | "stepped"> & {
   /** A fault has changed files of a server, or its disk. */
   happened(host: string, time: number): void;
-  said(host: string, mark: string, path: string, time: number): void;
-  stepped(host: string, effects: readonly Effect[]): void;
   /** The first image that is damaged and was not found so. `isRegular`: a turn of reading follows the other in seconds. */
   unfound(site: Site, isRegular: boolean): string | null;
   /** Requests that a server needs to read all its images once, each of so many blocks. */
@@ -79,7 +75,7 @@ export function createDamage(
         for (const place of map.keys()) if (place.startsWith(`${host} `)) map.delete(place);
     },
     happened: (host, time) => void changedAt.set(host, time),
-    said(host, mark, path, time) {
+    said({ host, mark, path, time }) {
       if (mark === "last_run_cut") cutAt.set(host, time);
       const place = placeOf(host, path);
       if (mark === "image_damaged") found.add(place);
@@ -87,7 +83,8 @@ export function createDamage(
       if (mark === "upload_accepted" && !acceptedAt.has(place)) acceptedAt.set(place, time);
       if (CHANGES.includes(mark)) busyAt.set(place, time);
     },
-    stepped(host, effects) {
+    stepped({ host, effects, isHostile }) {
+      if (isHostile) return;
       for (const effect of effects) {
         const frame =
           effect.kind === "send_frame" && isReceipt(effect.bytes) ? readFrame(effect.bytes) : null;

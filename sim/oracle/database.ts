@@ -3,16 +3,16 @@
  * a power cut leaves it as it was or was before, and what was accepted is on the disk until something greater is. What was
  * committed is the floor of its path from then on.
  */
-import type { FsCall, RootName } from "../../kernel/storage/call.ts";
+import type { RootName } from "../../kernel/storage/call.ts";
 import { byteString, byteStringOfText, equalBytes, fromHex } from "../../kernel/text.ts";
 import type { TreeEntry } from "../disk/disk.ts";
 import { decodePromise } from "../../kernel/storage/promise.ts";
+import type { Judge } from "./judge.ts";
 import { isLess, type Ledger, levelOf, placeOf, printIds, type Signed } from "./ledger.ts";
 import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Database = {
-  performed(site: Site, call: FsCall): void;
+export type Database = Judge<"performed" | "forget" | "copied"> & {
   /** An accepted upload is durable: the client that was told may rely on it. */
   promised(host: string, path: string, upload: number): void;
   /** No source could serve it: it was given up, and its watchers were told. */
@@ -27,9 +27,6 @@ export type Database = {
   recordedAt(site: Site, path: string): readonly string[];
   /** An image is committed or promised there, whether or not its client has heard of that. */
   isPromised(site: Site, path: string): boolean;
-  forget(host: string, path?: string): void;
-  /** The disk of one server is that of another from now on. */
-  copied(from: string, to: string): void;
   /** After a power cut, before anything runs. */
   crashed(site: Site): void;
   /** A start is over: `isFetched` says what goes on. */

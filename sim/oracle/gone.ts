@@ -1,14 +1,10 @@
 /** Versions that a server has refused, or given up because another server had trouble with them: only a newer signature brings them back. */
 import { CHECK_REFUSED } from "../../kernel/hook-report.ts";
-import type { TraceFields } from "../../kernel/log-events.ts";
+import type { Judge } from "./judge.ts";
 import { placeOf } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
-export type Gone = {
-  said(host: string, mark: string, fields: TraceFields): void;
-  /** It has lost what it knew. */
-  forget(host: string): void;
-};
+export type Gone = Judge<"said" | "forget">;
 
 export function createGone(): Gone {
   /** By place and image, when the version was signed that is fetched, or that has gone, in milliseconds since 1970. */
@@ -20,7 +16,7 @@ export function createGone(): Gone {
   }
 
   return {
-    said(host, mark, fields) {
+    said({ host, mark, fields }) {
       if (mark === "config_changed") return forget(host); // another check, or none
       const version = `${placeOf(host, String(fields["path"]))} ${String(fields["image"])}`;
       if (mark === "download_started") fetched.set(version, Number(fields["timestamp"]));

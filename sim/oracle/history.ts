@@ -2,6 +2,7 @@
  * What a server says of the versions that it keeps: the one before the present version is there, those that were taken back are marked,
  * and a restart changes none of it.
  */
+import type { Judge } from "./judge.ts";
 import { type Ledger, placeOf } from "./ledger.ts";
 import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
@@ -9,9 +10,7 @@ import { Violation } from "./violation.ts";
 /** A replaced version on the pages of a server. */
 export type KeptRow = { readonly path: string; readonly image: string; readonly isTakenBack: boolean };
 
-export type Histories = {
-  /** A path shows these uploads from now on. `isCut`: after a power cut, which may bring an older version back. */
-  shows(site: Site, path: string, ids: readonly number[], isCut: boolean): void;
+export type Histories = Judge<"shows" | "forget"> & {
   /** A server has heard that the canary release of a version has failed: whatever replaces that has taken it back. */
   failed(host: string, path: string, image: string): void;
   /** A process ends, and keeps these; null: its disk is about to change them. */
@@ -20,8 +19,6 @@ export type Histories = {
   recovered(host: string, kept: readonly KeptRow[]): void;
   /** A server at rest keeps these. */
   rests(site: Site, kept: readonly KeptRow[]): void;
-  /** A fault has changed what it has. */
-  forget(host: string): void;
 };
 
 type Shown = {

@@ -4,36 +4,30 @@
  *
  *   due --the command ends--> ended --that is on the disk, or a client is told--> over          of the version that a path shows
  */
-import type { Effect, HookRun } from "../../kernel/effect.ts";
-import type { Event } from "../../kernel/event.ts";
+import type { HookRun } from "../../kernel/effect.ts";
 import type { HookEnd } from "../../kernel/hook-report.ts";
 import { nameOf } from "../../kernel/ids.ts";
 import { stageName } from "../../kernel/storage/names.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { Content } from "../disk/content.ts";
+import type { Judge } from "./judge.ts";
 import { isLess, type Ledger, levelOf, placeOf, printIds } from "./ledger.ts";
 import { insideOf, type Site, type Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Hooks = {
+export type Hooks = Judge<"shows" | "started" | "stepped" | "forget"> & {
   /** A command begins. Returns the bytes of the files that it sees at the top of the directory. */
   begins(site: Site, run: HookRun): ReadonlyMap<string, Uint8Array>;
   /** It has ended by itself, or because its time is over. */
   ends(site: Site, run: HookRun, end: HookEnd): void;
-  /** A path shows these uploads from now on. `isCut`: after a power cut, which may bring an older version back. */
-  shows(site: Site, path: string, ids: readonly number[], isCut: boolean): void;
-  started(host: string): void;
   /** A disk does not show all that it has: what the server misses it may fetch again, as a new version. */
   unseen(host: string): void;
   /** The operator has given a running server these commands, or none. What it has accepted by then may be treated either way. */
   changed(site: Site): void;
-  stepped(host: string, event: Event, effects: readonly Effect[]): void;
   /** A client is told that a server has received its upload. */
   received(site: Site, upload: number): void;
   /** A server gives up a version because its check has refused it, and will know that after a start, too. */
   refused(host: string, path: string, image: string): void;
-  /** What a server had is gone, by a fault. */
-  forget(host: string, path?: string): void;
   /** Paths for which a server's check keeps out something newer than what is there. */
   keptOut(site: Site): readonly string[];
   /** The first version that is here and whose command has not ended yet; null when none is left. */
@@ -182,7 +176,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
         else if (now?.image !== image || now.after === "due") present.set(at, { image, after: "unknown" });
       }
     },
-    stepped(host, event, effects) {
+    stepped({ host, event, effects }) {
       const own = writing.get(host) ?? new Map<number, Mark>();
       writing.set(host, own);
       if (event.kind === "disk_done") {

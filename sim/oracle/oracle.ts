@@ -1,6 +1,6 @@
 /**
  * What must hold, judged by code of its own that shares nothing with what it judges. Each promise has a file below
- * `oracle/`, and its name in `violation.ts`.
+ * `oracle/`, and its name in `violation.ts`. A new judge is a line of `judges` below; `judge.ts` says what it can be told.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
@@ -23,6 +23,7 @@ import { createDatabase } from "./database.ts";
 import { createGone } from "./gone.ts";
 import { createHistories, type Histories } from "./history.ts";
 import { createHooks, type Hooks, isRefused } from "./hooks.ts";
+import { type Handlers, type Judge, type Said, type Step, toAll } from "./judge.ts";
 import { createLedger, levelOf, type Observation, type Upload, placeOf } from "./ledger.ts";
 import { createOrder } from "./order.ts";
 import { type Pages, wrongOnPages } from "./pages.ts";
@@ -74,7 +75,7 @@ export type OracleOptions = {
 export type Moment = { readonly time: number; readonly latest: number };
 
 /** Everything that judges throws `Violation`. */
-export type Oracle = {
+export type Oracle = Judge<"started" | "clockSet" | "disturbed" | "performed"> & {
   expectUpload(upload: Upload): void;
   /** These servers try an upload first, step by step. */
   expectCanary(upload: number, steps: readonly (readonly string[])[]): void;
@@ -83,14 +84,6 @@ export type Oracle = {
   expectPresent(upload: number, host: string, latest: number): void;
   /** Messages may have been damaged on their way from here on, or come from a server that lies. */
   doubt(): void;
-  /** A server's process begins. */
-  started(host: string, site: Site | undefined, time: number): void;
-  /** What a server with auto-clean was told, and wants. */
-  cleaned(site: Site, event: Event, effects: readonly Effect[], time: number): void;
-  /** What a server without auto-clean was told, and wants. */
-  ordered(site: Site, event: Event, effects: readonly Effect[]): void;
-  /** Its wall clock was set by so many milliseconds. */
-  clockSet(host: string, step: number, time: number): void;
   /** So long until all that is signed is old at these servers, and nothing of it stays for its age. */
   untilOld(sites: readonly Site[]): number;
   /** What nothing keeps stays while another image of its path is on its way. */
@@ -99,9 +92,7 @@ export type Oracle = {
   isFetchingRefused(sites: readonly Site[]): boolean;
   /** All that nothing keeps has had the time to go. */
   cleanEnds(sites: readonly Site[]): void;
-  stepped(host: string, event: Event, effects: readonly Effect[], time: number): void;
-  /** A datagram that brought about nothing. */
-  heard(host: string, event: Event, time: number): void;
+  stepped(host: string, site: Site | undefined, event: Event, effects: readonly Effect[]): void;
   said(site: Site, mark: string, fields: TraceFields, moment: Moment): void;
   /** A client to its user, of its upload. */
   reported(
@@ -115,8 +106,6 @@ export type Oracle = {
   ended(upload: number, ok: boolean): void;
   /** A server's peer file names these. */
   listed(host: string, addresses: readonly string[]): void;
-  /** A call of a server's disk failed, by a fault. */
-  disturbed(host: string): void;
   /** A file of a site is not what it was, by a fault: where it is visible now it may be as it is. */
   damaged(site: Site, file: string): void;
   /** An index of a site is not what it was, by a fault: no server can learn from there what is in its image. */
@@ -127,8 +116,6 @@ export type Oracle = {
   put(site: Site, path: string): void;
   /** What a site had and had promised is gone, by a fault: all of it, or what is at one path. */
   forget(site: Site, path?: string): void;
-  /** After a call of a storage program. */
-  performed(site: Site, call: FsCall, request: DiskRequest["kind"]): void;
   check(site: Site): void;
   readonly readings: Readings;
   readonly hooks: Hooks;
@@ -165,12 +152,7 @@ export function createOracle(options: OracleOptions): Oracle {
   const retention = createRetention(ledger, ages, db);
   const trees = createTrees({
     ledger,
-    shows(site, path, ids) {
-      retention.shows(site, path, ids, clock());
-      readings.shows(site.host, path, ids, clock());
-      hooks.shows(site, path, ids, isCut);
-      histories.shows(site, path, ids, isCut);
-    },
+    shows: (site, path, ids) => shows(site, path, ids, isCut, clock()),
     vanished(site, path, ids) {
       if (!retention.isRemoval(site, path, ids)) return false;
       promisesEnd(site.host, path);
@@ -185,7 +167,6 @@ export function createOracle(options: OracleOptions): Oracle {
     trees,
     (host) => disturbed.has(host) || trees.isDamaged(host) || isHostile(host),
   );
-  const gone = createGone();
   const database = createDatabase(ledger, trees, db);
   const clients = createClients(ledger, trees, (...asked) => retention.hasRemoved(...asked));
   const isDamaged = (host: string): boolean => trees.isDamaged(host) || isHostile(host);
@@ -216,13 +197,7 @@ export function createOracle(options: OracleOptions): Oracle {
   const calm = createCalm(ledger, questions);
   const calls = createCalls(ledger, trees, shared);
   const problems = createProblems();
-  const announced = createAnnounced();
   const silence = createSilence();
-  const order = createOrder(ledger, trees);
-  const identities = createIdentities();
-  const guests = createGuests(ledger, options.isBesideOld);
-  const places = createPlaces(options.places);
-  const paces = createPaces(options.ratesOf);
   const canaries = createCanaries(ledger, trees);
   let doubt = false;
   /** A power cut has just changed what paths show. */
@@ -236,6 +211,107 @@ export function createOracle(options: OracleOptions): Oracle {
   /** Servers that could not read a part of their disk at the start, or did not serve the directory then. */
   const puzzled = new Set<string>();
 
+  /** In the order in which they are told. */
+  const judges: readonly Partial<Handlers>[] = [
+    {
+      started,
+      claimed,
+      performed,
+      disturbed: (host) => ages.doubt(host),
+      forget: (...what) => ages.doubt(...what),
+    },
+    rest,
+    problems,
+    createGone(),
+    createGuests(ledger, options.isBesideOld),
+    createPlaces(options.places),
+    traffic,
+    questions,
+    createPaces(options.ratesOf),
+    createAnnounced(),
+    createIdentities(),
+    damage,
+    { ...silence, heard: silence.stepped },
+    calm,
+    createOrder(ledger, trees),
+    { said: beforeVerdicts, stepped: configured },
+    retention,
+    { shows: ({ host }, path, ids, _, time) => readings.shows(host, path, ids, time) },
+    hooks,
+    histories,
+    verdicts,
+    {
+      said: afterVerdicts,
+      clockSet: (host, step) => trees.clockSet(host, step),
+      disturbed: (host) => void disturbed.add(host),
+    },
+    canaries,
+    calls,
+    speaks ? database : { forget: database.forget, copied: database.copied },
+  ];
+  const all = <Name extends keyof Handlers>(name: Name): Handlers[Name] => toAll(judges, name);
+  const [shows, stepped, heard] = [all("shows"), all("stepped"), all("heard")];
+  const [claims, says] = [all("claimed"), all("said")];
+
+  function started(host: string, _: number, site?: Site): void {
+    puzzled.delete(host);
+    if (site?.levels === 0) puzzled.add(host);
+    ages.doubt(host);
+  }
+
+  function configured({ host, event }: Step): void {
+    if (event.kind === "config_changed") retention.configured(host, event.directories);
+  }
+
+  function claimed({ host, mark }: Said): void {
+    if (mark === "recovered") retention.recovered(host);
+    if (mark === "looks_again") hooks.unseen(host);
+    if (mark === "directory_added") ages.doubt(host); // read anew, as at a start
+  }
+
+  /** `verdicts.fetchedAt` is still what it was before the mark. */
+  function beforeVerdicts({ host, site, mark, fields, path, image, time }: Said): void {
+    judgeBlame(host, mark, fields, {
+      ofBytes: doubt || isSpoilt || traffic.hasSentReplaced(path),
+      ofDisk: disturbed.has(host) || site.isChanged || trees.hasLost(host, path),
+    });
+    if (mark === "problem") puzzled.add(host);
+    if (mark === "recovered" && !puzzled.has(host))
+      database.recovered(site, (at, fetched) => verdicts.fetchedAt(host, at) === fetched);
+    if (path === "" || image === "") return;
+    if (mark === "canary_failed") histories.failed(host, path, image);
+    if (mark === "upload_accepted" || mark === "download_started") {
+      if (trees.shownAt(host, path).ids.length === 0 && verdicts.fetchedAt(host, path) === null)
+        retention.taken(site, path, image, time);
+    } else if (mark === "image_removed") {
+      retention.removed(site, path, image, time);
+      promisesEnd(host, path);
+    }
+  }
+
+  function afterVerdicts({ host, site, mark, path, image, reason, time }: Said): void {
+    if (path === "" || image === "") return;
+    if (mark === "download_done") {
+      database.committed(site, path, image);
+      ages.committed(host, path, image, time);
+    }
+    if (mark === "download_aborted" && reason === CHECK_REFUSED) hooks.refused(host, path, image);
+    if (reason === CHECK_CHANGED) changed.add(`${placeOf(host, path)} ${image}`);
+    if (mark === "download_aborted") database.givenUp(host, path, image);
+  }
+
+  function performed(site: Site, call: FsCall, request: DiskRequest["kind"]): void {
+    if (request === "drop_index" && call.call === "unlink" && speaks)
+      database.dropping(
+        site,
+        call.name.slice(0, call.name.indexOf(".")),
+        // Reports of a server that lies do not count, also not that it has what it fetched.
+        (path, image) => !isHostile(site.host) && verdicts.fetchedAt(site.host, path) === image,
+      );
+    if (changesNames(call) && (changesImages(site, call) || !trees.isCurrent(site.host)))
+      trees.review(site, false);
+  }
+
   /** What was at a path is not promised any more. */
   function promisesEnd(host: string, path: string): void {
     ledger.releaseReports(host, path);
@@ -244,59 +320,8 @@ export function createOracle(options: OracleOptions): Oracle {
   }
 
   function forget(site: Site, path?: string): void {
-    ages.doubt(site.host, path);
-    database.forget(site.host, path);
-    retention.forget(site.host, path);
-    hooks.forget(site.host, path);
-    histories.forget(site.host);
-    gone.forget(site.host);
+    all("forget")(site.host, path);
     trees.forget(site, path);
-  }
-
-  function said(site: Site, mark: string, fields: TraceFields, { time, latest }: Moment): void {
-    const { host } = site;
-    const about = String(fields["path"] ?? "");
-    rest.said(host, mark, about, time);
-    if (mark === "recovered") retention.recovered(host);
-    if (mark === "looks_again") hooks.unseen(host);
-    if (mark === "directory_added") ages.doubt(host); // read anew, as at a start
-    if (isHostile(host)) return;
-    problems.said(host, mark, fields);
-    gone.said(host, mark, fields);
-    guests.said(site, mark, fields);
-    places.said(host, mark, about, time);
-    judgeBlame(host, mark, fields, {
-      ofBytes: doubt || isSpoilt || traffic.hasSentReplaced(about),
-      ofDisk: disturbed.has(host) || site.isChanged || trees.hasLost(host, about),
-    });
-    if (!doubt) identities.said(host, mark, fields);
-    damage.said(host, mark, about, time);
-    silence.said(host, mark, fields, time, doubt);
-    if (mark === "problem") puzzled.add(host);
-    if (mark === "recovered" && !puzzled.has(host))
-      database.recovered(site, (path, image) => verdicts.fetchedAt(host, path) === image);
-    const word = (name: string): string => String(fields[name] ?? "");
-    const [path, image] = [word("path"), word("image")];
-    if (path === "" || image === "") return;
-    calm.said(host, mark, path, image, time);
-    if (mark === "canary_failed") histories.failed(host, path, image);
-    if (mark === "upload_accepted" || mark === "download_started") order.said(host, path);
-    if (mark === "upload_accepted" || mark === "download_started") {
-      if (trees.shownAt(host, path).ids.length === 0 && verdicts.fetchedAt(host, path) === null)
-        retention.taken(site, path, image, time);
-    } else if (mark === "image_removed") {
-      retention.removed(site, path, image, time);
-      promisesEnd(host, path);
-    }
-    verdicts.said(site, mark, { path, image, reason: word("reason"), time, latest, doubt });
-    if (mark === "download_done") {
-      database.committed(site, path, image);
-      if (!isHostile(host)) canaries.committed(host, path, image);
-      ages.committed(host, path, image, time);
-    }
-    if (mark === "download_aborted" && word("reason") === CHECK_REFUSED) hooks.refused(host, path, image);
-    if (word("reason") === CHECK_CHANGED) changed.add(`${placeOf(host, path)} ${image}`);
-    if (mark === "download_aborted") database.givenUp(host, path, image);
   }
 
   return {
@@ -321,33 +346,10 @@ export function createOracle(options: OracleOptions): Oracle {
     doubt() {
       doubt = true;
     },
-    started(host, site, time) {
-      puzzled.delete(host);
-      if (site?.levels === 0) puzzled.add(host);
-      ages.doubt(host);
-      if (site !== undefined) retention.started(site, time);
-      verdicts.started(host);
-      traffic.started(host);
-      questions.started(host);
-      rest.started(host);
-      damage.started(host);
-      silence.started(host, time);
-      identities.started(host);
-      order.started(host);
-      places.started(host);
-      paces.started(host);
-      problems.started(host);
-      hooks.started(host);
-      announced.started(host);
-    },
-    cleaned: (site, event, effects, time) => retention.stepped(site, event, effects, time),
-    ordered(site, event, effects) {
-      if (speaks && !doubt && !isHostile(site.host)) order.stepped(site, event, effects);
-    },
-    clockSet(host, step, time) {
-      retention.clockSet(host, step, time);
-      trees.clockSet(host, step);
-    },
+    started: all("started"),
+    clockSet: all("clockSet"),
+    disturbed: all("disturbed"),
+    performed: all("performed"),
     untilOld: (sites) => Math.max(0, ...sites.map((site) => retention.untilOld(site))),
     isCleaningHeld(sites) {
       return sites.some((site) => {
@@ -373,39 +375,25 @@ export function createOracle(options: OracleOptions): Oracle {
           throw new Violation("kept_too_long", `${site.host} has ${path}, which nothing keeps`);
       }
     },
-    stepped(host, event, effects, time) {
+    stepped(host, site, event, effects) {
       if (!speaks) return;
-      traffic.stepped(host, event, effects, time, doubt);
-      questions.stepped(host, event, effects, time);
-      if (!isHostile(host)) paces.stepped(host, event, effects, time);
-      announced.stepped(host, event, effects, doubt || isHostile(host));
-      if (!isHostile(host)) damage.stepped(host, effects);
-      hooks.stepped(host, event, effects);
-      silence.stepped(host, event, effects, time, doubt || isHostile(host));
-      if (event.kind === "datagram") identities.heard(host, event.bytes);
-      if (event.kind === "config_changed") retention.configured(host, event.directories);
+      // Most events of a cluster at rest.
+      const tell = event.kind === "datagram" && effects.length === 0 ? heard : stepped;
+      tell({ host, site, event, effects, time: clock(), doubt, isHostile: isHostile(host) });
     },
-    heard(host, event, time) {
+    said(site, mark, fields, { time, latest }) {
       if (!speaks) return;
-      silence.stepped(host, event, [], time, doubt);
-      if (event.kind === "datagram") identities.heard(host, event.bytes);
-    },
-    said(site, mark, fields, moment) {
-      if (speaks) said(site, mark, fields, moment);
+      const { host } = site;
+      const word = (name: string): string => String(fields[name] ?? "");
+      const [path, image, reason] = [word("path"), word("image"), word("reason")];
+      const said = { host, site, mark, fields, path, image, reason, time, latest, doubt };
+      claims(said);
+      if (!isHostile(host)) says(said);
     },
     reported: (upload, report, siteOf, wanted) =>
       clients.reported(upload, report, (host) => (isHostile(host) ? undefined : siteOf(host)), wanted),
     ended: (upload, ok) => clients.ended(upload, ok),
-    listed(host, addresses) {
-      traffic.listed(host, addresses);
-      silence.listed(host, addresses, clock());
-    },
-    disturbed(host) {
-      disturbed.add(host);
-      ages.doubt(host);
-      rest.disturbed(host);
-      retention.disturbed(host);
-    },
+    listed: (host, addresses) => all("listed")(host, addresses, clock()),
     damaged(site, file) {
       isSpoilt = true;
       damage.happened(site.host, clock());
@@ -418,26 +406,11 @@ export function createOracle(options: OracleOptions): Oracle {
     },
     put: (site, path) => trees.put(site, path),
     forget,
-    performed(site, call, request) {
-      if (request === "drop_index" && call.call === "unlink" && speaks)
-        database.dropping(
-          site,
-          call.name.slice(0, call.name.indexOf(".")),
-          // Reports of a server that lies do not count, also not that it has what it fetched.
-          (path, image) => !isHostile(site.host) && verdicts.fetchedAt(site.host, path) === image,
-        );
-      if (changesNames(call) && (changesImages(site, call) || !trees.isCurrent(site.host)))
-        trees.review(site, false);
-      calls.judge(site, call);
-      if (speaks) database.performed(site, call);
-    },
     replaced(site, from) {
       damage.happened(site.host, clock());
       if (from !== null) trees.copied(from, site.host); // before they are looked at
       forget(site);
-      if (from === null) return;
-      retention.copied(from, site.host);
-      database.copied(from, site.host);
+      if (from !== null) all("copied")(from, site.host);
     },
     check: (site) => trees.review(site, false),
     crashed(site) {

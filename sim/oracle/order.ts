@@ -2,20 +2,14 @@
  * After an absence the newest image comes first: of images that a server hears of by one listing, and of which it has
  * nothing yet, it verifies the one that was signed last before the others.
  */
-import type { Effect } from "../../kernel/effect.ts";
-import type { Event } from "../../kernel/event.ts";
 import { utf8Encode } from "../../kernel/text.ts";
 import { memberOf, type Plain, readFrame, readPlain } from "./frames.ts";
+import type { Judge } from "./judge.ts";
 import { type Ledger, placeOf } from "./ledger.ts";
 import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Order = {
-  started(host: string): void;
-  /** A server accepts or fetches something at a path. */
-  said(host: string, path: string): void;
-  stepped(site: Site, event: Event, effects: readonly Effect[]): void;
-};
+export type Order = Judge<"started" | "said" | "stepped">;
 
 /** An image that was new by a listing: `listing` counts those of a server. */
 type News = { readonly path: string; readonly timestamp: number; readonly listing: number; isBegun: boolean };
@@ -75,15 +69,21 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
     }
   }
 
+  /** A server accepts or fetches something at a path. */
+  function takes(host: string, path: string): void {
+    if (news.get(host)?.get(path)?.isBegun !== true) known.add(placeOf(host, path));
+  }
+
   return {
     started(host) {
       news.delete(host);
     },
-    said(host, path) {
-      if (news.get(host)?.get(path)?.isBegun !== true) known.add(placeOf(host, path));
+    said({ host, mark, path }) {
+      if (mark === "upload_accepted" || mark === "download_started") takes(host, path);
     },
-    stepped(site, event, effects) {
-      const { host } = site;
+    stepped({ host, site, event, effects, doubt, isHostile }) {
+      // Where images are removed, which of them are wanted depends on the others.
+      if (site?.clean !== null || doubt || isHostile) return;
       if (event.kind === "frame") {
         const { bytes } = event;
         if (UPLOADS.some((start) => beginsWith(bytes, start))) {
@@ -95,12 +95,12 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
       for (const effect of effects) {
         // An older version that is verified in the same step is not fetched: it only loses to this one.
         if (effect.kind === "trace" && effect.mark === "download_started")
-          this.said(host, String(effect.fields["path"]));
+          takes(host, String(effect.fields["path"]));
         if (effect.kind === "verify") for (const { payload } of effect.checks) verifies(host, payload);
         // It follows a server that has announced the image.
         if (effect.kind === "send_frame" && beginsWith(effect.bytes, QUESTION)) {
           const path = memberOf(readFrame(effect.bytes)?.body ?? null, "hint");
-          if (typeof path === "string") this.said(host, path);
+          if (typeof path === "string") takes(host, path);
         }
       }
     },

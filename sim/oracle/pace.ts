@@ -2,20 +2,15 @@
  * A server with a bound of bandwidth keeps it: in no second of its own clock do blocks and indexes take more than the bound, a burst,
  * and the last one of them.
  */
-import type { Effect } from "../../kernel/effect.ts";
-import type { Event } from "../../kernel/event.ts";
 import { SECOND } from "../world/timeline.ts";
 import { type Frame, memberOf, readFrame } from "./frames.ts";
+import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
 /** Bytes a second; null: no bound. */
 export type Rates = { readonly uploadRate: number | null; readonly downloadRate: number | null };
 
-export type Paces = {
-  started(host: string): void;
-  /** `time` in virtual microseconds. */
-  stepped(host: string, event: Event, effects: readonly Effect[], time: number): void;
-};
+export type Paces = Judge<"started" | "stepped">;
 
 type Moved = { readonly time: number; readonly bytes: number };
 type Ways = {
@@ -51,8 +46,8 @@ export function createPaces(ratesOf: (host: string) => Rates | undefined): Paces
 
   return {
     started: (host) => void all.delete(host),
-    stepped(host, event, effects, time) {
-      const rates = ratesOf(host);
+    stepped({ host, event, effects, time, isHostile }) {
+      const rates = isHostile ? undefined : ratesOf(host);
       if (rates === undefined || (rates.uploadRate === null && rates.downloadRate === null)) return;
       const { uploadRate, downloadRate } = rates;
       const { sent, received, asked } = waysOf(host);

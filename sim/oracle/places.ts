@@ -3,6 +3,7 @@
  * of them soon, and not parts of all.
  */
 import { MILLISECOND } from "../world/timeline.ts";
+import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
 export type PlaceLimits = {
@@ -12,11 +13,7 @@ export type PlaceLimits = {
   readonly idleMs: number;
 };
 
-export type Places = {
-  started(host: string): void;
-  /** `time` in virtual microseconds. */
-  said(host: string, mark: string, path: string, time: number): void;
-};
+export type Places = Judge<"started" | "said">;
 
 const ENDS = ["download_done", "download_aborted", "download_superseded"];
 /** Of the time after which a download counts as idle: clocks may be fast. */
@@ -42,7 +39,7 @@ export function createPlaces({ ofBaseMax, idleMs }: PlaceLimits): Places {
   };
   return {
     started: (host) => void taken.delete(host),
-    said(host, mark, path, time) {
+    said({ host, mark, path, time }) {
       const paths = ofHost(host);
       const learnt = `${host} ${path}`;
       const before = paths.get(path);

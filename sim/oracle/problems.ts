@@ -2,12 +2,10 @@
  * Problems in the log of a server. The log alone tells an operator what the status page says: a problem stands there once with
  * each of its texts, and again only after its end.
  */
-import type { TraceFields } from "../../kernel/log-events.ts";
+import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
-export type Problems = {
-  started(host: string): void;
-  said(host: string, mark: string, fields: TraceFields): void;
+export type Problems = Judge<"started" | "said"> & {
   /** Problems of the log that have not ended there, and are on its page no more: it has a while to say so. */
   unended(host: string, page: readonly string[]): readonly string[];
 };
@@ -20,7 +18,7 @@ export function createProblems(): Problems {
 
   return {
     started: (host) => void open.set(host, new Map()),
-    said(host, mark, fields) {
+    said({ host, mark, fields }) {
       if (mark !== "problem" && mark !== "problem_over") return;
       const [about, what] = [String(fields["about"]), String(fields["what"])];
       const problems = ofHost(host);

@@ -3,14 +3,11 @@
  * the peer has is in the packet that made it ask.
  */
 import type { Effect } from "../../kernel/effect.ts";
-import type { Event } from "../../kernel/event.ts";
 import { toHex } from "../../kernel/text.ts";
 import { memberOf, type Plain, readPlain } from "./frames.ts";
+import type { Judge } from "./judge.ts";
 
-export type Questions = {
-  started(host: string): void;
-  /** `time` in virtual microseconds. */
-  stepped(host: string, event: Event, effects: readonly Effect[], time: number): void;
+export type Questions = Judge<"started" | "stepped"> & {
   /** What a server said last of a base directory; null when it has said nothing of it lately. */
   lastSaid(host: string, base: string): Said | null;
   /** The first that was asked for nothing, in words; null when there was none. */
@@ -60,7 +57,7 @@ export function createQuestions(): Questions {
 
   return {
     started: (host) => void said.delete(host),
-    stepped(host, event, effects, time) {
+    stepped({ host, event, effects, time }) {
       if (event.kind === "datagram") judge(host, event.bytes, effects);
       note(host, effects, time);
     },

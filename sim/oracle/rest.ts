@@ -5,6 +5,7 @@
 import type { RootName } from "../../kernel/storage/call.ts";
 import { holdsForeign } from "../disk/foreign.ts";
 import { SECOND } from "../world/timeline.ts";
+import type { Judge } from "./judge.ts";
 import { type Ledger, placeOf } from "./ledger.ts";
 import type { Questions } from "./questions.ts";
 import type { Traffic } from "./traffic.ts";
@@ -12,12 +13,7 @@ import type { Site, Trees } from "./trees.ts";
 import { keptTrees } from "./versions.ts";
 import { Violation } from "./violation.ts";
 
-export type Rest = {
-  started(host: string): void;
-  /** `time` in virtual microseconds. */
-  said(host: string, mark: string, path: string, time: number): void;
-  /** A call of its disk failed, by a fault: what could not be removed is removed by the next start. */
-  disturbed(host: string): void;
+export type Rest = Judge<"started" | "claimed" | "disturbed"> & {
   /** From here on all is expected to be quiet. */
   begin(sites: readonly Site[], time: number): void;
   end(end: RestEnd): void;
@@ -133,7 +129,7 @@ export function createRest({ ledger, traffic, questions, trees, db, versionsOf }
       // A start ends what a repair has begun, and looks for itself.
       for (const [place, found] of foundAt) if (found.host === host) foundAt.delete(place);
     },
-    said(host, mark, path, time) {
+    claimed({ host, mark, path, time }) {
       if (mark === "disk_failed" || mark === "problem") untidy.add(host);
       if (mark === "image_damaged") {
         damaged.set(host, (damaged.get(host) ?? 0) + 1);
@@ -144,6 +140,7 @@ export function createRest({ ledger, traffic, questions, trees, db, versionsOf }
       if (mark === "listing_asked") asked.set(host, (asked.get(host) ?? 0) + 1);
       if (mark === "download_started") fetched.set(host, (fetched.get(host) ?? 0) + 1);
     },
+    // What could not be removed is removed by the next start.
     disturbed(host) {
       untidy.add(host);
       everFailed.add(host);

@@ -8,8 +8,6 @@
  * server is right.
  */
 import type { DirectoryConfig } from "../../kernel/config.ts";
-import type { Effect } from "../../kernel/effect.ts";
-import type { Event } from "../../kernel/event.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { byteString, byteStringOfText, fromHex } from "../../kernel/text.ts";
 import { SECOND } from "../world/timeline.ts";
@@ -24,24 +22,18 @@ import {
   sameVersion,
   type Signed,
 } from "./ledger.ts";
+import type { Judge } from "./judge.ts";
 import type { Site } from "./trees.ts";
 import { isOpen, isUnclear, mayStay, mustStay, type ToldList } from "./named.ts";
 import { Violation } from "./violation.ts";
 
-export type Retention = {
-  /** A process begins. */
-  started(site: Site, time: number): void;
+export type Retention = Judge<
+  "started" | "disturbed" | "clockSet" | "stepped" | "shows" | "forget" | "copied"
+> & {
   /** A process has read what is on its disk. */
   recovered(host: string): void;
-  /** A call of its disk has failed, by a fault. */
-  disturbed(host: string): void;
-  /** The wall clock of a server was set, by so many milliseconds. */
-  clockSet(host: string, step: number, time: number): void;
-  stepped(site: Site, event: Event, effects: readonly Effect[], time: number): void;
   /** Its configuration has changed. Where it gets or loses a keep list, what an earlier one protected counts no more. */
   configured(host: string, directories: readonly DirectoryConfig[]): void;
-  /** A path shows something else than before. */
-  shows(site: Site, path: string, ids: readonly number[], time: number): void;
   /** What a path has shown is gone: true when it was removed as it may be. */
   isRemoval(site: Site, path: string, ids: readonly number[]): boolean;
   /** A server takes an image to a path where nothing is. */
@@ -60,9 +52,6 @@ export type Retention = {
   untilOld(site: Site): number;
   /** Nothing can be removed there just now. */
   isHeld(site: Site, time: number): boolean;
-  /** Everything of a server is gone, by a fault; or what is at one path: that counts until its server looks. */
-  forget(host: string, path?: string): void;
-  copied(from: string, to: string): void;
 };
 
 type Change = { readonly time: number; readonly path: string; readonly ids: readonly number[] };
@@ -287,7 +276,8 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
   }
 
   return {
-    started(site, time) {
+    started(_, time, site) {
+      if (site === undefined) return;
       const ranUntil = lastRunOf(site, db);
       const start = { isStarting: true, isUnsure: false, stepsBefore: 0, behind: 0 };
       lives.set(site.host, {
@@ -323,7 +313,8 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     clockSet(host, ms, time) {
       steps.set(host, [...(steps.get(host) ?? []), { time, ms }]);
     },
-    stepped(site, event, effects, time) {
+    stepped({ site, event, effects, time }) {
+      if (site === undefined || site.clean === null) return;
       const life = lives.get(site.host);
       if (event.kind === "disk_done" && event.result.ok && event.result.value.kind === "recovered")
         setClock(site);
@@ -346,7 +337,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       life.lists.length = 0;
       life.hadNames = false;
     },
-    shows({ host }, path, ids, time) {
+    shows({ host }, path, ids, _, time) {
       stolen.delete(placeOf(host, path));
       shows(host, path, ids, time);
     },
@@ -408,7 +399,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     },
     forget(host, path) {
       if (path !== undefined) {
-        stolen.add(placeOf(host, path));
+        stolen.add(placeOf(host, path)); // it counts until its server looks
         return;
       }
       history.delete(host);

@@ -2,20 +2,11 @@
  * Listed servers that are heard no more: a server names each of them in the end, and none that it hears. By the machine id of a
  * packet, since one machine may be heard at several addresses.
  */
-import type { Effect } from "../../kernel/effect.ts";
-import type { Event } from "../../kernel/event.ts";
-import type { TraceFields } from "../../kernel/log-events.ts";
 import { SECOND } from "../world/timeline.ts";
+import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
-export type Silence = {
-  /** `time` in virtual microseconds. */
-  started(host: string, time: number): void;
-  listed(host: string, addresses: readonly string[], time: number): void;
-  stepped(host: string, event: Event, effects: readonly Effect[], time: number, doubt: boolean): void;
-  /** A problem begins or ends in its log. */
-  said(host: string, mark: string, fields: TraceFields, time: number, doubt: boolean): void;
-};
+export type Silence = Judge<"started" | "listed" | "stepped" | "said">;
 
 type Known = {
   /** Since when each address is listed, or this process runs. */
@@ -81,7 +72,8 @@ export function createSilence(): Silence {
       for (const address of since.keys()) if (!addresses.includes(address)) since.delete(address);
       for (const address of addresses) if (!since.has(address)) since.set(address, time);
     },
-    stepped(host, event, effects, time, doubt) {
+    stepped({ host, event, effects, time, doubt: isDoubted, isHostile }) {
+      const doubt = isDoubted || isHostile;
       const known = knownOf(host);
       for (const effect of effects) {
         if (effect.kind !== "send_datagram") continue;
@@ -110,7 +102,7 @@ export function createSilence(): Silence {
           throw new Violation("silence_untold", `${host} has not heard ${address} for two minutes`);
       }
     },
-    said(host, mark, fields, time, doubt) {
+    said({ host, mark, fields, time, doubt }) {
       const [about, what] = [String(fields["about"] ?? ""), String(fields["what"] ?? "")];
       const known = knownOf(host);
       if (about === NETWORK && mark === "problem" && !what.includes(CLOSED)) {

@@ -2,7 +2,6 @@
  * What servers and clients send, message by message: the receiver, the size, and whether an answer is what was asked for.
  * A question is answered once, with the bytes of a file that a client uploaded there.
  */
-import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import { byteStringOfText, toHex } from "../../kernel/text.ts";
 import type { Content } from "../disk/content.ts";
@@ -11,16 +10,12 @@ import { SECOND } from "../world/timeline.ts";
 import { areBlocks, blocksOf, blocksReadIn } from "./blocks.ts";
 import { judgeMessage, offered } from "./features.ts";
 import { type Frame, memberOf, type Plain, readFrame } from "./frames.ts";
+import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
 import { judgeRepeats } from "./repeats.ts";
 import { Violation } from "./violation.ts";
 
-export type Traffic = {
-  /** Addresses that a server's peer file names, from now on too. */
-  listed(host: string, addresses: readonly string[]): void;
-  started(host: string): void;
-  /** `time` in virtual microseconds. `doubt`: messages may have been damaged, or come from a server that lies. */
-  stepped(host: string, event: Event, effects: readonly Effect[], time: number, doubt: boolean): void;
+export type Traffic = Judge<"listed" | "started" | "stepped"> & {
   /** Whether a server has sent blocks of what a fault had put in the place of this image. */
   hasSentReplaced(path: string): boolean;
   /** Datagrams that a server has sent so far. */
@@ -262,7 +257,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       talk.failedAt.clear();
       talk.dials = [];
     },
-    stepped(host, event, effects, time, doubt) {
+    stepped({ host, event, effects, time, doubt }) {
       const talk = talkOf(host);
       hear(talk, event, time, doubt);
       const list = effects.length === 0 ? undefined : lists.get(host);

@@ -3,29 +3,16 @@
  * greater version never gives way to a smaller one, a condition holds or the upload is refused, and no refusal is made
  * up. The head of a path is what is being fetched there, else what it shows.
  */
+import type { Judge, Said } from "./judge.ts";
 import { isLess, type Ledger, levelOf, placeOf, printIds, type Signed, type Upload } from "./ledger.ts";
 import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Verdicts = {
-  /** A process begins: what was fetched before it is not any more. */
-  started(host: string): void;
+export type Verdicts = Judge<"started" | "said"> & {
   /** What was at a path was removed, and so is what was fetched to it. */
   vanished(host: string, path: string): void;
-  /** `latest`: milliseconds since 1970 that a signature may have just now. `doubt`: messages may have been damaged. */
-  said(site: Site, mark: string, about: About): void;
   /** Whether a server fetches something to a path, and what. */
   fetchedAt(host: string, path: string): string | null;
-};
-
-export type About = {
-  readonly path: string;
-  readonly image: string;
-  readonly reason: string;
-  /** Virtual microseconds. */
-  readonly time: number;
-  readonly latest: number;
-  readonly doubt: boolean;
 };
 
 type Fetch = {
@@ -35,8 +22,7 @@ type Fetch = {
   /** It has ended because another image takes its place: that one has to be newer. */
   readonly isSuperseded: boolean;
 };
-type Question = About & {
-  readonly site: Site;
+type Question = Said & {
   /** Uploads of this image that were signed by allowed keys. */
   readonly offers: readonly Upload[];
   readonly heads: readonly string[];
@@ -189,13 +175,12 @@ export function createVerdicts(
       for (const place of fetches.keys()) if (place.startsWith(`${host} `)) fetches.delete(place);
     },
     vanished: (host, path) => void fetches.delete(placeOf(host, path)),
-    said(site, mark, about) {
-      const { host } = site;
-      const { path, image, time } = about;
+    said(about) {
+      const { host, site, mark, path, image, time } = about;
+      if (path === "" || image === "") return;
       const place = placeOf(host, path);
       const question = (): Question => ({
         ...about,
-        site,
         offers: ledger.uploadsOf(path, image).filter(({ key }) => site.keys.includes(key)),
         // After one disk came back from a backup, the images may be newer than the database, or older.
         heads: [...headsOf(host, path, time), ...(trees.hasLost(host, path) ? recordedAt(site, path) : [])],

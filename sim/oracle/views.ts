@@ -2,8 +2,8 @@
  * Which servers a server knows: at rest each living one that its peer file names, once, under its present machine id, and
  * no other. A change of an id is noticed once, unless the former machine is heard again.
  */
-import type { TraceFields } from "../../kernel/log-events.ts";
 import { toHex } from "../../kernel/text.ts";
+import type { Judge, Step } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
 /** A living server, and the addresses in its peer file. */
@@ -40,12 +40,7 @@ export function wrongIn(own: Member, known: readonly KnownPeer[], members: reado
   return missing === undefined ? null : `${own.host} does not know ${missing.host}`;
 }
 
-export type Identities = {
-  started(host: string): void;
-  /** A datagram arrives at a server. */
-  heard(host: string, packet: Uint8Array): void;
-  said(host: string, mark: string, fields: TraceFields): void;
-};
+export type Identities = Judge<"started" | "stepped" | "heard" | "said">;
 
 /** A machine id stands behind the name of the first member of a packet. */
 const ID_FROM = 13;
@@ -55,15 +50,18 @@ const ID_TO = 29;
 export function createIdentities(): Identities {
   /** Changes that each server has noticed, by the former machine, since that was last heard. */
   const noticed = new Map<string, Map<string, Set<string>>>();
+  function heard({ host, event }: Step): void {
+    if (event.kind === "datagram") noticed.get(host)?.delete(toHex(event.bytes.subarray(ID_FROM, ID_TO)));
+  }
+
   return {
     started(host) {
       noticed.delete(host);
     },
-    heard(host, packet) {
-      noticed.get(host)?.delete(toHex(packet.subarray(ID_FROM, ID_TO)));
-    },
-    said(host, mark, { address, before, machine }) {
-      if (mark !== "peer_id_changed") return;
+    stepped: heard,
+    heard,
+    said({ host, mark, fields: { address, before, machine }, doubt }) {
+      if (mark !== "peer_id_changed" || doubt) return;
       const changes = noticed.get(host) ?? new Map<string, Set<string>>();
       noticed.set(host, changes);
       const former = changes.get(String(before)) ?? new Set<string>();

@@ -179,20 +179,12 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         standstill.started(host.name);
         secrecy.started(host.name, nodes.get(host.name)?.security ?? OPEN, world.timeline.now());
         robbed.delete(host.name); // it looks for what it has lost
-        oracle.started(host.name, sites.get(host.name), world.timeline.now());
+        oracle.started(host.name, world.timeline.now(), sites.get(host.name));
       },
       stepped(host, told, wanted) {
         const { event, effects } = inPlain(host, { event: told, effects: wanted });
-        // Most events of a cluster at rest.
-        if (event.kind === "datagram" && effects.length === 0)
-          return oracle.heard(host.name, event, world.timeline.now());
-        oracle.stepped(host.name, event, effects, world.timeline.now());
-        readers.stepped(cluster, host, event);
-        const site = sites.get(host.name);
-        if (site === undefined) return;
-        // Where images are removed, which of them are wanted depends on the others.
-        if (site.clean === null) oracle.ordered(site, event, effects);
-        else oracle.cleaned(site, event, effects, world.timeline.now());
+        oracle.stepped(host.name, sites.get(host.name), event, effects);
+        if (event.kind !== "datagram" || effects.length > 0) readers.stepped(cluster, host, event);
       },
       ending(host) {
         if (cast.speaks) historyEnds(cluster, host);

@@ -6,6 +6,7 @@ import { encodeFrame } from "../../kernel/wire/frame.ts";
 import { createDamage, type Damage } from "../../sim/oracle/damage.ts";
 import { createLedger } from "../../sim/oracle/ledger.ts";
 import type { Site } from "../../sim/oracle/trees.ts";
+import { saidOf, stepOf } from "./told.ts";
 
 const PATH = "/site/current";
 const IMAGE = "ab".repeat(32);
@@ -40,25 +41,27 @@ test("damage has to be found by a regular reading, or by the first one after a r
   const damage = damaged();
   expect(damage.unfound(SITE, false)).toBeNull();
   expect(damage.unfound(SITE, true)).toBe(PATH);
-  damage.said("n1", "last_run_cut", "", 20);
+  damage.said(saidOf("last_run_cut", { time: 20 }));
   expect(damage.unfound(SITE, false)).toBe(PATH);
-  damage.said("n1", "image_damaged", PATH, 30);
+  damage.said(saidOf("image_damaged", { path: PATH, time: 30 }));
   expect(damage.unfound(SITE, true)).toBeNull();
 });
 
 test("a reading that began before the damage, or passed over an image on its way, need not find it", () => {
   const before = damaged();
-  before.said("n1", "last_run_cut", "", 5);
+  before.said(saidOf("last_run_cut", { time: 5 }));
   expect(before.unfound(SITE, false)).toBeNull();
   const busy = damaged();
-  busy.said("n1", "last_run_cut", "", 20);
-  busy.said("n1", "download_started", PATH, 30);
+  busy.said(saidOf("last_run_cut", { time: 20 }));
+  busy.said(saidOf("download_started", { path: PATH, time: 30 }));
   expect(busy.unfound(SITE, false)).toBeNull();
 });
 
 test("an upload that came after the damage is not reported before that is repaired", () => {
   const damage = damaged();
-  damage.stepped("n1", receipt()); // of a download that had ended before
-  damage.said("n1", "upload_accepted", PATH, 20);
-  expect(() => damage.stepped("n1", receipt())).toThrow("n1 reports /site/current, which is damaged there");
+  damage.stepped(stepOf({ effects: receipt() })); // of a download that had ended before
+  damage.said(saidOf("upload_accepted", { path: PATH, time: 20 }));
+  expect(() => damage.stepped(stepOf({ effects: receipt() }))).toThrow(
+    "n1 reports /site/current, which is damaged there",
+  );
 });

@@ -5,8 +5,9 @@ import type { Event } from "../../kernel/event.ts";
 import { createLedger } from "../../sim/oracle/ledger.ts";
 import { createOrder } from "../../sim/oracle/order.ts";
 import type { Site } from "../../sim/oracle/trees.ts";
+import { stepOf } from "./told.ts";
 
-const SITE = { host: "n1", key: "site", wall: () => 90_000 } as unknown as Site;
+const SITE = { host: "n1", key: "site", clean: null, wall: () => 90_000 } as unknown as Site;
 const SIGNED = { "/site/a": 100, "/site/b": 200 } as const;
 
 const text = (value: string): readonly number[] => [0x60 + value.length, ...Buffer.from(value)];
@@ -38,9 +39,9 @@ function orderOf(...paths: readonly (keyof typeof SIGNED)[]): () => void {
     ledger.note({ kind: "signed", upload: id, timestamp, image: "aa" });
   }
   const order = createOrder(ledger, { shownAt: () => ({ ids: [], spoilt: false }) });
-  order.stepped(SITE, listing(), []);
+  order.stepped(stepOf({ site: SITE, event: listing() }));
   return () => {
-    for (const path of paths) order.stepped(SITE, { kind: "wake" }, verify(path));
+    for (const path of paths) order.stepped(stepOf({ site: SITE, effects: verify(path) }));
   };
 }
 

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { createPlaces } from "../../sim/oracle/places.ts";
+import { saidOf } from "./told.ts";
 
 const HALF_SECOND = 500_000;
 
@@ -8,7 +9,7 @@ function said(...marks: readonly (readonly [mark: string, name: string])[]): () 
   const places = createPlaces({ ofBaseMax: 2, idleMs: 60_000 });
   return () => {
     for (const [at, [mark, name]] of marks.entries())
-      places.said("n1", mark, `/site/${name}`, at * HALF_SECOND);
+      places.said(saidOf(mark, { path: `/site/${name}`, time: at * HALF_SECOND }));
   };
 }
 

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { createLedger } from "../../sim/oracle/ledger.ts";
 import type { Site, Trees } from "../../sim/oracle/trees.ts";
 import { createVerdicts } from "../../sim/oracle/verdicts.ts";
+import { saidOf } from "./told.ts";
 
 const PATH = "/site/current";
 const SITE = { host: "n1", append: false, keys: ["known"], levels: 1 } as unknown as Site;
@@ -30,7 +31,9 @@ function supersededBy(timestamp: number): () => void {
     () => [],
   );
   const say = (mark: string, image: string): void =>
-    verdicts.said(SITE, mark, { path: PATH, image, reason: "", time: 5, latest: 9_000, doubt: false });
+    verdicts.said(
+      saidOf(mark, { site: SITE, path: PATH, image, reason: "", time: 5, latest: 9_000, doubt: false }),
+    );
   return () => {
     say("download_started", "aa");
     say("download_superseded", "aa");
@@ -56,8 +59,8 @@ function refusedAfter(later: number, isWhole: boolean): () => void {
   const reason = "already_uploading_different_version";
   const about = { path: PATH, reason, latest: 9_000, doubt: false };
   return () => {
-    verdicts.said(SITE, "download_started", { ...about, image: "aa", time: 5 });
-    verdicts.said(SITE, "upload_refused", { ...about, image: "bb", time: later });
+    verdicts.said(saidOf("download_started", { site: SITE, ...about, image: "aa", time: 5 }));
+    verdicts.said(saidOf("upload_refused", { site: SITE, ...about, image: "bb", time: later }));
   };
 }
 

@@ -1,6 +1,8 @@
 /** Which servers a server may know at rest. */
 import { expect, test } from "vitest";
+import type { Address } from "../../kernel/ids.ts";
 import { createIdentities, type Member, wrongIn } from "../../sim/oracle/views.ts";
+import { saidOf, stepOf } from "./told.ts";
 
 const server = (host: string, ...peers: readonly string[]): Member => ({
   host,
@@ -35,12 +37,14 @@ test("a server notices a change of an id again only after a late datagram of the
   const before = "0a".repeat(16);
   const packet = new Uint8Array(40).fill(0x0a, 13, 29);
   const notice = (): void =>
-    identities.said("n1", "peer_id_changed", { address: "n2:1", before, machine: "b" });
+    identities.said(saidOf("peer_id_changed", { fields: { address: "n2:1", before, machine: "b" } }));
   notice();
-  identities.heard("n1", packet);
+  identities.heard(stepOf({ event: { kind: "datagram", from: "n2:1" as Address, bytes: packet } }));
   notice();
-  identities.heard("n1", new Uint8Array(40));
+  identities.heard(
+    stepOf({ event: { kind: "datagram", from: "n2:1" as Address, bytes: new Uint8Array(40) } }),
+  );
   expect(notice).toThrow("n1 notices again that n2:1 has another id");
-  identities.started("n1");
+  identities.started("n1", 0);
   expect(notice).not.toThrow();
 });

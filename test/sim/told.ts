@@ -1,0 +1,13 @@
+/** What a judge is told, for tests of single judges: of n1, where nothing is in doubt. */
+import type { Said, Step } from "../../sim/oracle/judge.ts";
+import type { Site } from "../../sim/oracle/trees.ts";
+
+const USUAL = { host: "n1", site: { host: "n1" } as Site, time: 0, doubt: false };
+
+export function saidOf(mark: string, more: Partial<Said>): Said {
+  return { ...USUAL, mark, fields: {}, path: "", image: "", reason: "", latest: 0, ...more };
+}
+
+export function stepOf(more: Partial<Step>): Step {
+  return { ...USUAL, event: { kind: "wake" }, effects: [], isHostile: false, ...more };
+}
