@@ -15,7 +15,7 @@ import { saysBehind } from "./behind.ts";
 import { FUTURE } from "./clocks.ts";
 import { waitingFor } from "./verdict.ts";
 import type { Notification, Request, Response } from "../../wire/message.ts";
-import { discover, discoverHosts, lookUp } from "./names.ts";
+import { discover, discoverHosts, lookUp, sharedNames } from "./names.ts";
 import { nameOf } from "./servers.ts";
 import { connectionsFor, dialled, divide, knows } from "./sharing.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
@@ -24,6 +24,8 @@ import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts
 const ELSEWHERE = ["no_config"];
 /** Another version has taken the place of ours, which is so on each server sooner or later. */
 const OVERTAKEN = ["superseded_by_newer", "older_than_present", "taken_back", "canary_failed"];
+/** The server does not take this signature, whatever it has. */
+const OF_SIGNATURE = ["signature_mismatch", "already_removed", "dir_is_append_only", FUTURE];
 /** What an append that may be left alone meets: an image, or one that may never be whole. */
 const EXISTS = "already_exists";
 const ARRIVES = "already_uploading_different_version";
@@ -204,6 +206,7 @@ export function notification(
     }
     transfer.done.set(machine, host);
     transfer.aborted.delete(machine);
+    if (message.forwarded) forgetRefusal(transfer, machine);
     report(out, {
       type: "received",
       host,
@@ -216,6 +219,23 @@ export function notification(
     });
     transfer.safe = true;
     report(out, { type: "safe", servers: transfer.done.size, ...subject });
+  }
+}
+
+/**
+ * Another server reports that a server has the image after all. The report may be older than a version that has overtaken ours there,
+ * and says nothing of our signature.
+ */
+function forgetRefusal(transfer: Transfer, machine: MachineId): void {
+  const { cluster, discovered, machineAt, rejected } = transfer;
+  for (const [address, { reason }] of rejected) {
+    if (OVERTAKEN.includes(reason) || OF_SIGNATURE.includes(reason)) continue;
+    const name = discovered.get(machine);
+    const isNamed = name !== undefined && cluster.candidates.get(name)?.includes(address) === true;
+    const isOwn = machineAt.has(address)
+      ? machineAt.get(address) === machine
+      : isNamed && !sharedNames(transfer).has(name);
+    if (isOwn) rejected.delete(address);
   }
 }
 
