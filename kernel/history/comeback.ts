@@ -3,6 +3,7 @@ import { keptAt } from "./state.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import type { Version } from "../catalog/version.ts";
 import type { ImageId, VPath } from "../ids.ts";
+import { BLOCK_BYTES } from "../index/packed.ts";
 import type { NodeState } from "../node/state.ts";
 import type { DiskRequest } from "../storage/request.ts";
 
@@ -20,7 +21,14 @@ export function withKept(node: NodeState, path: VPath, request: DiskRequest): Di
   const all = keptAt(node.history, path);
   const kept = all.find(({ version }) => version.image === request.image)?.stage;
   if (kept === undefined) return request;
-  if (request.kind === "prepare_stage") return { ...request, kept };
+  if (request.kind === "prepare_stage")
+    return { ...request, kept, ...(isLarge(node, path) ? { isKeptTrusted: true } : {}) };
   const old = node.chores.oldTrees.filter((each) => each.path === path);
   return { ...request, comeback: { kept, hidden: [...all, ...old].map(({ stage }) => stage) } };
+}
+
+/** The image that comes to a path has more than a server reads while an uploader waits. */
+function isLarge({ downloads, config }: NodeState, path: VPath): boolean {
+  const bytes = downloads.running.get(path)?.index?.totalBytes ?? 0;
+  return bytes > config.limits.readAtOnceBlocks * BLOCK_BYTES;
 }

@@ -1,6 +1,6 @@
 /**
- * An image that comes back to its path, where a kept version has all of it. Its files are linked and not read, so that a rollback
- * takes no longer for large files; the server reads the image soon after (`kernel/history/`).
+ * An image that comes back to its path, where a kept version has all of it. Its files are read and linked. Those of a large image are
+ * linked unread, so that its rollback takes no longer; the server reads the image soon after (`kernel/history/`).
  *
  *   the same file as in the present version   keeps its time
  *   a file with links in hidden trees alone    gets a later time: no reader finds it under another name
@@ -26,18 +26,21 @@ export function hiddenOf(base: Handle, name: string, { kept, hidden }: Comeback)
   return { base, kept: stageName(name, kept), trees: hidden.map((stage) => stageName(name, stage)) };
 }
 
+/** The tree of a kept version, and whether the sizes and modes of its files are enough. */
+export type KeptSource = { readonly tree: FileName; readonly isTrusted: boolean };
+
 /** Links what the kept tree has. True when that is all. */
 export function* linkKept(
   base: Handle,
   stage: Handle,
-  kept: FileName,
+  { tree, isTrusted }: KeptSource,
   index: PackedIndex,
   prepared: Prepared,
 ): StorageProgram<boolean> {
-  const trees = { index, source: index, prepared, isTrusted: true } as const;
+  const trees = { index, source: index, prepared, isTrusted };
   yield* orElse(
     undefined,
-    usingPath(base, [kept], (from) => linkAlike(from, stage, trees)),
+    usingPath(base, [tree], (from) => linkAlike(from, stage, trees)),
   );
   for (let at = 0; at < index.entryCount; at++)
     if (sizeOf(index, at) > 0 && !isWhole(index, prepared.stored, at)) return false;

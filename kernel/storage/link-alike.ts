@@ -18,8 +18,8 @@ type Trees = {
   readonly index: PackedIndex;
   readonly source: PackedIndex;
   readonly prepared: Prepared;
-  /** Files of the source are not read: it is a kept version, which is read again soon after it has come back. */
-  readonly isTrusted?: true;
+  /** Files of the source are not read: it is a large kept version, which is read again soon after it has come back. */
+  readonly isTrusted?: boolean;
 };
 
 /** `from`: the tree of the source. What cannot be linked stays as it was. */

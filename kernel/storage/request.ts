@@ -74,8 +74,10 @@ export type DiskRequest =
       readonly sources: readonly { readonly path: VPath; readonly image: ImageId }[];
       /** No block in the stage may be used: it was not made durable, and that cannot be verified any more. */
       readonly afresh: boolean;
-      /** Stage of a kept version that is this image: its files are linked without being read. */
+      /** Stage of a kept version that is this image: its files are linked. */
       readonly kept?: string;
+      /** That version is large: its files are not read before. */
+      readonly isKeptTrusted?: true;
       /** Files that lack so many bytes are named if an older version is here: `find_moved` may help. */
       readonly movedBytesMin?: number;
       /** No more is copied from the sources: the disk has no room for it. */

@@ -120,6 +120,8 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       const spec = [...clients.values()].find((each) => each.id === id);
       if (spec === undefined || world.host(spec.name)?.state() === "down") return true;
       if (cluster.misheard.has(spec.name)) return true;
+      // The client of a rollback has no files, and those of the servers may be damaged.
+      if (spec.known !== null && cluster.spoilt) return true;
       // It may have missed the end of its upload, in a message that was damaged.
       if (cluster.damaged.has(spec.name) && cluster.deserted.has(spec.name)) return true;
       // A client that was sent only to lying servers, or that the others refused, learns of no other server.
