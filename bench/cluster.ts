@@ -1,5 +1,5 @@
 /** Servers as processes with empty disks, on 127.0.0.1, 127.0.0.2 and so on or on a network of their own, and the client that uploads to them. */
-import { mkdirSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { freePort, type Place } from "../test/rig/place.ts";
 import { pause } from "../test/rig/process.ts";
@@ -30,31 +30,39 @@ export type Network = {
 
 const LOOPBACK: Network = { addressOf: (server) => `127.0.0.${server}`, under: () => [] };
 
-export class Cluster extends Servers {
-  readonly #network: Network;
-  readonly #isClosed: boolean;
+type Setup = {
+  readonly network: Network;
+  readonly isClosed: boolean;
+  /** Of the servers' command. */
+  readonly options: readonly string[];
+  /** Text of `server.yaml`. */
+  readonly settings: string;
+  /** How long after the end of the client the time of servers counts. */
+  readonly restMs: number;
+};
 
-  private constructor(place: Place, folder: string, network: Network, isClosed: boolean) {
+const USUAL: Setup = { network: LOOPBACK, isClosed: false, options: [], settings: "", restMs: REST_MS };
+
+export class Cluster extends Servers {
+  readonly #setup: Setup;
+
+  private constructor(place: Place, folder: string, setup: Setup) {
     super(place, folder);
-    this.#network = network;
-    this.#isClosed = isClosed;
+    this.#setup = setup;
   }
 
   /** @param folder  is made for this cluster alone, with the client's caches */
-  static async open(
-    folder: string,
-    servers: number,
-    {
-      network = LOOPBACK,
-      isClosed = false,
-    }: { readonly network?: Network; readonly isClosed?: boolean } = {},
-  ): Promise<Cluster> {
-    mkdirSync(join(folder, "home"), { recursive: true });
+  static async open(folder: string, servers: number, given: Partial<Setup> = {}): Promise<Cluster> {
+    const setup = { ...USUAL, ...given };
+    const { network, isClosed, settings } = setup;
+    mkdirSync(folder, { recursive: true });
     const place = { ...network, port: await freePort("0.0.0.0"), close: () => undefined };
-    const cluster = new Cluster(place, folder, network, isClosed);
+    const cluster = new Cluster(place, folder, setup);
+    mkdirSync(cluster.path("home"));
     const numbers = Array.from({ length: servers }, (_, at) => at + 1);
     for (const each of numbers) {
       cluster.writeFiles(each, numbers, { site: {} });
+      if (settings !== "") writeFileSync(join(cluster.configOf(each), "server.yaml"), settings);
       if (isClosed) closeServer(cluster.configOf(each));
     }
     try {
@@ -75,13 +83,16 @@ export class Cluster extends Servers {
   }
 
   /** Uploads a directory to `/site/NAME` of all servers. */
-  replace(source: string, name: string): Promise<Cost> {
-    return this.#measured(["sync", "-i", this.key.file, ...WAIT, "--replace", `${source}:/site/${name}`]);
+  replace(source: string, name: string, hosts?: readonly string[]): Promise<Cost> {
+    return this.#measured(
+      ["sync", "-i", this.key.file, ...WAIT, "--replace", `${source}:/site/${name}`],
+      hosts,
+    );
   }
 
-  putFile(source: string, name: string, file: string): Promise<Cost> {
+  putFile(source: string, name: string, file: string, hosts?: readonly string[]): Promise<Cost> {
     const words = ["-i", this.key.file, ...WAIT, "-d", `/site/${name}`, "-s", source, "-f", file];
-    return this.#measured(["put-file", ...words]);
+    return this.#measured(["put-file", ...words], hosts);
   }
 
   /** Starts a server; seconds until it has answered the first request. */
@@ -89,7 +100,10 @@ export class Cluster extends Servers {
     const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
     const command = serverCommand({ config, db, host, port: this.port, number: server });
     const begin = performance.now();
-    await this.run(server, command, { env: { ...ENVIRONMENT, ...this.#home }, group: true });
+    await this.run(server, [...command, ...this.#setup.options], {
+      env: { ...ENVIRONMENT, ...this.#home },
+      group: true,
+    });
     return (performance.now() - begin) / 1_000;
   }
 
@@ -112,11 +126,14 @@ export class Cluster extends Servers {
     );
   }
 
-  async #measured(words: readonly string[]): Promise<Cost> {
+  async #measured(
+    words: readonly string[],
+    hosts: readonly string[] = this.started.map((each) => this.addressOf(each)),
+  ): Promise<Cost> {
     const pids = this.started.map((each) => this.pidOf(each));
     const before = this.processorSeconds();
-    const used = await this.#client([...words, ...this.started.map((each) => this.addressOf(each))]);
-    await pause(REST_MS);
+    const used = await this.#client([...words, ...hosts]);
+    await pause(this.#setup.restMs);
     const servers = {
       processorSeconds: this.processorSeconds() - before,
       peakMiB: Math.max(...pids.map((each) => memoryMiBOf(each, "VmHWM"))),
@@ -135,13 +152,13 @@ export class Cluster extends Servers {
 
   #commandOf(words: readonly string[]): readonly [Command, Environment] {
     const command = [process.execPath, CLIENT, "--port", String(this.port), ...words] as const;
-    return [commandOf(this.#network.under("client"), command), this.#home];
+    return [commandOf(this.#setup.network.under("client"), command), this.#home];
   }
 
   /** What programs keep between their runs is this cluster's alone. */
   get #home(): Environment {
     const home = this.path("home");
-    return { HOME: home, TMPDIR: home, ...(this.#isClosed ? { CIRUELA_CLUSTER: CLUSTER.id } : {}) };
+    return { HOME: home, TMPDIR: home, ...(this.#setup.isClosed ? { CIRUELA_CLUSTER: CLUSTER.id } : {}) };
   }
 
   async #knowsPeers(server: number, count: number): Promise<void> {

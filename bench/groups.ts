@@ -10,9 +10,11 @@ import { mountRows } from "./rows/mount.ts";
 import { serversRows } from "./rows/servers.ts";
 import { smallRows } from "./rows/small.ts";
 import { startRows } from "./rows/start.ts";
+import { updateRows } from "./rows/update.ts";
 
 export const GROUPS: readonly Group[] = [
   copyRows,
+  updateRows,
   largeRow,
   insertionRow,
   smallRows,

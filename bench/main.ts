@@ -65,6 +65,7 @@ function measure(group: Group, folder: string, options: Options): Promise<readon
   return group.measure({
     folder,
     scale: options.scale,
+    files: options.files,
     wants: (id) => options.rows.has(id),
     rounds: () => roundsOf(Object.keys(group.rows), options.rounds),
   });

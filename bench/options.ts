@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { GROUPS } from "./groups.ts";
+import { UPDATE_FILES } from "./rows/update.ts";
 
 export const ROUNDS = 5;
 export const ROUNDS_LEAST = 3;
@@ -16,6 +17,7 @@ export type Options = {
   /** Ids of rows. */
   readonly rows: ReadonlySet<string>;
   readonly scale: number;
+  readonly files: number | null;
   readonly json: boolean;
   readonly writesDocs: boolean;
   /** Existing folder in which a temporary one is made. */
@@ -39,6 +41,7 @@ Options:
                    would take longer than ${MINUTES} minutes)
   --only ROW,...   these rows alone: a name below, or a part of a title
   --quick          a fortieth of each size and one round, to see that it works
+  --files N        files of the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
   --json           one JSON object on stdout; progress goes to stderr
   --dir DIR        measure in a temporary folder there (default: ${tmpdir()}); needs 30 GB and 4 million files
   --write-docs     also write the result into docs/performance.md
@@ -46,7 +49,7 @@ Options:
   --help           print this
 
 Rows:
-${ROWS.map(([id, title]) => `  ${id.padEnd(10)} ${title}`).join("\n")}
+${ROWS.map(([id, title]) => `  ${id.padEnd(18)} ${title}`).join("\n")}
 `;
 
 export function parseOptions(args: readonly string[]): Parsed {
@@ -56,6 +59,9 @@ export function parseOptions(args: readonly string[]): Parsed {
   const rounds = values.rounds ?? values.repeat ?? null;
   if (rounds !== null && !/^([1-9][0-9]?|100)$/.test(rounds))
     return wrong(`--rounds ${rounds}: give a number from 1 to 100`);
+  const files = values.files === undefined ? null : Number(values.files);
+  if (files !== null && !(Number.isInteger(files) && files >= 100 && files <= 2_000_000))
+    return wrong(`--files ${values.files}: give a number from 100 to 2000000`);
   const rows = rowsOf(values.only);
   if (typeof rows === "string") return wrong(rows);
   const parent = resolve(values.dir ?? tmpdir());
@@ -63,14 +69,15 @@ export function parseOptions(args: readonly string[]): Parsed {
     return wrong(`--dir ${parent}: there is no such directory`);
   const quick = values.quick || values.small;
   const writesDocs = values["write-docs"];
-  if (writesDocs && (quick || rows.size < ROWS.length))
-    return wrong("--write-docs needs all rows in full size: leave out --quick and --only");
+  if (writesDocs && (quick || files !== null || rows.size < ROWS.length))
+    return wrong("--write-docs needs all rows in full size: leave out --quick, --files and --only");
   return {
     kind: "run",
     options: {
       rounds: rounds === null ? (quick ? 1 : null) : Number(rounds),
       rows,
       scale: quick ? QUICK : 1,
+      files,
       json: values.json,
       writesDocs,
       parent,
@@ -92,6 +99,7 @@ function valuesOf(args: readonly string[]) {
         rounds: text,
         repeat: text,
         only: text,
+        files: text,
         dir: text,
         quick: flag,
         small: flag,

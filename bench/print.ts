@@ -60,7 +60,7 @@ export function objectOf(rows: readonly Row[]): unknown {
 function spreadOf(check: Check): string {
   const measured = measuredOf(check);
   if (measured === null) return "";
-  const digits = check.unit === "MiB" ? 0 : 2;
+  const digits = check.unit === "MiB" || check.unit === "calls" ? 0 : 2;
   return `${measured.toFixed(digits)} ${check.unit} ${rangeOf(check.values, digits)}`;
 }
 

@@ -17,7 +17,7 @@ export type Cost = {
 
 export type Check = {
   readonly what: string;
-  readonly unit: "x" | "s" | "MiB" | "%";
+  readonly unit: "x" | "s" | "MiB" | "%" | "kB" | "calls";
   /** Null: a figure for comparison, without a target. */
   readonly most: number | null;
   /** One value a round; none when a tool of the comparison is not installed. */
@@ -37,6 +37,8 @@ export type Place = {
   readonly folder: string;
   /** Sizes are divided by it. */
   readonly scale: number;
+  /** Of the large directory that is updated; null for the usual number. */
+  readonly files: number | null;
   /** Whether a row of the group was asked for. */
   wants(id: string): boolean;
   /** Numbers of the rounds, from 0. */

@@ -60,6 +60,7 @@ test("options of earlier versions go on working", () => {
 test.each([
   ["--rounds", "0"],
   ["--rounds", "x"],
+  ["--files", "many"],
   ["--dir", "/missing"],
   ["--write-docs", "--quick"],
   ["more"],
