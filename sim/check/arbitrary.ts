@@ -2,14 +2,15 @@
 import * as fc from "fast-check";
 import { FEATURES } from "../../kernel/features/feature.ts";
 import { TRAFFIC } from "../network/network.ts";
-import { DEFAULT_DEADLINE, type ReadVerb } from "../script/read-line.ts";
 import {
   type Deed,
+  DEFAULT_DEADLINE,
   FAILING_CALLS,
   FAILING_CODES,
   type Line,
   type LinkFields,
   printScript,
+  type ReadVerb,
   type Script,
   type UploadVerb,
   type Verb,

@@ -3,8 +3,7 @@
  * servers, then what single lines say is made smaller or sooner, until nothing more can go.
  */
 import { LIMIT_NAMES } from "../plan/knobs.ts";
-import { DEFAULT_DEADLINE } from "../script/read-line.ts";
-import type { Deed, Line, Script, Verb } from "../script/script.ts";
+import { type Deed, DEFAULT_DEADLINE, type Line, type Script, type Verb } from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
 /**

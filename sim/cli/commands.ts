@@ -16,6 +16,7 @@ import { shrinkCommand } from "./shrink.ts";
 import { speedCommand } from "./speed.ts";
 import { swarmCommand } from "./swarm.ts";
 import { sweepCommand } from "./sweep.ts";
+import { verbsCommand } from "./verbs.ts";
 import { whyCommand } from "./why.ts";
 
 /** In the order of the help text. */
@@ -27,6 +28,7 @@ export const COMMANDS: ReadonlyMap<string, Command> = new Map([
   ["shrink", shrinkCommand],
   ["why", whyCommand],
   ["keep", keepCommand],
+  ["verbs", verbsCommand],
   ["fork", forkCommand],
   ["compare", compareCommand],
   ["map", mapCommand],

@@ -7,7 +7,7 @@ import { entryOf } from "../../kernel/index/view.ts";
 import type { Content } from "../disk/content.ts";
 import type { Subtree } from "../disk/trees.ts";
 import { equalWords } from "../digest/pieces.ts";
-import type { ReadVerb } from "../script/read-line.ts";
+import type { ReadVerb } from "../script/script.ts";
 import { SECOND } from "../world/timeline.ts";
 import { type Ledger, placeOf, printIds, type Upload } from "./ledger.ts";
 import { differenceOf, type Site, type Trees } from "./trees.ts";

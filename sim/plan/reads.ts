@@ -1,8 +1,7 @@
 /** Clients that read what is uploaded, as plans draw them: at rest, while it spreads, and while their servers have troubles. */
 import { below, chance, type Prng, sample } from "../../kernel/prng.ts";
 import { fileNameOf } from "../disk/content.ts";
-import { DEFAULT_DEADLINE, type ReadVerb } from "../script/read-line.ts";
-import type { Deed, UploadVerb, Verb } from "../script/script.ts";
+import { type Deed, DEFAULT_DEADLINE, type ReadVerb, type UploadVerb, type Verb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 const READ = 3; // one in so many runs has readers

@@ -4,8 +4,7 @@
  */
 import { below, chance, type Prng, sample, shuffle } from "../../kernel/prng.ts";
 import type { SecurityMode } from "../../kernel/security.ts";
-import { DEFAULT_DEADLINE } from "../script/read-line.ts";
-import { deedOf, type Line, type Verb } from "../script/script.ts";
+import { deedOf, DEFAULT_DEADLINE, type Line, type Verb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 export const SECURED = 6; // one in so many runs has keys

@@ -18,8 +18,7 @@ import type { CleanRules } from "../script/retention-rules.ts";
 import type { Knobs } from "../plan/knobs.ts";
 import type { HookRules } from "../script/hook-rules.ts";
 import type { SigningKey } from "../script/life.ts";
-import type { ReadVerb } from "../script/read-line.ts";
-import type { UploadVerb } from "../script/script.ts";
+import type { ReadVerb, UploadVerb } from "../script/script.ts";
 
 /** A server as the script describes it. */
 export type NodeSpec = {

@@ -15,7 +15,7 @@ import { programOf } from "../../kernel/storage/program.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
 import { blockReader } from "./block-reader.ts";
 import type { Process, Start } from "../world/host-types.ts";
-import type { ReadVerb } from "../script/read-line.ts";
+import type { ReadVerb } from "../script/script.ts";
 import type { ReaderSpec, Told } from "./participants.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 

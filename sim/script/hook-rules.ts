@@ -1,12 +1,6 @@
-/**
- * Commands of the operator that the servers of a script have:
- *
- *   check=yes          a check that refuses nothing; `check=7,9`: it refuses contents 7 and 9, at every server
- *   after=yes          a command after each swap; `after=7`: it ends with an error for content 7
- *   hook-timeout=2s    the time limit of both: some commands take longer. Without it all of them end soon
- */
-import { fail, listOf, oneOf, time, whole, type Words } from "./parse-words.ts";
-import { printTime } from "./print-time.ts";
+/** Commands of the operator that the servers of a script have. */
+import { form, type Piece, usual } from "./form.ts";
+import { fail, listOf, oneOf, or, orEmpty, TIME, whole, type Word } from "./parse-words.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
 export type HookRules = {
@@ -18,25 +12,36 @@ export type HookRules = {
   readonly timeout: number | null;
 };
 
-export function parseHooks(words: Words): HookRules | null {
-  const [check, after, timeout] = ["check", "after", "hook-timeout"].map((name) => words.option(name));
-  if (check === undefined && after === undefined)
-    return timeout === undefined ? null : fail("hook-timeout is the time limit of a check or after");
-  return {
-    check: contentsOf(check),
-    after: contentsOf(after),
-    timeout: timeout === undefined ? null : Math.max(MILLISECOND, time(timeout)),
-  };
-}
+const NUMBERS = listOf(whole(0, 1e9));
+const CONTENTS: Word<readonly number[] | null> = or(
+  orEmpty(
+    {
+      ...NUMBERS,
+      parse: (word) => (/^\d/.test(word) ? NUMBERS.parse(word) : (oneOf(["yes"]).parse(word), [])),
+    },
+    "yes",
+  ),
+  "no",
+  null,
+);
 
-function contentsOf(word: string | undefined): readonly number[] | null {
-  if (word === undefined || word === "no") return null;
-  return /^\d/.test(word) ? listOf(word).map((each) => whole(each, 0, 1e9)) : (oneOf(word, ["yes"]), []);
-}
+const RULES = form(
+  "commands of the operator: `check` refuses these contents, `after` fails for them, `yes` for none; some take longer than a time limit",
+  usual("check", CONTENTS, null),
+  usual("after", CONTENTS, null),
+  usual(
+    "hook-timeout as timeout",
+    { ...TIME, parse: (word: string) => Math.max(MILLISECOND, TIME.parse(word)) },
+    null,
+  ),
+);
 
-export function printHooks({ check, after, timeout }: HookRules): string {
-  const printed = (name: string, contents: readonly number[] | null): readonly string[] =>
-    contents === null ? [] : [`${name}=${contents.length === 0 ? "yes" : contents.join(",")}`];
-  const limit = timeout === null ? [] : [`hook-timeout=${printTime(timeout)}`];
-  return [...printed("check", check), ...printed("after", after), ...limit].join(" ");
-}
+export const HOOKS: Piece<{ hooks?: HookRules }> = {
+  ...RULES,
+  parse(words) {
+    const hooks = RULES.parse(words);
+    if (words.option("check") !== undefined || words.option("after") !== undefined) return { hooks };
+    return hooks.timeout === null ? {} : fail("hook-timeout is the time limit of a check or after");
+  },
+  print: ({ hooks }) => (hooks === undefined ? [] : RULES.print(hooks)),
+};

@@ -1,5 +1,6 @@
 /** The words of a script's line, and what single words mean: numbers, times, hosts, paths. */
 import type { Share } from "../network/network.ts";
+import { printTime } from "./print-time.ts";
 
 /** A line that is not understood, with the reason. */
 export class Trouble extends Error {}
@@ -7,6 +8,7 @@ export class Trouble extends Error {}
 /** The words of one line, in order; options `name=value` are taken by name. */
 export class Words {
   private readonly words: string[];
+  private readonly options = new Map<string, string>();
 
   constructor(line: string) {
     this.words = line.split(/\s+/).filter((word) => word !== "");
@@ -20,18 +22,27 @@ export class Words {
     return this.words.shift() ?? fail(`${what} is missing`);
   }
 
+  /** Takes these options out of the line, so that the other words follow each other. */
+  setAside(names: readonly string[]): void {
+    for (const name of names) {
+      const at = this.words.findIndex((word) => word.startsWith(`${name}=`));
+      const [found] = at < 0 || this.options.has(name) ? [] : this.words.splice(at, 1);
+      if (found !== undefined) this.options.set(name, found.slice(name.length + 1));
+    }
+  }
+
+  /** Of those that were set aside. */
   option(name: string): string | undefined {
-    const at = this.words.findIndex((word) => word.startsWith(`${name}=`));
-    return at < 0 ? undefined : this.words.splice(at, 1)[0]?.slice(name.length + 1);
+    return this.options.get(name);
+  }
+
+  isNext(shape: RegExp): boolean {
+    return shape.test(this.words[0] ?? "");
   }
 
   /** The next word, if it looks like this. */
   ifNext(shape: RegExp): string | undefined {
-    return shape.test(this.words[0] ?? "") ? this.words.shift() : undefined;
-  }
-
-  needed(name: string): string {
-    return this.option(name) ?? fail(`${name}= is missing`);
+    return this.isNext(shape) ? this.words.shift() : undefined;
   }
 
   rest(): string[] {
@@ -48,42 +59,118 @@ export function fail(what: string): never {
   throw new Trouble(what);
 }
 
-export function host(word: string): string {
-  return /^[a-z][a-z0-9]*$/.test(word) ? word : fail(`${word} is no host like n1`);
+/** A kind of word: how the help shows it, how it is read, and how it is printed. */
+export type Word<T> = {
+  readonly shown: string;
+  readonly parse: (word: string) => T;
+  readonly print: (value: T) => string;
+};
+
+export function shaped(shown: string, shape: RegExp, what: string): Word<string> {
+  return { shown, parse: (word) => (shape.test(word) ? word : fail(`${word} is no ${what}`)), print: String };
 }
 
-export function path(word: string): string {
-  return /^(\/[\wäöü.-]+)+$/.test(word) ? word : fail(`${word} is no path like /site/current`);
+export function whole(least: number, most: number): Word<number> {
+  const parse = (word: string): number => {
+    const value = Number(word);
+    if (!/^-?\d+$/.test(word) || value < least || value > most)
+      fail(`${word} is no whole number from ${least} to ${most}`);
+    return value === 0 ? 0 : value; // never -0
+  };
+  return { shown: "N", parse, print: String };
 }
 
-export function atLeast(least: number, micros: number): number {
-  return micros >= least ? micros : fail(`${micros}us is below ${least}us`);
+export function oneOf<const T extends string>(known: readonly T[], shown = known.join("|")): Word<T> {
+  const parse = (word: string): T =>
+    known.find((each) => each === word) ?? fail(`${word} is none of ${known.join(", ")}`);
+  return { shown, parse, print: String };
 }
 
-export function listOf(word: string): readonly string[] {
-  return word.split(",").filter((each) => each !== "");
+/** One of two words, for true and for false. */
+export function either(on: string, off: string): Word<boolean> {
+  const { shown, parse } = oneOf([on, off]);
+  return { shown, parse: (word) => parse(word) === on, print: (is) => (is ? on : off) };
 }
 
-export function hosts(word: string): readonly string[] {
-  return listOf(word).map(host);
+export function listOf<T>(of: Word<T>, between = ","): Word<readonly T[]> {
+  return {
+    shown: `${of.shown}${between}...`,
+    parse: (word) =>
+      word
+        .split(between)
+        .filter((each) => each !== "")
+        .map(of.parse),
+    print: (values) => values.map(of.print).join(between),
+  };
 }
 
-export function pattern(word: string): string {
-  return word === "*" ? word : host(word);
+/** A word of its own for one value, beside all others. */
+export function or<T, const Value>(of: Word<T>, text: string, value: Value): Word<T | Value> {
+  return {
+    shown: `${of.shown}|${text}`,
+    parse: (word) => (word === text ? value : of.parse(word)),
+    print: (given) => (given === value ? text : of.print(given as T)),
+  };
 }
 
-export function arrow(word: string): { readonly from: string; readonly to: string } {
-  const [from, to, more] = word.split(">");
-  if (from === undefined || to === undefined || more !== undefined) return fail(`${word} is not FROM>TO`);
-  return { from: pattern(from), to: pattern(to) };
+/** A list that is `text` when it is empty. */
+export function orEmpty<T>(of: Word<readonly T[]>, text: string): Word<readonly T[]> {
+  return { ...or(of, text, []), print: (values) => (values.length === 0 ? text : of.print(values)) };
 }
 
-export function whole(word: string, least: number, most: number): number {
-  const value = Number(word);
-  if (!/^-?\d+$/.test(word) || value < least || value > most)
-    fail(`${word} is no whole number from ${least} to ${most}`);
-  return value === 0 ? 0 : value; // never -0
+/** Fewer values than `of` has: `wrong` returns the reason for a refusal. */
+export function narrowed<T>(of: Word<T>, wrong: (value: T, word: string) => string | null): Word<T> {
+  const parse = (word: string): T => {
+    const value = of.parse(word);
+    const reason = wrong(value, word);
+    return reason === null ? value : fail(reason);
+  };
+  return { ...of, parse };
 }
+
+export const YES_NO = either("yes", "no");
+export const HOST = shaped("HOST", /^[a-z][a-z0-9]*$/, "host like n1");
+export const HOSTS = listOf(HOST);
+export const PATTERN: Word<string> = or(HOST, "*", "*");
+export const PATH = shaped("PATH", /^(\/[\wäöü.-]+)+$/, "path like /site/current");
+
+/** Microseconds. */
+export const TIME: Word<number> = {
+  shown: "TIME",
+  parse: (word) => parseTime(word) ?? fail(`${word} is no time like 5ms or 2s`),
+  print: printTime,
+};
+
+export const SIGNED: Word<number> = {
+  shown: "±TIME",
+  parse(word) {
+    const micros = TIME.parse(word.replace(/^[+-]/, ""));
+    return word.startsWith("-") && micros !== 0 ? -micros : micros;
+  },
+  print: (micros) => `${micros < 0 ? "-" : "+"}${printTime(Math.abs(micros))}`,
+};
+
+export const SHARE: Word<Share> = {
+  shown: "N/N",
+  parse(word) {
+    const [hits = "", outOf = "", more] = word.split("/");
+    if (more !== undefined) fail(`${word} is no share like 1/100`);
+    const bound = whole(1, 1e9).parse(outOf);
+    return { hits: whole(0, bound).parse(hits), outOf: bound };
+  },
+  print: ({ hits, outOf }) => `${hits}/${outOf}`,
+};
+
+export const RANGE: Word<{ readonly min: number; readonly max: number }> = {
+  shown: "TIME..TIME",
+  parse(word) {
+    const [least = "", most = "", more] = word.split("..");
+    if (more !== undefined) fail(`${word} is no range like 5ms..40ms`);
+    const [min, max] = [TIME.parse(least), TIME.parse(most)];
+    return max >= min ? { min, max } : fail(`${word} ends before it begins`);
+  },
+  print: ({ min, max }) => `${printTime(min)}..${printTime(max)}`,
+};
 
 const UNITS: ReadonlyMap<string, number> = new Map([
   ["us", 1],
@@ -91,37 +178,9 @@ const UNITS: ReadonlyMap<string, number> = new Map([
   ["s", 1_000_000],
 ]);
 
-export function time(word: string): number {
-  return parseTime(word) ?? fail(`${word} is no time like 5ms or 2s`);
-}
-
 /** `5ms` or `2s` in microseconds; null for what is none. */
 export function parseTime(word: string): number | null {
   const [, digits = "", unit = ""] = /^(\d{1,12})(us|ms|s)$/.exec(word) ?? [];
   const micros = Number(digits) * (UNITS.get(unit) ?? 1);
   return digits !== "" && Number.isSafeInteger(micros) ? micros : null;
-}
-
-export function signed(word: string): number {
-  const micros = time(word.replace(/^[+-]/, ""));
-  return word.startsWith("-") && micros !== 0 ? -micros : micros;
-}
-
-export function share(word: string): Share {
-  const [hits = "", outOf = "", more] = word.split("/");
-  if (more !== undefined) fail(`${word} is no share like 1/100`);
-  const bound = whole(outOf, 1, 1e9);
-  return { hits: whole(hits, 0, bound), outOf: bound };
-}
-
-export function range(word: string): { readonly min: number; readonly max: number } {
-  const [least = "", most = "", more] = word.split("..");
-  if (more !== undefined) fail(`${word} is no range like 5ms..40ms`);
-  const min = time(least);
-  const max = time(most);
-  return max >= min ? { min, max } : fail(`${word} ends before it begins`);
-}
-
-export function oneOf<const T extends string>(word: string, known: readonly T[]): T {
-  return known.find((each) => each === word) ?? fail(`${word} is none of ${known.join(", ")}`);
 }

@@ -2,283 +2,89 @@
  * A script is a cluster, and what is done to it and when: what a plan draws, a property generates, shrinking edits and
  * a person reads. Its text is one line a thing; `printScript` and `parseScript` undo each other.
  *
- *   seed 42
- *   cluster 3 levels=1 append=no disk=weak         core=n1,n2: only these are healed in the end, and have to agree
- *   link *>* loss=10/100 delay=5ms..40ms dup=1/100 late=1s flip=1/1000
- *   at 1500ms upload c1 /site/current #7 files=5 to n1 n2
- *   at 3s read c9 /site/current from n1 n2                  `read-line.ts`
- *   at 4s upload c2 /site/current #8 canary=n3/n1,n2 to n1          n3 tries it first, then n1 and n2, then all others
- *   at 2s cut n1 n2                 both ways; `cut n1>n2` one way; `*` is every host
- *   at 2s cut n1>n2 only=large      `datagrams`, `connections`, or only what is large in connections
- *   at 2s freeze n1 for=20s         its disk ends no write until then, and goes on reading
- *   at 3s heal                      all; `heal n1 n2` both ways; `heal n1>n2` one way
- *   at 4s crash n2 disk=weak        a power cut; disk=kept is a killed process
- *   at 6s start n2
- *   at 7s join n4 peers=n1,n2       machine=n1: with the machine id of another
- *   at 8s save n2                   its disk is copied; `crash n2 disk=old` puts the copy in, `disk=empty` a new disk,
- *                                   `disk=n1` a copy of another server's
- *                                   `crash n2 images=old` does so with the disk of the images alone
- *   at 8s reload n1 levels=2       and more that an operator or others do: `life.ts`
- *   at 9s betray n3 how=blocks      from now on it sends wrong blocks
- *   config n3 append=yes keys=second levels=2      what its own configuration says, from the beginning
- *   config n3 old=yes               others take it for a server of 0.6.12
- *   config n3 folds=yes             the file system of its images does not tell `a` from `A`
- *   disable n3 many-blocks          n3, or client c3, is without this feature from its next start on; `none` gives it all
- *   cluster 3 levels=1 append=no disk=weak clean=1,100,20s,list        auto-clean: the 1 newest stay, and up to 100 that
- *                                   are not older than 20 s; `list`: and what a keep list names. `config n3 clean=no`
- *   cluster 3 levels=1 append=no disk=weak beside=25       and 25 directories with long names, where nothing is uploaded
- *   cluster 3 levels=1 append=no disk=weak turn=1ms        servers are busy: each looks so often what has come
- *   cluster 6 levels=1 append=no disk=weak zones=2        servers are in two zones in turn
- *   cluster 3 levels=1 append=no disk=weak versions=2     servers keep two replaced versions of each path
- *   at 9s upload c4 /site/a #7 files=5 back=c1 to n1        the image of c1 comes back: c4 signs it again, and has no files
- *   at 9s upload c4 /site/a #7 back=c1 stop=c2 to n1        the same, in the place of what c2 has uploaded and nothing newer
- *   at 9s upload c4 /site/a #8 old=c1 part=yes to n1        c4 has only the blocks that the image of c1 lacks
- *   cluster 3 levels=1 append=no disk=weak upload-rate=100000 download-rate=50000      bounds of each server, in bytes a second
- *   cluster 3 levels=1 append=no disk=weak check=7 after=yes       commands of the operator: `hook-rules.ts`. `config n3 hooks=no`
- *   cluster 3 levels=1 append=no disk=weak blocksInflightMax=1         a bound of `kernel/config.ts`, at all servers
- *   at 9s keep n1 /site/a,/site/b   its keep list names these; `keep * none` names nothing, `keep n1 broken` cannot be read
- *   when n1 committing nth=2 call=sync:3 +5ms crash n1 disk=weak
- *                                   5 ms after the third sync of the second commit that n1 comes to; `when n1 running
- *                                   call=*:30` is after any 30 calls
- *
- * A line without `at` happens at the beginning; one that starts with `//` is a comment. Times are whole microseconds.
+ * Each verb stands once, in the tables below: its type, printer, parser and help (`npm run sim -- verbs`) follow from there.
+ * `run/faults.ts` does what it says. Times are whole microseconds.
  */
 import type { FsCall, FsCode } from "../../kernel/storage/call.ts";
-import { unreachable } from "../../kernel/assert.ts";
-import type { Features } from "../../kernel/features/feature.ts";
+import { FEATURES, type Features } from "../../kernel/features/feature.ts";
 import type { CrashModel } from "../disk/disk.ts";
-import type { Share, Traffic } from "../network/network.ts";
-import { type CleanRules, printClean } from "./retention-rules.ts";
-import { type HookRules, printHooks } from "./hook-rules.ts";
-import type { KeepForm } from "./keep-lists.ts";
-import { type Knobs, printKnobs } from "../plan/knobs.ts";
-import { isLifeVerb, type LifeVerb, type Place, printLife, type SigningKey } from "./life.ts";
+import { TRAFFIC } from "../network/network.ts";
+import { type Knobs, LIMIT_MAX, LIMIT_NAMES } from "../plan/knobs.ts";
+import { MILLISECOND, SECOND } from "../world/timeline.ts";
+import {
+  always,
+  flag,
+  type Form,
+  form,
+  literal,
+  type MembersOf,
+  needed,
+  optional,
+  type Piece,
+  usual,
+  type VerbsOf,
+  word,
+} from "./form.ts";
+import { HOOKS } from "./hook-rules.ts";
+import { KEEP_FORMS } from "./keep-lists.ts";
+import {
+  append,
+  clean,
+  host,
+  hostOrAll,
+  lasting,
+  levels,
+  LIFE,
+  type Place,
+  place,
+  PLACES,
+  SIGNING_KEYS,
+} from "./life.ts";
+import {
+  either,
+  fail,
+  HOST,
+  HOSTS,
+  listOf,
+  narrowed,
+  oneOf,
+  or,
+  orEmpty,
+  PATH,
+  PATTERN,
+  RANGE,
+  SHARE,
+  SIGNED,
+  TIME,
+  whole,
+  type Word,
+  type Words,
+  YES_NO,
+} from "./parse-words.ts";
 import { PHASES } from "./phases.ts";
 import { printTime } from "./print-time.ts";
-import { printRead, type ReadVerb } from "./read-line.ts";
+import { CLEAN_RULES } from "./retention-rules.ts";
 
 export type Script = { readonly seed: number; readonly cluster: Cluster; readonly lines: readonly Line[] };
-
-export type Cluster = {
-  /** Servers n1 to nN, which list each other as peers. */
-  readonly nodes: number;
-  readonly levels: number;
-  readonly append: boolean;
-  readonly disk: CrashModel;
-  /** Servers that are healed in the end and have to agree; what is broken of the others stays so. Without it, all. */
-  readonly core?: readonly string[];
-  /** Without it, nothing is ever removed. */
-  readonly clean?: CleanRules;
-  /** Directories beside `site`, where nothing is uploaded; every second server has one less. */
-  readonly beside?: number;
-  /** So often each computer looks what has come, in microseconds. Without it, all the time. */
-  readonly turn?: number;
-  /** Server nN belongs to zone N modulo this number. Without it, there are no zones. */
-  readonly zones?: number;
-  /** Replaced versions of each path that servers keep. Without it, none. */
-  readonly versions?: number;
-  /** Of each server, in bytes a second. Without them, there are no such bounds. */
-  readonly uploadRate?: number;
-  readonly downloadRate?: number;
-  /** Commands for each version, the same at all servers. Without them, there are none. */
-  readonly hooks?: HookRules;
-  /** Bounds of the kernel that are not as they usually are, at all servers. */
-  readonly limits?: Knobs;
-};
-
+export type Cluster = MembersOf<typeof CLUSTER>;
 export type Line = { readonly at: number; readonly verb: Verb };
 
-export type UploadVerb = {
-  readonly kind: "upload";
-  readonly client: string;
-  readonly path: string;
-  /** Names the content: `content.ts`. */
-  readonly content: number;
-  readonly files: number;
-  readonly bytes: number;
-  readonly mode: "append" | "replace";
-  /** How far the client's clock is ahead. */
-  readonly skew: number;
-  /** Its wall clock stands still: clients that begin at the same moment sign the same timestamp. */
-  readonly frozen: boolean;
-  readonly key: SigningKey;
-  /** It may take the place of what this client has uploaded, and of nothing else. */
-  readonly old: string | null;
-  /** So many servers have to say themselves that they hold it. Without it, receipts are enough. */
-  readonly confirm?: "all" | number;
-  /** Servers that try it first, step by step. Without it, all take it at once. */
-  readonly canary?: readonly (readonly string[])[];
-  /** It keeps digests on its disk; a second client of this name has that disk, on which its owner has changed the files. */
-  readonly caches?: true;
-  /** It asks its servers what they have there, and signs later than that. */
-  readonly looks?: true;
-  /** Its directory has no files, as after a failed build. */
-  readonly isEmpty?: true;
-  /** The image that this client has uploaded comes back: it has the same content, and this client has neither index nor files. */
-  readonly back?: string;
-  /** With `back`: signed for the moment after the upload of this client, which is taken back so. */
-  readonly stops?: string;
-  /** It has only the blocks that the image of `old` lacks. */
-  readonly isPart?: true;
-  readonly to: readonly string[];
-};
-
-export type LinkFields = {
-  readonly loss?: Share;
-  /** How long everything is lost after the first loss. */
-  readonly burst?: number;
-  readonly dup?: Share;
-  readonly flip?: Share;
-  readonly corrupt?: Share;
-  /** Datagrams of more bytes vanish. */
-  readonly mtu?: number;
-  readonly late?: number;
-  /** What takes up to `long` more than its delay. */
-  readonly tail?: Share;
-  readonly long?: number;
-  readonly delay?: { readonly min: number; readonly max: number };
-};
-
-export type Verb =
-  | UploadVerb
-  | ReadVerb
-  | ({ readonly kind: "link"; readonly from: string; readonly to: string } & LinkFields)
-  /** Kilobits a second, each 0 for no bound. */
-  | { readonly kind: "rate"; readonly host: string; readonly up: number; readonly down: number }
-  | {
-      readonly kind: "cut" | "heal";
-      readonly from: string;
-      readonly to: string;
-      readonly oneWay: boolean;
-      /** Of a cut: the rest passes. */
-      readonly only?: Traffic;
-    }
-  /** Cut and healed in turns, both ways, each `every` long, and healed in the end. */
-  | {
-      readonly kind: "flap";
-      readonly from: string;
-      readonly to: string;
-      readonly every: number;
-      readonly lasting: number;
-    }
-  /** Nothing travels between the two groups; a host in neither group reaches both. */
-  | { readonly kind: "split"; readonly from: readonly string[]; readonly to: readonly string[] }
-  /** `host` may be `*`, every server. `disk`: `weak`, `ordered` and `kept` as in `host.ts`; `empty`, `old`, or the server whose disk is copied. */
-  | {
-      readonly kind: "crash";
-      readonly host: string;
-      readonly disk: string;
-      /** Of its two disks only this one is another one: the process is killed, and the other disk stays as it is. */
-      readonly only?: Place;
-    }
-  /** Its disk is copied as it is. */
-  | { readonly kind: "save"; readonly host: string }
-  /** It goes, and is in no peer file any more; `join` brings it back with what it had. */
-  | { readonly kind: "leave"; readonly host: string }
-  /** Its peer file names these from now on. */
-  | { readonly kind: "peers"; readonly host: string; readonly peers: readonly string[] }
-  /** Connections end: broken at both sides, or at `from` alone while `to` is told nothing. */
-  | { readonly kind: "reset" | "halve"; readonly from: string; readonly to: string }
-  /** Reads no connection for so long. */
-  | { readonly kind: "stall"; readonly host: string; readonly lasting: number }
-  /** One bit of a file changes: `rot` on the disk, `edit` by another process. */
-  | { readonly kind: "rot" | "edit"; readonly host: string; readonly place: Place; readonly nth: number }
-  /** What is written and not synced never gets to its disk. `isTold`: another program syncs that disk, and is told. */
-  | { readonly kind: "lose"; readonly host: string; readonly isTold: boolean }
-  /** Another process deletes what is at a path. */
-  | { readonly kind: "remove"; readonly host: string; readonly path: string }
-  /** From now on it lies. */
-  | { readonly kind: "betray"; readonly host: string; readonly how: readonly Lie[] }
-  /** Its keep list, or that of all servers (`*`); null when it cannot be read. */
-  | {
-      readonly kind: "keep";
-      readonly host: string;
-      readonly paths: readonly string[] | null;
-      readonly form: KeepForm;
-    }
-  /** `restart`: it is told to end, and started again by its supervisor. */
-  | { readonly kind: "pause" | "resume" | "restart"; readonly host: string }
-  /** What its program does not have from its next start on; a line of the beginning counts from the first one on. */
-  | { readonly kind: "disable"; readonly host: string; readonly features: Features }
-  /** `machine`: with the machine id that this name would have; null for the one it had. */
-  | { readonly kind: "start"; readonly host: string; readonly machine: string | null }
-  | {
-      readonly kind: "join";
-      readonly host: string;
-      readonly peers: readonly string[];
-      /** The server whose machine id it has too; null for one of its own. */
-      readonly machine: string | null;
-    }
-  /** The wall clock is set by `step`, and both clocks run `drift` parts per million fast. */
-  | { readonly kind: "clock"; readonly host: string; readonly step: number; readonly drift: number }
-  /** The next `count` calls of this name, or any, fail. */
-  | {
-      readonly kind: "fail";
-      readonly host: string;
-      readonly call: FsCall["call"] | "*";
-      readonly code: FsCode;
-      readonly count: number;
-    }
-  | { readonly kind: "slow"; readonly host: string; readonly factor: number }
-  /** The next call of this name, or any, takes so long. */
-  | {
-      readonly kind: "hang";
-      readonly host: string;
-      readonly call: FsCall["call"] | "*";
-      readonly lasting: number;
-    }
-  /** Its disk ends no write for so long. */
-  | { readonly kind: "freeze"; readonly host: string; readonly lasting: number }
-  | LifeVerb
-  /** Nothing is done: so long the faults last at least. */
-  | { readonly kind: "run" }
-  | ConfigVerb
-  | WhenVerb;
-
-/** What the configuration of one server says otherwise than those of the others; null for the same. */
-export type ConfigVerb = {
-  readonly kind: "config";
-  readonly host: string;
-  readonly append: boolean | null;
-  readonly levels: number | null;
-  /** The keys that may write there. */
-  readonly keys: readonly SigningKey[] | null;
-  readonly clean: CleanRules | "no" | null;
-  /** Others take it for a server of 0.6.12, which ends at a file name that is not UTF-8. */
-  readonly old?: boolean;
-  /** The file system of its images takes two names for one that differ in case. */
-  readonly folds?: boolean;
-  /** It has no commands for new versions. */
-  readonly isHookless?: boolean;
-};
-
-/** What is done when a server comes to a phase. */
-export type WhenVerb = {
-  readonly kind: "when";
-  readonly host: string;
-  readonly phase: WhenPhase;
-  /** Of its entries from now on, which. */
-  readonly nth: number;
-  /** Which of the calls of the disk there, counted from the entry on; null for the entry itself. */
-  readonly call: { readonly name: FsCall["call"] | "*"; readonly nth: number } | null;
-  readonly delay: number;
-  readonly deed: Deed;
-};
+/** `run`: nothing is done, and so long the faults last at least. */
+export type Verb = VerbsOf<typeof VERBS> | { readonly kind: "run" };
 /** What is done at once. */
-export type Deed = Exclude<Verb, WhenVerb | ConfigVerb | { kind: "run" }>;
+export type Deed = VerbsOf<typeof DEEDS>;
+export type UploadVerb = Extract<Deed, { kind: "upload" }>;
+export type ReadVerb = Extract<Deed, { kind: "read" }>;
+export type ConfigVerb = Extract<Verb, { kind: "config" }>;
+export type WhenVerb = Extract<Verb, { kind: "when" }>;
+export type LinkFields = Omit<Extract<Deed, { kind: "link" }>, "kind" | "from" | "to">;
 
 /** `hooking`: a command of the operator runs. `held`: a version is complete, and waits for its check or for other servers. */
 export const WHEN_PHASES = [...PHASES, "running", "hooking", "held"] as const;
 export type WhenPhase = (typeof WHEN_PHASES)[number];
 
-/** What a line does in the end, whenever that is. */
-export function deedOf(verb: Verb): Exclude<Verb, WhenVerb> {
-  return verb.kind === "when" ? verb.deed : verb;
-}
-
-export const DEFAULT_CLUSTER: Cluster = { nodes: 3, levels: 1, append: false, disk: "weak" };
 export const DEFAULT_BYTES = 20_000;
-
+export const DEFAULT_DEADLINE = 30 * SECOND;
 export const NODES_MAX = 10_000;
 
 /** What a server that lies does, each in `adversary.ts`. */
@@ -322,23 +128,395 @@ export const FAILING_CODES = [
   "unsupported",
 ] as const satisfies readonly FsCode[];
 
+const NTH = whole(1, 1e6);
+const CALL = or(oneOf(FAILING_CALLS, "CALL"), "*", "*");
+const FEATURE_LIST = listOf(oneOf(FEATURES, "FEATURE"));
+const IN_ORDER: Word<Features> = {
+  ...FEATURE_LIST,
+  parse: (text) => FEATURES.filter((each) => FEATURE_LIST.parse(text).includes(each)),
+};
+const CONTENT: Word<number> = {
+  shown: "#N",
+  parse: (text) =>
+    text.startsWith("#") ? whole(0, 1e9).parse(text.slice(1)) : fail(`${text} is no content like #7`),
+  print: (content) => `#${content}`,
+};
+const FILE: Word<string> = {
+  shown: "FILE",
+  parse(text) {
+    try {
+      return decodeURIComponent(text);
+    } catch {
+      return fail(`${text} is no path of a file like sub1/two%20words1`);
+    }
+  },
+  print: (file) => encodeURIComponent(file).replaceAll("%2F", "/"),
+};
+
+const client = word("client", HOST, "a client");
+const path = word("path", PATH, "a path");
+const call = word("call", CALL, "a call");
+const from = word("from", PATTERN, "a host");
+const to = word("to", PATTERN, "a second host");
+const peers = needed("peers", HOSTS);
+const machine = usual("machine", HOST, null, "with the machine id that this name has or would have");
+const nthFile = always("nth", whole(0, 1e6), 0);
+
+const arrow: Piece<{ from: string; to: string }> = {
+  shown: "FROM>TO",
+  parse(words) {
+    const text = words.take("FROM>TO");
+    const [first, second, more] = text.split(">");
+    if (first === undefined || second === undefined || more !== undefined)
+      return fail(`${text} is not FROM>TO`);
+    return { from: PATTERN.parse(first), to: PATTERN.parse(second) };
+  },
+  print: (ends) => [`${ends.from}>${ends.to}`],
+};
+
+const pair: Piece<{ from: string; to: string; oneWay: boolean }> = {
+  shown: "FROM TO|FROM>TO",
+  parse: (words) =>
+    words.isNext(/>/)
+      ? { ...arrow.parse(words), oneWay: true }
+      : { ...from.parse(words), ...to.parse(words), oneWay: false },
+  print: (ends) => (ends.oneWay ? arrow.print(ends) : [ends.from, ends.to]),
+};
+
+const pairOrAll: Piece<MembersOf<typeof pair> & { only?: undefined }> = {
+  shown: `[${pair.shown}]`,
+  parse: (words) => (words.done() ? { from: "*", to: "*", oneWay: false } : pair.parse(words)),
+  print: (ends) => (ends.from === "*" && ends.to === "*" && !ends.oneWay ? [] : pair.print(ends)),
+};
+
+const diskLeft: Piece<{ disk: string; only?: Place }> = {
+  shown: "[disk|images|indexes=weak|ordered|kept|empty|old|HOST]",
+  about:
+    "`empty`: a new disk; `old`: the copy of `save`; HOST: a copy of that server's. With `images` or `indexes` the process is killed, and only this disk is replaced",
+  names: ["disk", ...PLACES],
+  parse(words) {
+    const only = PLACES.find((name) => words.option(name) !== undefined);
+    if (["disk", ...PLACES].filter((name) => words.option(name) !== undefined).length > 1)
+      fail("a crash has only one of disk=, images= and indexes=");
+    const text = words.option(only ?? "disk") ?? "weak";
+    const disk = /^[a-z]+\d+$/.test(text)
+      ? text
+      : oneOf(["weak", "ordered", "kept", "empty", "old"]).parse(text);
+    if (only === undefined) return { disk };
+    return ["weak", "ordered", "kept"].includes(disk)
+      ? fail(`${disk} is what is left of all disks`)
+      : { disk, only };
+  },
+  print: ({ disk, only }) => [`${only ?? "disk"}=${disk}`],
+};
+
+const READS = form(
+  "without these all of the image. `list`: its index; `blocks`: drawn blocks for so long, as a mount; `servers`: which servers have it; `file`: one file",
+  flag("list", ""),
+  optional("blocks as lasts", TIME),
+  flag("servers", ""),
+  optional("file", FILE),
+);
+const wanted: Piece<{
+  wanted: "tree" | "names" | "blocks" | "servers" | { readonly file: string };
+  lasts?: number;
+}> = {
+  ...READS,
+  parse(words) {
+    const { list, servers, file, ...rest } = READS.parse(words);
+    const all = rest.lasts !== undefined ? "blocks" : list ? "names" : servers ? "servers" : "tree";
+    return { wanted: file === undefined ? all : { file }, ...rest };
+  },
+  print: ({ wanted: what, ...rest }) =>
+    READS.print({
+      ...rest,
+      ...(typeof what === "object"
+        ? what
+        : what === "names"
+          ? { list: true }
+          : what === "servers"
+            ? { servers: true }
+            : {}),
+    }),
+};
+
+/** The rest of the line: `to n1 n2`. */
+function serversAfter<const Key extends string>(
+  key: Key,
+  purpose: string,
+): Piece<Record<Key, readonly string[]>> {
+  return {
+    shown: `${key} HOST...`,
+    parse(words) {
+      literal(key, `\`${key}\` and its servers are missing`).parse(words);
+      const named: readonly string[] = words.rest().map(HOST.parse);
+      if (named.length === 0) fail(`a server to ${purpose} ${key} is missing`);
+      return { [key]: named } as Record<Key, readonly string[]>;
+    },
+    print: (members) => [key, ...members[key]],
+  };
+}
+
+const DEEDS = {
+  upload: form(
+    "a client uploads a directory; equal numbers are equal contents (`disk/content.ts`)",
+    client,
+    path,
+    word("content", CONTENT, "a content like #7"),
+    always("files", whole(0, 1e6), 3),
+    usual("bytes", whole(0, 1e9), DEFAULT_BYTES, "the upper bound of a file's size"),
+    usual("mode", oneOf(["append", "replace"]), "replace"),
+    usual("skew", SIGNED, 0, "how far the client's clock is ahead"),
+    usual(
+      "clock as frozen",
+      either("frozen", "running"),
+      false,
+      "frozen clients that begin at the same moment sign the same timestamp",
+    ),
+    usual("key", oneOf(SIGNING_KEYS), "known"),
+    usual("old", HOST, null, "it may replace the upload of this client, and nothing else"),
+    optional(
+      "confirm",
+      or(whole(1, NODES_MAX), "all", "all"),
+      "so many servers have to say themselves that they hold it",
+    ),
+    optional("canary", listOf(HOSTS, "/"), "servers that try it first, step by step"),
+    flag("look as looks", "it asks its servers what they have there, and signs later than that"),
+    flag(
+      "cache as caches",
+      "it keeps digests on its disk; a later client of this name has that disk, with changed files",
+    ),
+    flag("empty as isEmpty", "its directory has no files, as after a failed build"),
+    optional("back", HOST, "it signs the image of this client again, and has neither index nor files"),
+    optional(
+      "stop as stops",
+      HOST,
+      "with `back`: it signs for the moment after the upload of this client, and so takes that back",
+    ),
+    flag("part as isPart", "it has only the blocks that the image of `old` lacks"),
+    serversAfter("to", "upload"),
+  ),
+  read: form(
+    "a client reads an image",
+    client,
+    path,
+    wanted,
+    usual("signed as isSigned", YES_NO, false, "only an image that a known key has signed"),
+    optional(
+      "key",
+      oneOf(["stranger", "second"]),
+      "the only key of its user: no server knows it, or `beside` directories do not take it",
+    ),
+    usual("others as asksOthers", YES_NO, true, "whether it asks other servers than these"),
+    usual("deadline", TIME, DEFAULT_DEADLINE),
+    serversAfter("from", "read"),
+  ),
+  link: form(
+    "what happens to datagrams on their way; connections repeat what is lost",
+    arrow,
+    optional("loss", SHARE),
+    optional("burst", TIME, "so long everything is lost after the first loss"),
+    optional("dup", SHARE),
+    optional("flip", SHARE, "a bit changes in a connection"),
+    optional("corrupt", SHARE, "a bit changes in a datagram"),
+    optional("mtu", whole(1, 65_535), "datagrams of more bytes vanish"),
+    optional("late", TIME, "so late a second copy may be"),
+    optional("tail", SHARE, "these take up to `long` more than their delay"),
+    optional("long", TIME),
+    optional("delay", RANGE),
+  ),
+  rate: form(
+    "bandwidth in kbit/s; 0 is no bound",
+    host,
+    always("up", whole(0, 1e9), 0),
+    always("down", whole(0, 1e9), 0),
+  ),
+  cut: form("a partition, both ways or one way", pair, optional("only", oneOf(TRAFFIC), "the rest passes")),
+  heal: form("a partition ends; without hosts, all do", pairOrAll),
+  flap: form(
+    "cut and healed in turns, both ways, and healed in the end",
+    from,
+    to,
+    needed(
+      "every",
+      narrowed(TIME, (every) => (every < MILLISECOND ? `${every}us is below ${MILLISECOND}us` : null)),
+    ),
+    lasting,
+  ),
+  split: form(
+    "nothing travels between two groups; a host in neither reaches both",
+    word("from", HOSTS, "a group like n1,n2"),
+    word("to", HOSTS, "a second group"),
+  ),
+  reset: form("connections break at both ends", from, to),
+  halve: form("connections break at the first host, and the second is told nothing", from, to),
+  stall: form("the host reads no connection", host, lasting),
+  crash: form(
+    "a power cut that loses unsynced changes in any order (`weak`) or from some point on (`ordered`); `kept`: a killed process",
+    hostOrAll,
+    diskLeft,
+  ),
+  save: form("its disk is copied as it is", host),
+  start: form("a process begins", hostOrAll, machine),
+  restart: form("the server is told to end, and its supervisor starts it again", host),
+  pause: form("the process stands still", host),
+  resume: form("the process goes on", host),
+  join: form("a new server, or one that has left, with what it had", host, peers, machine),
+  leave: form("the server goes, and is in no peer file any more", host),
+  peers: form("its peer file names these from now on", host, peers),
+  disable: form(
+    "a server or client is without these features from its next start on",
+    host,
+    word("features", orEmpty(IN_ORDER, "none"), "features, or `none`"),
+  ),
+  clock: form(
+    "the wall clock is set, and both clocks run `drift` parts per million fast",
+    host,
+    always("step", SIGNED, 0),
+    always("drift", whole(-500_000, 500_000), 0),
+  ),
+  fail: form(
+    "the next calls of its disk with this name fail",
+    host,
+    call,
+    word("code", oneOf(FAILING_CODES), "a code"),
+    always("count", NTH, 1),
+  ),
+  slow: form("calls of its disk take so many times as long", host, needed("factor", whole(1, 100_000))),
+  hang: form("the next call of this name takes so long", host, call, lasting),
+  freeze: form("its disk ends no write, and goes on reading", host, lasting),
+  lose: form(
+    "written data that is not synced never reaches its disk",
+    host,
+    always("told as isTold", YES_NO, false, "another program syncs that disk, and gets the error"),
+  ),
+  rot: form("one bit of a file changes on the disk", host, place, nthFile),
+  edit: form("another process changes one bit of a file", host, place, nthFile),
+  remove: form("another process deletes an image", host, path),
+  betray: form("the server lies from now on", host, needed("how", listOf(oneOf(LIES)))),
+  keep: form(
+    "its keep list names these paths, or cannot be read",
+    hostOrAll,
+    word("paths", or(orEmpty(listOf(PATH), "none"), "broken", null), "paths, `none` or `broken`"),
+    usual("as as form", oneOf(KEEP_FORMS), "names"),
+  ),
+  ...LIFE,
+};
+
+type Trigger = {
+  nth: number;
+  call: { readonly name: ReturnType<typeof CALL.parse>; readonly nth: number } | null;
+  delay: number;
+  deed: Deed;
+};
+
+/** These words stand in their order, since verbs have options of the same names. */
+const trigger: Piece<Trigger> = {
+  shown: "[nth=N] [call=CALL:N] [+TIME] VERB ...",
+  about: "at the nth entry from now on, after the Nth such call of its disk there, and so much later",
+  parse(words) {
+    const nth = NTH.parse(words.ifNext(/^nth=/)?.slice("nth=".length) ?? "1");
+    const calls = words.ifNext(/^call=/)?.slice("call=".length);
+    const [name = "", count = "1", more] = calls?.split(":") ?? [];
+    if (more !== undefined) fail(`${calls} is no call like sync:3`);
+    return {
+      nth,
+      call: calls === undefined ? null : { name: CALL.parse(name), nth: NTH.parse(count) },
+      delay: TIME.parse(words.ifNext(/^\+/)?.slice(1) ?? "0s"),
+      deed: parseVerb(words, DEEDS) as Deed,
+    };
+  },
+  print: ({ nth, call: after, delay, deed }) => [
+    ...(nth === 1 ? [] : [`nth=${nth}`]),
+    ...(after === null ? [] : [`call=${after.name}:${after.nth}`]),
+    ...(delay === 0 ? [] : [SIGNED.print(delay)]),
+    printVerb(deed),
+  ],
+};
+
+export const VERBS = {
+  ...DEEDS,
+  config: form(
+    "where the configuration of one server differs from the others, from the beginning",
+    host,
+    append,
+    levels,
+    usual("keys", listOf(oneOf(SIGNING_KEYS)), null, "the keys that may write there"),
+    clean,
+    flag("old", "others take it for a server of 0.6.12, which ends at a file name that is not UTF-8"),
+    flag("folds", "the file system of its images does not tell `a` from `A`"),
+    flag("hooks as isHookless", "it has no commands", "no"),
+  ),
+  when: form(
+    "a verb is done when a server comes to a phase",
+    host,
+    word("phase", oneOf(WHEN_PHASES), "a phase"),
+    trigger,
+  ),
+};
+
+const KNOBS = form(
+  "a bound of `kernel/config.ts`, at all servers",
+  ...LIMIT_NAMES.map((name) => optional(name, whole(0, LIMIT_MAX))),
+);
+const limits: Piece<{ limits?: Knobs }> = {
+  ...KNOBS,
+  shown: "[BOUND=N]...",
+  parse(words) {
+    const found = KNOBS.parse(words);
+    return Object.keys(found).length === 0 ? {} : { limits: found };
+  },
+  print: (members) => KNOBS.print(members.limits ?? {}),
+};
+
+export const CLUSTER = form(
+  "servers n1 to nN, which list each other as peers",
+  word("nodes", whole(1, NODES_MAX), "a number of servers"),
+  always("levels", whole(1, 16), 1),
+  always("append", YES_NO, false),
+  always("disk", oneOf<CrashModel>(["weak", "ordered"]), "weak"),
+  optional("core", HOSTS, "only these are healed in the end, and have to agree"),
+  optional(
+    "clean",
+    CLEAN_RULES,
+    "the MIN newest images stay, and up to MAX that are not older than RECENT; `list`: and what a keep list names",
+  ),
+  optional(
+    "beside",
+    whole(0, 1_000),
+    "more directories, where nothing is uploaded; every second server has one less",
+  ),
+  optional(
+    "turn",
+    narrowed(TIME, (turn, text) =>
+      turn >= 1 && turn <= SECOND ? null : `turn=${text} is not from 1us to 1s`,
+    ),
+    "so often each computer looks what has come",
+  ),
+  optional("zones", whole(1, NODES_MAX), "servers belong to so many zones in turn"),
+  optional("versions", whole(0, 100), "replaced versions of each path that servers keep"),
+  optional("upload-rate as uploadRate", whole(1, LIMIT_MAX), "of each server, in bytes a second"),
+  optional("download-rate as downloadRate", whole(1, LIMIT_MAX)),
+  HOOKS,
+  limits,
+);
+
+export const DEFAULT_CLUSTER: Cluster = { nodes: 3, levels: 1, append: false, disk: "weak" };
+
+/** What a line does in the end, whenever that is. */
+export function deedOf(verb: Verb): Exclude<Verb, WhenVerb> {
+  return verb.kind === "when" ? verb.deed : verb;
+}
+
+/** The next verb of a line, out of this table. */
+export function parseVerb(words: Words, table: Readonly<Record<string, Form<object>>>): Verb {
+  const kind = words.take("a verb");
+  const found = Object.hasOwn(table, kind) ? table[kind] : undefined;
+  return found === undefined ? fail(`${kind} is no verb`) : ({ kind, ...found.parse(words) } as Verb);
+}
+
 export function printScript({ seed, cluster, lines }: Script): string {
-  const { nodes, levels, append, disk, core, clean, beside, turn, zones, versions, limits } = cluster;
-  const { uploadRate, downloadRate, hooks } = cluster;
-  const options = [
-    `levels=${levels} append=${append ? "yes" : "no"} disk=${disk}`,
-    ...(core === undefined ? [] : [`core=${core.join(",")}`]),
-    ...(clean === undefined ? [] : [`clean=${printClean(clean)}`]),
-    ...(beside === undefined ? [] : [`beside=${beside}`]),
-    ...(turn === undefined ? [] : [`turn=${printTime(turn)}`]),
-    ...(zones === undefined ? [] : [`zones=${zones}`]),
-    ...(versions === undefined ? [] : [`versions=${versions}`]),
-    ...(uploadRate === undefined ? [] : [`upload-rate=${uploadRate}`]),
-    ...(downloadRate === undefined ? [] : [`download-rate=${downloadRate}`]),
-    ...(hooks === undefined ? [] : [printHooks(hooks)]),
-    ...(limits === undefined ? [] : [printKnobs(limits)]),
-  ];
-  const head = [`seed ${seed}`, `cluster ${nodes} ${options.join(" ")}`];
+  const head = [`seed ${seed}`, `cluster ${CLUSTER.print(cluster).join(" ")}`];
   return `${[...head, ...lines.map(printLine)].join("\n")}\n`;
 }
 
@@ -348,142 +526,12 @@ export function printLine({ at, verb }: Line): string {
 }
 
 export function printVerb(verb: Verb): string {
-  if (isLifeVerb(verb)) return printLife(verb);
-  switch (verb.kind) {
-    case "upload": {
-      const { client, path, content, files, bytes, mode, skew, to } = verb;
-      const options = [
-        `files=${files}`,
-        ...(bytes === DEFAULT_BYTES ? [] : [`bytes=${bytes}`]),
-        ...(mode === "replace" ? [] : ["mode=append"]),
-        ...(skew === 0 ? [] : [`skew=${printSigned(skew)}`]),
-        ...(verb.frozen ? ["clock=frozen"] : []),
-        ...(verb.key === "known" ? [] : [`key=${verb.key}`]),
-        ...(verb.old === null ? [] : [`old=${verb.old}`]),
-        ...(verb.confirm === undefined ? [] : [`confirm=${verb.confirm}`]),
-        ...(verb.canary === undefined
-          ? []
-          : [`canary=${verb.canary.map((step) => step.join(",")).join("/")}`]),
-        ...(verb.looks === undefined ? [] : ["look=yes"]),
-        ...(verb.caches === undefined ? [] : ["cache=yes"]),
-        ...(verb.isEmpty === undefined ? [] : ["empty=yes"]),
-        ...(verb.back === undefined ? [] : [`back=${verb.back}`]),
-        ...(verb.stops === undefined ? [] : [`stop=${verb.stops}`]),
-        ...(verb.isPart === undefined ? [] : ["part=yes"]),
-      ];
-      return `upload ${client} ${path} #${content} ${options.join(" ")} to ${to.join(" ")}`;
-    }
-    case "read":
-      return printRead(verb);
-    case "link": {
-      const { from, to, loss, burst, dup, flip, corrupt, mtu, late, tail, long, delay } = verb;
-      const fields = [
-        ...(loss === undefined ? [] : [`loss=${printShare(loss)}`]),
-        ...(burst === undefined ? [] : [`burst=${printTime(burst)}`]),
-        ...(dup === undefined ? [] : [`dup=${printShare(dup)}`]),
-        ...(flip === undefined ? [] : [`flip=${printShare(flip)}`]),
-        ...(corrupt === undefined ? [] : [`corrupt=${printShare(corrupt)}`]),
-        ...(mtu === undefined ? [] : [`mtu=${mtu}`]),
-        ...(late === undefined ? [] : [`late=${printTime(late)}`]),
-        ...(tail === undefined ? [] : [`tail=${printShare(tail)}`]),
-        ...(long === undefined ? [] : [`long=${printTime(long)}`]),
-        ...(delay === undefined ? [] : [`delay=${printTime(delay.min)}..${printTime(delay.max)}`]),
-      ];
-      return [`link ${from}>${to}`, ...fields].join(" ");
-    }
-    case "rate":
-      return `rate ${verb.host} up=${verb.up} down=${verb.down}`;
-    case "cut":
-    case "heal": {
-      if (verb.kind === "heal" && verb.from === "*" && verb.to === "*" && !verb.oneWay) return "heal";
-      const only = verb.only === undefined ? "" : ` only=${verb.only}`;
-      return `${verb.kind} ${verb.from}${verb.oneWay ? ">" : " "}${verb.to}${only}`;
-    }
-    case "flap":
-      return `flap ${verb.from} ${verb.to} every=${printTime(verb.every)} for=${printTime(verb.lasting)}`;
-    case "split":
-      return `split ${verb.from.join(",")} ${verb.to.join(",")}`;
-    case "crash":
-      return `crash ${verb.host} ${verb.only ?? "disk"}=${verb.disk}`;
-    case "run":
-      return "run";
-    case "start":
-      return verb.machine === null ? `start ${verb.host}` : `start ${verb.host} machine=${verb.machine}`;
-    case "disable":
-      return `disable ${verb.host} ${verb.features.length === 0 ? "none" : verb.features.join(",")}`;
-    case "pause":
-    case "resume":
-    case "restart":
-    case "save":
-    case "leave":
-      return `${verb.kind} ${verb.host}`;
-    case "join": {
-      const machine = verb.machine === null ? "" : ` machine=${verb.machine}`;
-      return `join ${verb.host} peers=${verb.peers.join(",")}${machine}`;
-    }
-    case "peers":
-      return `peers ${verb.host} peers=${verb.peers.join(",")}`;
-    case "reset":
-    case "halve":
-      return `${verb.kind} ${verb.from} ${verb.to}`;
-    case "freeze":
-    case "stall":
-      return `${verb.kind} ${verb.host} for=${printTime(verb.lasting)}`;
-    case "rot":
-    case "edit":
-      return `${verb.kind} ${verb.host} ${verb.place} nth=${verb.nth}`;
-    case "lose":
-      return `lose ${verb.host} told=${verb.isTold ? "yes" : "no"}`;
-    case "remove":
-      return `remove ${verb.host} ${verb.path}`;
-    case "keep":
-      return `keep ${verb.host} ${verb.paths === null ? "broken" : verb.paths.join(",") || "none"}${verb.form === "names" ? "" : ` as=${verb.form}`}`;
-    case "betray":
-      return `betray ${verb.host} how=${verb.how.join(",")}`;
-    case "clock":
-      return `clock ${verb.host} step=${printSigned(verb.step)} drift=${verb.drift}`;
-    case "fail":
-      return `fail ${verb.host} ${verb.call} ${verb.code} count=${verb.count}`;
-    case "slow":
-      return `slow ${verb.host} factor=${verb.factor}`;
-    case "hang":
-      return `hang ${verb.host} ${verb.call} for=${printTime(verb.lasting)}`;
-    case "config": {
-      const { host, append, levels, keys, clean } = verb;
-      const fields = [
-        ...(append === null ? [] : [`append=${append ? "yes" : "no"}`]),
-        ...(levels === null ? [] : [`levels=${levels}`]),
-        ...(keys === null ? [] : [`keys=${keys.join(",")}`]),
-        ...(clean === null ? [] : [`clean=${clean === "no" ? clean : printClean(clean)}`]),
-        ...(verb.old === true ? ["old=yes"] : []),
-        ...(verb.folds === true ? ["folds=yes"] : []),
-        ...(verb.isHookless === true ? ["hooks=no"] : []),
-      ];
-      return [`config ${host}`, ...fields].join(" ");
-    }
-    case "when": {
-      const { host, phase, nth, call, delay, deed } = verb;
-      const fields = [
-        ...(nth === 1 ? [] : [`nth=${nth}`]),
-        ...(call === null ? [] : [`call=${call.name}:${call.nth}`]),
-        ...(delay === 0 ? [] : [printSigned(delay)]),
-      ];
-      return [`when ${host} ${phase}`, ...fields, printVerb(deed)].join(" ");
-    }
-    default:
-      return unreachable(verb);
-  }
+  return verb.kind === "run"
+    ? "run"
+    : [verb.kind, ...(VERBS[verb.kind] as Form<object>).print(verb)].join(" ");
 }
 
 /** In whole milliseconds, as a story has it. */
 export function printAt(micros: number): string {
   return printTime(Math.round(micros / 1000) * 1000);
-}
-
-function printSigned(micros: number): string {
-  return `${micros < 0 ? "-" : "+"}${printTime(Math.abs(micros))}`;
-}
-
-function printShare({ hits, outOf }: Share): string {
-  return `${hits}/${outOf}`;
 }
