@@ -2,8 +2,8 @@
  * Packets that differ in their head alone from one that was read before. All servers at rest send the same, so that of a
  * thousand packets one is decoded. Anything that looks otherwise is for `decodePacket`, whose answers these are.
  *
- *   (a3 | a4) "machine_id" 50 ID "your_config" (f6 | 58 20 DIGEST) | "message" [...] ("features" TEXT)
- *                             head                                 |  tail
+ *   (a3 .. a5) "machine_id" 50 ID "your_config" (f6 | 58 20 DIGEST) | "message" [...] ("features" TEXT) ("zone" TEXT)
+ *                             head                                  |  tail
  */
 import type { Digest, MachineId } from "../ids.ts";
 import { type Result, accepted } from "../result.ts";
@@ -13,7 +13,7 @@ import { type Packet, type PacketRefusal, decodePacket } from "./packet.ts";
 const MACHINE_BYTES = 16;
 const DIGEST_BYTES = 32;
 const MAP_OF_3 = 0xa3;
-const MAP_OF_4 = 0xa4;
+const MAP_OF_5 = 0xa5;
 const MACHINE = Uint8Array.of(0x6a, ...utf8Encode("machine_id"), 0x40 + MACHINE_BYTES);
 const CONFIG = Uint8Array.of(0x6b, ...utf8Encode("your_config"));
 const NULL = 0xf6;
@@ -32,7 +32,11 @@ const TAIL_BYTES_MAX = 1_400;
  */
 const familiar = new Map<
   number,
-  { readonly members: number; readonly tail: Uint8Array; readonly said: Pick<Packet, "message" | "features"> }
+  {
+    readonly members: number;
+    readonly tail: Uint8Array;
+    readonly said: Pick<Packet, "message" | "features" | "zone">;
+  }
 >();
 
 /**
@@ -61,21 +65,25 @@ export function readPacket(
     });
   const decoded = decodePacket(bytes);
   if (!decoded.ok) return decoded;
-  const { message, features } = decoded.value;
-  const members = features === undefined ? MAP_OF_3 : MAP_OF_4;
+  const { message, features, zone } = decoded.value;
+  const offered = {
+    ...(features === undefined ? {} : { features }),
+    ...(zone === undefined ? {} : { zone }),
+  };
+  const members = MAP_OF_3 + Object.keys(offered).length;
   if (bytes[0] !== members) return decoded; // it says something else, and to us alone
   for (const oldest of familiar.keys()) {
     if (familiar.size < FAMILIAR_MAX) break;
     familiar.delete(oldest);
   }
-  const said = features === undefined ? { message } : { message, features };
-  familiar.set(sum, { members, tail: bytes.slice(from), said });
+  familiar.set(sum, { members, tail: bytes.slice(from), said: { message, ...offered } });
   return decoded;
 }
 
 /** Where the message begins behind a head of the usual form; null behind another one. */
 function tailOf(bytes: Uint8Array): number | null {
-  if (bytes[0] !== MAP_OF_3 && bytes[0] !== MAP_OF_4) return null;
+  const members = bytes[0] ?? 0;
+  if (members < MAP_OF_3 || members > MAP_OF_5) return null;
   if (!isAt(MACHINE, bytes, 1) || !isAt(CONFIG, bytes, CONFIG_AT)) return null;
   if (bytes[VALUE_AT] === NULL) return VALUE_AT + 1;
   const end = DIGEST_AT + DIGEST_BYTES;

@@ -24,7 +24,14 @@ test("what comes of a packet is what decoding gives, also after others, changed,
       machine: fc.integer({ min: 0, max: 3 }).map(machineOf),
       yourConfig: fc.oneof(fc.constant(null), fc.constant(OWN), digest),
       message: fc.constantFrom(...MESSAGES),
-      more: fc.constantFrom({}, { features: FEATURES }, { ask: "0123456789abcdef" }),
+      more: fc.constantFrom(
+        {},
+        { features: FEATURES },
+        { ask: "0123456789abcdef" },
+        { zone: "north" },
+        { features: FEATURES, zone: "south" },
+        { features: FEATURES, ask: "0123456789abcdef" },
+      ),
     })
     .map(({ more, ...packet }) => ({ ...packet, ...more }))
     .map(encodePacket);
@@ -52,6 +59,19 @@ test("what comes of a packet is what decoding gives, also after others, changed,
   );
   expect(taken).toBeGreaterThan(500);
 });
+
+test.each([{}, { features: FEATURES }, { zone: "north" }, { features: FEATURES, zone: "north" }])(
+  "equal packets of two servers are decoded once: %j",
+  (more) => {
+    const [first, second] = [1, 2].map((each) => {
+      const sent = { machine: machineOf(each), yourConfig: OWN, message: NOTHING, ...more };
+      const read = readPacket(encodePacket(sent), null, OWN);
+      expect(read).toMatchObject({ ok: true, value: { machine: sent.machine, ...more } });
+      return read.ok && read.value.message;
+    });
+    expect(second).toBe(first);
+  },
+);
 
 test("two messages with the same sum are not taken for each other", () => {
   const sums = new Map<number, Uint8Array>();
