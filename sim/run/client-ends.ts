@@ -26,7 +26,8 @@ type Cluster = {
   readonly signedBy: (client: string) => Signed | null;
 };
 
-const ENDS_WITHIN = 5 * SECOND;
+/** A client waits 3 s for the word of other servers, and then 2 s for a survey that says why they lack the image. */
+const ENDS_WITHIN = 6 * SECOND;
 
 export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: TraceFields): void {
   const { clients, world, hostile, script, disturbedAt } = cluster;
