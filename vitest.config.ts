@@ -57,6 +57,7 @@ export default defineConfig({
     testTimeout: 60_000,
     hookTimeout: 60_000,
     pool: "forks",
+    execArgv: [...PACKED_FLAGS],
     isolate: false, // a process reads the kernel once, not for each file
     sequence: { sequencer: LongestFirst },
     projects: [
@@ -65,7 +66,6 @@ export default defineConfig({
         test: {
           name: "pure",
           include: PURE,
-          execArgv: [...PACKED_FLAGS],
           maxWorkers: 2,
           sequence: { groupOrder: 0 },
         },

@@ -8,7 +8,7 @@
  *
  * A line `needs PATTERN` says what a script has to have for the bug to make a difference: other seeds are counted and not run.
  *
- * `test/mutants/others/` has bugs that were not written for the simulator. Each has a line `origin planted`, or
+ * `test/mutants/others/` has bugs that were not written for the simulator. Each has a line `origin planted`, `origin unseen` or
  * `origin fix: SUBJECT` of the commit that it takes back.
  */
 import { readFile, readdir } from "node:fs/promises";

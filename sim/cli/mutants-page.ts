@@ -15,8 +15,6 @@ export type Row = {
   readonly oracle: string;
   readonly lines: number;
   readonly seconds: number;
-  /** The kept script that finds it where no seed does; null: none. */
-  readonly kept?: string | null;
 };
 
 /** What the page has of a bug. */

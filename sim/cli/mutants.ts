@@ -5,15 +5,15 @@ import { printScript } from "../script/script.ts";
 import { command, EXIT, type Given, Usage } from "./command.ts";
 import { mutantNames, mutantText } from "./mutant.ts";
 import { type Row, summaryOf, writeSeeds } from "./mutants-page.ts";
-import { keptScripts } from "./hunted.ts";
 import { type Hunters, huntersOf, seedOf, wholeNumber } from "./options.ts";
-import { originOf, othersText, readOthers, resultsOn, writeOthers } from "./other-bugs-page.ts";
+import { findOthers } from "./other-bugs.ts";
 import { findingsOf, workOf } from "./work.ts";
 
 const RUNS_MAX = 150;
 
 const NAMES_MAX = 1_000;
 const SEEDS_MAX = 1e9;
+const MINUTES_MAX = 100_000;
 
 export const mutantsCommand = command({
   usage: `mutants [NAME...] [--others] [--first SEED] [--seeds N] [--minutes N] [--jobs N]
@@ -21,8 +21,8 @@ export const mutantsCommand = command({
   docs/dev/reports/mutants.md. With names, only their rows are written anew; with --seeds or
   --first, none.
     --others      instead the bugs of test/mutants/others/, which were not written for the simulator, and the table of
-                  docs/dev/reports/other-bugs.md: 300 seeds or two minutes each, and nothing is shrunk
-    --minutes N   so long each is looked for, in minutes of processor time`,
+                  docs/dev/reports/other-bugs.md: all are planted at once for 1,000 seeds, and nothing is shrunk
+    --minutes N   so long each is looked for, in minutes of processor time; with --others, all together`,
   values: ["--seeds", "--jobs", "--first", "--minutes"],
   flags: ["--others"],
   words: [0, NAMES_MAX],
@@ -30,7 +30,7 @@ export const mutantsCommand = command({
     names: given.words,
     seeds: wholeNumber("--seeds", given.options.get("--seeds") ?? seedsOf(given), 1, SEEDS_MAX),
     first: seedOf("--first", given.options.get("--first") ?? "1"),
-    minutes: minutesOf(given.options.get("--minutes"), given.flags.has("--others")),
+    minutes: wholeNumber("--minutes", given.options.get("--minutes") ?? String(MINUTES_MAX), 1, MINUTES_MAX),
     isOthers: given.flags.has("--others"),
     isTrial: given.options.has("--seeds") || given.options.has("--first"),
     jobs: huntersOf(given).jobs,
@@ -39,43 +39,33 @@ export const mutantsCommand = command({
 });
 
 function seedsOf({ flags }: Given): string {
-  return flags.has("--others") ? "300" : "2000";
-}
-
-const OTHERS_MINUTES = 2;
-const MINUTES_MAX = 100_000;
-
-function minutesOf(asked: string | undefined, isOthers: boolean): number {
-  if (asked === undefined) return isOthers ? OTHERS_MINUTES : MINUTES_MAX;
-  return wholeNumber("--minutes", asked, 1, MINUTES_MAX);
+  return flags.has("--others") ? "1000" : "2000";
 }
 
 type Search = {
   readonly seeds: number;
   readonly first: number;
   readonly minutes: number;
-  readonly isOthers: boolean;
 };
 type Mutants = Pick<Hunters, "jobs"> &
-  Search & { readonly names: readonly string[]; readonly isTrial: boolean };
+  Search & { readonly names: readonly string[]; readonly isOthers: boolean; readonly isTrial: boolean };
 
-async function mutants({ names: asked, jobs, isTrial, ...search }: Mutants): Promise<number> {
-  const { isOthers } = search;
+async function mutants({ names: asked, jobs, isOthers, isTrial, ...search }: Mutants): Promise<number> {
   const known = await mutantNames(isOthers ? "others" : "own");
   const strange = asked.find((name) => !known.includes(name));
   if (strange !== undefined) throw new Usage(`${strange} is none of the mutants ${known.join(", ")}`);
   const names = asked.length === 0 ? known : asked;
+  if (isOthers) return await findOthers(names, { ...search, jobs, isTrial });
   const rows: Row[] = [];
   const write = async (): Promise<void> => {
-    if (isOthers) await writeOthers(await othersPage(rows, known, search));
-    else if (!isTrial) await writeSeeds(rows, known);
+    if (!isTrial) await writeSeeds(rows, known);
   };
   let written = Promise.resolve();
   let next = 0;
   // One mutant a process: a seed that fails early must not wait for those beside it.
   const work = async (): Promise<void> => {
     for (let name = names[next++]; name !== undefined; name = names[next++]) {
-      const row = isOthers ? await withKept(await rowOf(name, search)) : await rowOf(name, search);
+      const row = await rowOf(name, search);
       rows.push(row);
       process.stdout.write(`${printed(row)}\n`);
       // This takes long: what is known by now is on the page when it is ended.
@@ -89,41 +79,6 @@ async function mutants({ names: asked, jobs, isTrial, ...search }: Mutants): Pro
   return rows.every(({ seeds }) => seeds !== null) ? EXIT.ok : EXIT.violation;
 }
 
-/** The others have what the page says of them; what it does not name has not been looked for. */
-async function othersPage(rows: readonly Row[], names: readonly string[], search: Search): Promise<string> {
-  const before = resultsOn(await readOthers());
-  const left = { tried: 0, seeds: null, oracle: "" };
-  const all = names.map(async (name) => {
-    const about = originOf(await mutantText(name));
-    return { ...(rows.find((row) => row.name === name) ?? before.get(about.why) ?? left), ...about };
-  });
-  return othersText(await Promise.all(all), search);
-}
-
-/** A bug that no seed finds may be one that was there before: then the script of that failure finds it. */
-async function withKept(row: Row): Promise<Row> {
-  if (row.seeds !== null) return row;
-  const scripts = await keptScripts();
-  const findings = await findingsOf(
-    { mutant: row.name, jobs: 1 },
-    {
-      count: scripts.length,
-      task: (at) => ({
-        of: { script: scripts[at]?.[1] ?? "" },
-        twice: false,
-        hashed: false,
-        shrinkRunsMax: 0,
-      }),
-      quiet: true,
-    },
-  );
-  const trouble = findings.at(-1)?.trouble ?? null;
-  if (trouble === null) return { ...row, kept: null };
-  const oracle = trouble.kind === "violation" ? trouble.failure.code : "two_runs_differ";
-  const [kept = ""] = /[\w-]+(?=\.sim)/.exec(scripts[findings.length - 1]?.[0] ?? "") ?? [];
-  return { ...row, kept, oracle };
-}
-
 /** Seeds, counted from the first one, that can come to the changed line by what their scripts have: the others are passed over. */
 function placesOf(first: number, seeds: number, mutant: string): readonly number[] {
   const [needs] = /^needs (.+)$/m.exec(mutant)?.slice(1) ?? [];
@@ -133,10 +88,7 @@ function placesOf(first: number, seeds: number, mutant: string): readonly number
   return all.filter((at) => needed.test(printScript(planScript(first + at))));
 }
 
-/** One in so many seeds is run twice where any difference may be the bug. */
-const TWICE_EACH = 5;
-
-async function rowOf(name: string, { seeds, first, minutes, isOthers }: Search): Promise<Row> {
+async function rowOf(name: string, { seeds, first, minutes }: Search): Promise<Row> {
   const work = await workOf({ kind: "seeds", from: first, to: first + seeds - 1 });
   const places = placesOf(first, seeds, await mutantText(name));
   let seconds = 0;
@@ -146,9 +98,9 @@ async function rowOf(name: string, { seeds, first, minutes, isOthers }: Search):
       count: places.length,
       task: (at) => ({
         of: work.of(places[at] ?? at),
-        twice: isOthers && at % TWICE_EACH === 0,
+        twice: false,
         hashed: false,
-        shrinkRunsMax: isOthers ? 0 : RUNS_MAX,
+        shrinkRunsMax: RUNS_MAX,
       }),
       more: () => seconds < minutes * 60,
       spent: (each) => (seconds += each),
@@ -168,9 +120,7 @@ async function rowOf(name: string, { seeds, first, minutes, isOthers }: Search):
   return { ...row, seeds: tried, oracle: trouble.failure.code, lines };
 }
 
-function printed({ name, seeds, oracle, lines, seconds, tried, kept }: Row): string {
-  const left =
-    kept == null ? `survives ${tried} seeds` : `survives ${tried} seeds, ${kept} finds it, ${oracle}`;
-  const found = seeds === null ? left : `seed ${seeds}, ${oracle}, ${lines} lines`;
+function printed({ name, seeds, oracle, lines, seconds, tried }: Row): string {
+  const found = seeds === null ? `survives ${tried} seeds` : `seed ${seeds}, ${oracle}, ${lines} lines`;
   return `${name}: ${found}, ${seconds.toFixed(0)} s`;
 }

@@ -14,12 +14,20 @@ import { type Mutant, mutate } from "./mutant.ts";
 /**
  * Memory for short-lived objects: in a smaller one more of a run is moved before it is of no use. With 32 MB five servers are
  * 10 % slower, a hundred 16 %. Most functions run too seldom to be optimized: compiled at once, they take a sixth less time.
+ * Node 20 optimizes too eagerly, as `adapters/engine.ts` says: a larger budget saves a third of the processor time.
  */
-export const PACKED_FLAGS: readonly string[] = ["--max-semi-space-size=128", "--always-sparkplug"];
+export const PACKED_FLAGS: readonly string[] = [
+  "--max-semi-space-size=128",
+  "--always-sparkplug",
+  ...(process.versions.v8.startsWith("11.") ? ["--interrupt-budget=1000000"] : []),
+];
 
 const PROJECT = fileURLToPath(new URL("../..", import.meta.url));
 const KERNEL = join(PROJECT, "kernel");
 const PLAYED = join(PROJECT, "sim/run/played.ts");
+
+/** No bug, one, or several at different places. */
+export type Planted = Mutant | readonly Mutant[] | null;
 
 /** The program in a folder of its own, until it is removed or this process exits. */
 export type Packed = { readonly program: URL; readonly remove: () => void };
@@ -37,7 +45,7 @@ export type Own = {
 /** Texts that this process has made already: a command that asks several times waits once. */
 const texts = new Map<string, Promise<string>>();
 
-export async function pack(entry: URL, mutant: Mutant | null, own: Own = {}): Promise<Packed> {
+export async function pack(entry: URL, mutant: Planted, own: Own = {}): Promise<Packed> {
   const name = JSON.stringify([entry.href, mutant, own]);
   const text = texts.get(name) ?? bundled(entry, mutant, PROGRAM, own);
   texts.set(name, text);
@@ -47,7 +55,7 @@ export async function pack(entry: URL, mutant: Mutant | null, own: Own = {}): Pr
 /** The program with the whole kernel in it, also what it never uses; with its text and source map. */
 export async function packWhole(
   entry: URL,
-  mutant: Mutant | null,
+  mutant: Planted,
 ): Promise<Packed & { readonly text: string; readonly map: string }> {
   const files = (await readdir(KERNEL, { recursive: true })).filter((file) => file.endsWith(".ts"));
   const sorted = files.toSorted((a, b) => (a < b ? -1 : 1)).map((file) => join(KERNEL, file));
@@ -89,7 +97,7 @@ function unpacked(text: string): Packed {
 /** One text of a program and all that it imports. */
 export async function bundled(
   entry: URL,
-  mutant: Mutant | null,
+  mutant: Planted,
   options: BuildOptions,
   own: Own = {},
 ): Promise<string> {
@@ -97,7 +105,7 @@ export async function bundled(
   return text;
 }
 
-async function built(mutant: Mutant | null, own: Own, options: BuildOptions): Promise<readonly string[]> {
+async function built(mutant: Planted, own: Own, options: BuildOptions): Promise<readonly string[]> {
   const { outputFiles } = await build({
     ...options,
     bundle: true,
@@ -122,9 +130,13 @@ function firstOf(error: unknown): string {
   return location === null ? text : `${location.file}:${location.line}: ${text}`;
 }
 
-/** Each source believes that it stands where it stood; one has the bug in it. */
-function sources(mutant: Mutant | null, { cast = null, kernel = null }: Own): Plugin {
+/** Each source believes that it stands where it stood; some have a bug in them. */
+function sources(mutant: Planted, { cast = null, kernel = null }: Own): Plugin {
   const other = kernel === null ? null : kernelIn(kernel);
+  const bugs = mutant === null ? [] : [mutant].flat();
+  // esbuild reads all other files by itself, in a fifth of the time.
+  const changed = ["sim/cli/.*", "adapters/.*", relative(PROJECT, PLAYED), ...bugs.map(({ file }) => file)];
+  const filter = new RegExp(other === null ? `/(${changed.join("|")})$` : "\\.ts$");
   return {
     name: "sources",
     setup(plan) {
@@ -136,16 +148,16 @@ function sources(mutant: Mutant | null, { cast = null, kernel = null }: Own): Pl
           return isThere ? { path: join(other, file) } : { errors: [{ text: `it has no kernel/${file}` }] };
         });
       }
-      plan.onLoad({ filter: /\.ts$/ }, async ({ path }) => {
-        if (path.includes("node_modules")) return null;
+      plan.onLoad({ filter }, async ({ path }) => {
+        if (path.includes("node_modules") || !path.endsWith(".ts")) return null;
         if (cast !== null && path === PLAYED) {
           return { contents: playing(resolve(cast)), loader: "ts", resolveDir: PROJECT };
         }
         const text = await readFile(path, "utf8");
         const place = other === null || !path.startsWith(other) ? path : join(KERNEL, relative(other, path));
-        const isHit = mutant !== null && mutant.file === relative(PROJECT, place);
+        const hits = bugs.filter(({ file }) => file === relative(PROJECT, place));
         const own = JSON.stringify(pathToFileURL(path).href);
-        const contents = (isHit ? mutate(text, mutant) : text).replace(/\bimport\.meta\.url\b/g, own);
+        const contents = hits.reduce(mutate, text).replace(/\bimport\.meta\.url\b/g, own);
         return { contents, loader: "ts" };
       });
     },

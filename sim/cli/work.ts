@@ -92,12 +92,12 @@ export type Asked = {
   readonly branches?: boolean;
 };
 
-/** The findings up to the first with trouble, by the kernel as it is or with a bug planted in a copy of it. */
+/** The findings up to the first with trouble, by the kernel as it is or with bugs (`NAME,NAME`) planted in a copy of it. */
 export async function findingsOf(
   { mutant, jobs, cast = null, kernel = null }: Hunters,
   asked: Asked,
 ): Promise<readonly Finding[]> {
-  const bug = mutant === null ? null : await mutantOf(mutant);
+  const bug = mutant === null ? null : await Promise.all(mutant.split(",").map(mutantOf));
   // Of another protocol the kernel's functions tell nothing.
   const whole =
     asked.reached === undefined || cast !== null || kernel !== null ? null : await packWhole(WORKER, bug);
