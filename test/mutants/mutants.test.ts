@@ -2,13 +2,11 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { kernelCast } from "../../sim/run/cast.ts";
 import { mutantNames, mutate, parseMutant, readMutant } from "../../sim/cli/mutant.ts";
-import { parseScript } from "../../sim/script/parse.ts";
-import { runScript } from "../../sim/run/run.ts";
+import { verdictsOf } from "../sim/planted.ts";
 import { simulator } from "../sim/program.ts";
 
-const { fed, sim } = simulator();
+const { sim } = simulator();
 
 /**
  * Some of the bugs, with the promise that each breaks, found by seeds: from one that finds it in a short run, on to others
@@ -157,11 +155,9 @@ test("each mutant fits the kernel as it is, says why, and is one place", async (
 describe("a bug in one line is found", { timeout: 240_000 }, () => {
   test.each(Object.entries(BY_LINES))("%s, by a story of a few lines", async (name, [broken, ...lines]) => {
     const script = ["seed 2", "cluster 3 levels=1 append=no disk=weak", ...lines, ""].join("\n");
-    const { code, out, err } = await fed(script, "run", "-", "--mutant", name, "--no-shrink", "--jobs", "1");
-    expect(code, err).toBe(1);
-    expect(out).toMatch(broken);
-    const parsed = parseScript(script);
-    expect(parsed.ok && runScript(parsed.script, kernelCast).failure).toBe(null);
+    const { healthy, planted } = await verdictsOf(script, name);
+    expect(healthy).toBeNull();
+    expect(planted).toMatch(broken);
   });
 
   test.each(Object.entries(BY_SEEDS))("%s, by seeds", async (name, [broken, seeds]) => {

@@ -1,11 +1,6 @@
 /** Clients that read, look or fail: each check of them finds a planted bug by a script of a few lines. */
 import { expect, test } from "vitest";
-import { kernelCast } from "../../sim/run/cast.ts";
-import { parseScript } from "../../sim/script/parse.ts";
-import { runScript } from "../../sim/run/run.ts";
-import { simulator } from "./program.ts";
-
-const { fed } = simulator();
+import { verdictsOf } from "./planted.ts";
 
 const UPLOAD = `seed 2
 cluster 3 levels=1 append=no disk=weak
@@ -74,10 +69,5 @@ at 8s betray n2 how=blocks`,
     "at 6s read c9 /site/current others=no from n1\nat 6s when n1 serving nth=2 +1ms crash n1 disk=kept",
   ],
 ])("%s finds %s", { timeout: 120_000 }, async (code, name, lines) => {
-  const script = `${UPLOAD}${lines}\n`;
-  const parsed = parseScript(script);
-  expect(parsed.ok && runScript(parsed.script, kernelCast).failure).toBeNull();
-  const planted = await fed(script, "run", "-", "--mutant", name, "--no-shrink", "--jobs", "1");
-  expect(planted.out).toContain(`: ${code}: `);
-  expect(planted.code).toBe(1);
+  expect(await verdictsOf(`${UPLOAD}${lines}\n`, name)).toEqual({ healthy: null, planted: code });
 });

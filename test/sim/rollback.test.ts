@@ -1,5 +1,6 @@
 /** A server ends at any moment of a rollback, killed or without power, and all servers have one version afterwards. */
 import { expect, test } from "vitest";
+import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { runScript } from "../../sim/run/run.ts";
@@ -20,8 +21,8 @@ at 7s start ${host}
 `;
 }
 
-test.each(["kept", "weak"])("disk=%s", { timeout: 120_000 }, (disk) => {
-  const crypto = createCrypto();
+test.each(["kept", "weak"])("disk=%s", { timeout: 120_000 }, async (disk) => {
+  const crypto = createCrypto(await createFastCrypto());
   let cut = 0;
   for (const host of ["n1", "n2"])
     for (let us = 0; us < LENGTH_US; us += STEP_US) {
