@@ -2,195 +2,139 @@
  * What servers do a second time, as plans draw it: a step of a commit that the disk has refused, a download after a restart,
  * an image that is here already, a directory that comes back or has other levels, and images that are older than their states.
  */
-import { below, chance, type Prng } from "../../kernel/prng.ts";
-import type { UploadVerb, Verb } from "../script/script.ts";
+import { chance as drawn } from "../../kernel/prng.ts";
+import { diceOf, type Fault, fault, type Plan } from "./dice.ts";
+import type { UploadVerb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-const AGAIN_KINDS = [
-  "retried",
-  "resumed",
-  "received",
-  "readopted",
-  "relevelled",
-  "aged",
-  "unread",
-  "copied",
-  "left",
-] as const;
-type AgainKind = (typeof AGAIN_KINDS)[number];
-
-/** One in so many runs has each. */
-const EACH: Readonly<Record<AgainKind, number>> = {
-  retried: 12,
-  resumed: 16,
-  received: 16,
-  readopted: 16,
-  relevelled: 20,
-  aged: 24,
-  unread: 16,
-  copied: 16,
-  left: 16,
+/** Of one of the first uploads: when it begins, its path, and another upload like it, to `host`. */
+type More = {
+  readonly begun: number;
+  readonly path: string;
+  readonly upload: (nth: number, more: Partial<UploadVerb>) => UploadVerb;
 };
 
-export type AgainOptions = {
-  readonly draw: (...identity: readonly string[]) => Prng;
-  readonly servers: readonly string[];
-  /** The one server whose copies get lost. */
-  readonly victim: string;
-  readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
-  readonly levels: number;
-  readonly append: boolean;
-  readonly moment: (stream: Prng) => number;
-  readonly add: (at: number, verb: Verb) => void;
-};
-
-export function addAgain(options: AgainOptions): void {
-  for (const kind of AGAIN_KINDS)
-    if (chance(options.draw("again", kind), 1, EACH[kind]) || (kind === "left" && isOddlyNamed(options)))
-      addOne(options.draw("again", kind, "1"), kind, options);
-}
-
-/** What servers leave at such a path may have a name that means something else. */
-function isOddlyNamed({ uploads }: AgainOptions): boolean {
-  return uploads.some(({ verb }) => verb.path.includes("/foreign."));
-}
-
-function addOne(
-  stream: Prng,
-  kind: AgainKind,
-  { servers, victim, uploads, levels, append, moment, add }: AgainOptions,
-): void {
-  const host = one(stream, servers);
-  const at = moment(stream);
-  const { at: begun, verb } = one(stream, uploads);
-  const { confirm: _, looks: __, ...plain } = verb;
-  const upload = (nth: number, more: Partial<UploadVerb>): UploadVerb => ({
-    ...plain,
-    client: `c${20 + nth}`,
-    content: 300 + nth,
-    old: null,
-    skew: 0,
-    frozen: false,
-    key: "known",
-    to: [host],
-    ...more,
-  });
-  switch (kind) {
-    case "retried": {
-      // The renames of a commit are those of the image, the floor and the promise.
-      const nth = 1 + below(stream, 2);
-      const call = { name: "rename", nth: 1 + below(stream, 3) } as const;
-      const failing = one(stream, ["sync", "sync", "stat_name", "*"] as const);
-      const deed = { kind: "fail", host, call: failing, code: "io", count: 1 + below(stream, 2) } as const;
-      return add(begun, { kind: "when", host, phase: "committing", nth, call, delay: 0, deed });
-    }
-    case "resumed": {
-      // The rest of a slow download has come with another image when the server starts again.
-      // Of one answer nothing is there before its end: blocks come one by one, or more than one answer has.
-      const isMany = chance(stream, 1, 2);
-      const large = { content: 301, files: 6, bytes: isMany ? 1_500_000 : 300_000 };
-      // Its files may have other names there.
-      const content = chance(stream, 1, 3) ? 310 + below(stream, 20) : 301;
-      if (!isMany) add(0, { kind: "disable", host: "c21", features: ["many-blocks"] });
-      add(at, upload(1, { ...large, path: `${plain.path}r` }));
-      const up = (isMany ? 10_000 : 1_000) + below(stream, 4_000);
-      add(at, { kind: "rate", host: "c21", up, down: 0 });
-      add(at + 200 * MILLISECOND, upload(2, { ...large, content, files: 7, path: `${plain.path}q` }));
-      return add(at + (400 + below(stream, 800)) * MILLISECOND, { kind: "restart", host });
-    }
-    case "left": {
-      // An image gives way to a newer one, and what has come of it cannot be deleted before the next start.
-      if (append) return;
-      const path = uploads.find((each) => each.verb.path.includes("/foreign."))?.verb.path ?? plain.path;
-      add(at, upload(10, { client: "c86", path, files: 6, bytes: 600_000 }));
-      add(at, { kind: "rate", host: "c86", up: 2_000 + below(stream, 3_000), down: 0 });
-      const fault = { kind: "fail", host, call: one(stream, ["unlink", "rename"] as const) } as const;
-      const when = { kind: "when", host, phase: "cleaning", nth: 1, call: null, delay: 0 } as const;
-      add(at, { ...when, deed: { ...fault, code: "io", count: 1_000 } });
-      add(at + SECOND, upload(11, { client: "c87", path, bytes: 20_000 }));
-      return add(at + 4 * SECOND, { kind: "restart", host });
-    }
-    case "copied": {
-      // The disk fails while blocks that an image has several times are copied: nothing else reads its stage.
-      add(at, upload(9, { files: 24, bytes: 33_000 + below(stream, 60_000) }));
-      const call = { name: "read", nth: 1 + below(stream, 3) } as const;
-      const failing = one(stream, ["read", "write", "*"] as const);
-      const deed = { kind: "fail", host, call: failing, code: "io", count: 1 } as const;
-      return add(at, { kind: "when", host, phase: "fetching", nth: 1, call, delay: 0, deed });
-    }
-    case "received": {
-      // Several images at once of which the server has each already; one of them twice.
-      const small = { files: 4, bytes: 70_000 };
-      for (const nth of [3, 4]) add(at, upload(nth, { ...small, path: `${plain.path}y${nth}` }));
-      const later = at + 3 * SECOND;
-      add(later, { kind: "slow", host, factor: 20 + below(stream, 100) });
-      for (const nth of [3, 4, 3])
-        add(later, upload(nth, { ...small, path: `${plain.path}y${nth}`, client: "c25" }));
-      return add(later + 2 * SECOND, { kind: "slow", host, factor: 1 });
-    }
-    case "readopted": {
-      // The disk cannot be read when the directory comes back, for a moment or for longer than the server waits; or it cannot
-      // swap two directories just then.
-      const same = { kind: "reload", host, append: null, levels: null, clean: null } as const;
-      const call = one(stream, ["open_directory", "list", "stat_name", "open_file", "*"] as const);
-      const isSwap = chance(stream, 1, 3);
-      const back = at + (500 + below(stream, 1_500)) * MILLISECOND;
-      const fault = { kind: "fail", host } as const;
-      add(at, { ...same, directory: false });
-      if (isSwap) add(back, { ...fault, call: "rename", code: "unsupported", count: 1 });
-      else add(back, { ...fault, call, code: "io", count: one(stream, [1, 3, 30, 1_000]) });
-      add(back, { ...same, directory: true });
-      const later = back + (500 + below(stream, 1_500)) * MILLISECOND;
-      add(later, { ...same, directory: true });
-      if (chance(stream, 1, 2)) return;
-      add(later + 3 * SECOND, { ...same, directory: false });
-      return add(later + 4 * SECOND, { ...same, directory: true });
-    }
-    case "relevelled": {
-      // Images of before stay on the disk, and others come below them or above.
-      const more = chance(stream, 1, 2) ? "/x" : "/x/y";
-      const other = levels === 1 ? more.length / 2 + 1 : 1;
-      const same = { kind: "reload", host, directory: null, append: null, clean: null } as const;
-      add(at, { ...same, levels: other });
-      const top = chance(stream, 1, 2) ? `${plain.path}f` : plain.path;
-      const path = levels === 1 ? `${top}${more}` : plain.path.slice(0, plain.path.lastIndexOf("/"));
-      for (const nth of [6, 7])
-        add(at + nth * 100 * MILLISECOND, upload(nth, { path: nth === 6 ? path : `${path}z`, files: 1 }));
-      if (chance(stream, 2, 3)) add(at + 2 * SECOND, { kind: "restart", host });
-      if (chance(stream, 1, 2)) {
-        add(at + 4 * SECOND, { ...same, levels });
-        // The folder of those images is the path of one again.
-        if (levels === 1) add(at + 5 * SECOND, upload(8, { path: top, files: 1 }));
-      }
-      return chance(stream, 1, 2) ? add(at + 6 * SECOND, { kind: "restart", host }) : undefined;
-    }
-    case "unread": {
-      // A client ends while blocks are on their way to it.
-      const path = `${plain.path}u`;
-      const deadline = (1 + below(stream, 3)) * SECOND;
-      add(at, upload(2, { path, files: 6, bytes: 600_000 }));
-      add(at + 4 * SECOND, { kind: "rate", host, up: 1_000 + below(stream, 3_000), down: 0 });
-      const read = { kind: "read", client: "c88", path, wanted: "tree", isSigned: false } as const;
-      return add(at + 4 * SECOND, { ...read, asksOthers: false, deadline, from: [host] });
-    }
-    case "aged": {
-      if (append) return;
-      for (const nth of [8, 9]) {
-        const path = `${plain.path}o${nth}`;
-        add(at, upload(nth, { path, files: 2, to: [victim] }));
-        add(
-          at + 3 * SECOND,
-          upload(nth, { path, files: 2, content: 310 + nth, client: `c1${nth}`, to: [victim] }),
-        );
-      }
-      add(at + 2 * SECOND, { kind: "save", host: victim });
-      const crashAt = at + (5_000 + below(stream, 2_000)) * MILLISECOND;
-      add(crashAt, { kind: "crash", host: victim, disk: "old", only: "images" });
-      return add(crashAt + SECOND, { kind: "start", host: victim, machine: null });
-    }
+export function addAgain(plan: Plan): void {
+  for (const [kind, { each, lines }] of Object.entries(AGAIN)) {
+    if (!drawn(plan.draw("again", kind), 1, each) && !(kind === "left" && plan.paths.some(isOdd))) continue;
+    const dice = diceOf(plan, "again", kind, "1");
+    const [host, at, { at: begun, verb }] = [dice.one(plan.servers), dice.moment(), dice.one(plan.uploads)];
+    const { confirm: _, looks: __, ...rest } = verb;
+    const plain: UploadVerb = { ...rest, old: null, skew: 0, frozen: false, key: "known", to: [host] };
+    const upload: More["upload"] = (nth, more) => ({
+      ...plain,
+      client: `c${20 + nth}`,
+      content: 300 + nth,
+      ...more,
+    });
+    lines({ ...dice, host, at, begun, path: verb.path, upload });
   }
 }
 
-function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
+/** What servers leave at such a path may have a name that means something else. */
+function isOdd(path: string): boolean {
+  return path.includes("/foreign.");
 }
+
+const AGAIN: Readonly<Record<string, Fault<More>>> = {
+  // The renames of a commit are those of the image, the floor and the promise.
+  retried: fault(12, ({ add, begun, host, one, below }) => {
+    const when = `when ${host} committing nth=${1 + below(2)} call=rename:${1 + below(3)}`;
+    add(begun, `${when} fail ${host} ${one(["sync", "sync", "stat_name", "*"])} io count=${1 + below(2)}`);
+  }),
+  // The rest of a slow download has come with another image when the server starts again.
+  // Of one answer nothing is there before its end: blocks come one by one, or more than one answer has.
+  resumed: fault(16, ({ add, at, host, path, below, chance, ms, upload }) => {
+    const isMany = chance(1, 2);
+    const large = { content: 301, files: 6, bytes: isMany ? 1_500_000 : 300_000 };
+    // Its files may have other names there.
+    const content = chance(1, 3) ? 310 + below(20) : 301;
+    if (!isMany) add(0, "disable c21 many-blocks");
+    add(
+      at,
+      upload(1, { ...large, path: `${path}r` }),
+      `rate c21 up=${(isMany ? 10_000 : 1_000) + below(4_000)}`,
+    );
+    add(at + 200 * MILLISECOND, upload(2, { ...large, content, files: 7, path: `${path}q` }));
+    add(at + ms(400, 800), `restart ${host}`);
+  }),
+  // Several images at once of which the server has each already; one of them twice.
+  received: fault(16, ({ add, at, host, path, below, upload }) => {
+    const small = (nth: number): UploadVerb =>
+      upload(nth, { files: 4, bytes: 70_000, path: `${path}y${nth}` });
+    add(at, small(3), small(4));
+    add(at + 3 * SECOND, `slow ${host} factor=${20 + below(100)}`);
+    for (const nth of [3, 4, 3]) add(at + 3 * SECOND, { ...small(nth), client: "c25" });
+    add(at + 5 * SECOND, `slow ${host} factor=1`);
+  }),
+  // The disk cannot be read when the directory comes back, for a moment or for longer than the server waits; or it cannot
+  // swap two directories just then.
+  readopted: fault(16, ({ add, at, host, one, chance, ms }) => {
+    const [goes, comes] = [`reload ${host} directory=no`, `reload ${host} directory=yes`];
+    const call = one(["open_directory", "list", "stat_name", "open_file", "*"]);
+    const [isSwap, back] = [chance(1, 3), at + ms(500, 1_500)];
+    add(at, goes);
+    add(
+      back,
+      `fail ${host} ${isSwap ? "rename unsupported" : `${call} io count=${one([1, 3, 30, 1_000])}`}`,
+      comes,
+    );
+    const later = back + ms(500, 1_500);
+    add(later, comes);
+    if (chance(1, 2)) return;
+    add(later + 3 * SECOND, goes);
+    add(later + 4 * SECOND, comes);
+  }),
+  // Images of before stay on the disk, and others come below them or above.
+  relevelled: fault(20, ({ add, at, host, path, levels, chance, upload }) => {
+    const more = chance(1, 2) ? "/x" : "/x/y";
+    add(at, `reload ${host} levels=${levels === 1 ? more.length / 2 + 1 : 1}`);
+    const top = chance(1, 2) ? `${path}f` : path;
+    const other = levels === 1 ? `${top}${more}` : path.slice(0, path.lastIndexOf("/"));
+    add(at + 600 * MILLISECOND, upload(6, { path: other, files: 1 }));
+    add(at + 700 * MILLISECOND, upload(7, { path: `${other}z`, files: 1 }));
+    if (chance(2, 3)) add(at + 2 * SECOND, `restart ${host}`);
+    if (chance(1, 2)) {
+      add(at + 4 * SECOND, `reload ${host} levels=${levels}`);
+      // The folder of those images is the path of one again.
+      if (levels === 1) add(at + 5 * SECOND, upload(8, { path: top, files: 1 }));
+    }
+    if (chance(1, 2)) add(at + 6 * SECOND, `restart ${host}`);
+  }),
+  aged: fault(24, ({ add, at, victim, path, append, ms, upload }) => {
+    if (append) return;
+    for (const nth of [8, 9]) {
+      const first = upload(nth, { path: `${path}o${nth}`, files: 2, to: [victim] });
+      add(at, first);
+      add(at + 3 * SECOND, { ...first, content: 310 + nth, client: `c1${nth}` });
+    }
+    add(at + 2 * SECOND, `save ${victim}`);
+    const crashAt = at + ms(5_000, 2_000);
+    add(crashAt, `crash ${victim} images=old`);
+    add(crashAt + SECOND, `start ${victim}`);
+  }),
+  // A client ends while blocks are on their way to it.
+  unread: fault(16, ({ add, at, host, path, below, upload }) => {
+    const read = `read c88 ${path}u others=no deadline=${1 + below(3)}s from ${host}`;
+    add(at, upload(2, { path: `${path}u`, files: 6, bytes: 600_000 }));
+    add(at + 4 * SECOND, `rate ${host} up=${1_000 + below(3_000)}`, read);
+  }),
+  // The disk fails while blocks that an image has several times are copied: nothing else reads its stage.
+  copied: fault(16, ({ add, at, host, one, below, upload }) => {
+    add(at, upload(9, { files: 24, bytes: 33_000 + below(60_000) }));
+    add(at, `when ${host} fetching call=read:${1 + below(3)} fail ${host} ${one(["read", "write", "*"])} io`);
+  }),
+  // An image gives way to a newer one, and what has come of it cannot be deleted before the next start.
+  left: fault(16, ({ add, at, host, paths, path: usual, append, one, below, upload }) => {
+    if (append) return;
+    const path = paths.find(isOdd) ?? usual;
+    add(
+      at,
+      upload(10, { client: "c86", path, files: 6, bytes: 600_000 }),
+      `rate c86 up=${2_000 + below(3_000)}`,
+    );
+    add(at, `when ${host} cleaning fail ${host} ${one(["unlink", "rename"])} io count=1000`);
+    add(at + SECOND, upload(11, { client: "c87", path, bytes: 20_000 }));
+    add(at + 4 * SECOND, `restart ${host}`);
+  }),
+};

@@ -3,35 +3,21 @@
  * cell of `kinds.ts`, made to happen: the server is brought to the phase, kept there where a fault needs time to hit, and
  * hit. Which cells a seed aims at is spread evenly over seeds, so that a campaign comes to all of them.
  */
-import { below, chance, type Prng, sample } from "../../kernel/prng.ts";
 import { CELLS } from "../script/kinds.ts";
 import { drawKeep } from "./clean.ts";
-import { drawReload, drawTerm } from "./life.ts";
+import { type Dice, yesNo } from "./dice.ts";
+import { drawChange, drawTerm } from "./life.ts";
 import { type Phase, PHASES } from "../script/phases.ts";
-import {
-  type Deed,
-  FAILING_CODES,
-  LIES,
-  type LinkFields,
-  type UploadVerb,
-  type Verb,
-} from "../script/script.ts";
+import { FAILING_CODES, LIES } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-export type AimOptions = {
+type Target = {
   readonly seed: number;
   readonly nth: number;
-  readonly servers: readonly string[];
-  /** A path of the plan's uploads; another upload there replaces it, unless the cluster is append-only. */
-  readonly path: string;
-  readonly append: boolean;
-  /** Images are removed. */
-  readonly cleaned: boolean;
-  /** The one server whose copies get lost or damaged. */
-  readonly victim: string;
   /** When it happens. */
   readonly at: number;
-  readonly add: (at: number, verb: Verb) => void;
+  /** A path of the plan's uploads; another upload there replaces it, unless the cluster is append-only. */
+  readonly path: string;
 };
 
 /** What a plan brings about by other lines: of its own accord, over minutes, at a start, or where the cluster has keys. */
@@ -42,7 +28,8 @@ const AIMED_CLEANING = CELLS.filter((cell) => !NOT_AIMED.includes(kindOf(cell)) 
 export const AIMS_MAX = 4;
 /** Of the golden ratio: multiples of it, cut to 32 bits, fill the range evenly, also those of every nth seed. */
 const GOLDEN = 0x9e3779b1;
-const WINDOW = 1_500 * MILLISECOND;
+const WINDOW_MS = 1_500;
+const WINDOW = WINDOW_MS * MILLISECOND;
 
 /** The cell of a seed's nth aim: `kind phase`. Where images are removed, it is one that is nowhere else. */
 export function aimOf(seed: number, nth: number, cleaned = false): string {
@@ -51,36 +38,35 @@ export function aimOf(seed: number, nth: number, cleaned = false): string {
   return cells[Math.floor((spread * cells.length) / 2 ** 32)] ?? "loss idle";
 }
 
-export function addAim(stream: Prng, options: AimOptions): void {
-  const { seed, nth, servers, victim, cleaned, add, at } = options;
-  const cell = aimOf(seed, nth, cleaned);
+export function addAim(dice: Dice, target: Target): void {
+  const { servers, victim, add } = dice;
+  const cell = aimOf(target.seed, target.nth, dice.cleaned);
   const kind = kindOf(cell);
   const phase = PHASES.find((each) => cell.endsWith(` ${each}`)) ?? "idle";
-  const drawn = sample(stream, servers, 2);
+  const two = dice.some(servers, 2);
   const spoils = /^(disk_|rot$|edit$|remove$)/.test(kind);
-  const [host = "n1", other = "n1"] = spoils
-    ? [victim, drawn.find((each) => each !== victim) ?? victim]
-    : drawn;
-  const when = (delay: number, deed: Deed): void =>
-    add(at, { kind: "when", host, phase, nth: 1, call: null, delay, deed });
-  const aim: Aim = { ...options, stream, kind, phase, host, other, when };
-  hit(aim);
+  const [host = "n1", other = "n1"] = spoils ? [victim, two.find((each) => each !== victim) ?? victim] : two;
+  const when = (ms: number, deed: string, call = ""): void =>
+    add(target.at, `when ${host} ${phase} ${call} +${ms}ms ${deed}`);
+  const aim: Aim = { ...dice, ...target, kind, phase, host, other, when };
+  (HITS[kind] ?? uploading)(aim);
   bringAbout(aim);
 }
 
-type Aim = AimOptions & {
-  readonly stream: Prng;
-  readonly kind: string;
-  readonly phase: Phase;
-  readonly host: string;
-  readonly other: string;
-  /** So much later than the server comes to the phase. */
-  readonly when: (delay: number, deed: Deed) => void;
-};
+type Aim = Dice &
+  Target & {
+    readonly kind: string;
+    readonly phase: Phase;
+    readonly host: string;
+    readonly other: string;
+    /** So many milliseconds after the server comes to the phase, or to a call there. */
+    readonly when: (ms: number, deed: string, call?: string) => void;
+  };
+type Hit = (aim: Aim) => void;
 
 /** Something that makes the server come to the phase, just after what waits for it. */
 function bringAbout(aim: Aim): void {
-  const { phase, host, other, at, add, stream } = aim;
+  const { phase, host, other, at, add, chance } = aim;
   const soon = at + MILLISECOND;
   switch (phase) {
     case "idle":
@@ -88,32 +74,20 @@ function bringAbout(aim: Aim): void {
     case "collecting":
       return; // by itself, when its time has come
     case "down":
-    case "recovering": {
-      const disk = chance(stream, 1, 2) ? "kept" : "weak";
-      add(soon, { kind: "crash", host, disk });
-      return add(soon + WINDOW, { kind: "start", host, machine: null });
-    }
+    case "recovering":
+      add(soon, `crash ${host} disk=${chance(1, 2) ? "kept" : "weak"}`);
+      return add(soon + WINDOW, `start ${host}`);
     case "serving":
       // A server that joins has everything to fetch, and asks all servers that it knows.
-      return add(soon, { kind: "join", host: joinerOf(aim), peers: [host], machine: null });
+      return add(soon, `join ${joinerOf(aim)} peers=${host}`);
     case "connecting":
     case "reconciling":
       // Far away, so that questions and handshakes last.
-      add(at, {
-        kind: "link",
-        from: "*",
-        to: host,
-        delay: { min: 300 * MILLISECOND, max: 700 * MILLISECOND },
-      });
-      add(at + 4 * SECOND, {
-        kind: "link",
-        from: "*",
-        to: host,
-        delay: { min: MILLISECOND, max: 5 * MILLISECOND },
-      });
-      return add(soon, uploadOf(aim, 0, [other]));
+      add(at, `link *>${host} delay=300ms..700ms`);
+      add(at + 4 * SECOND, `link *>${host} delay=1ms..5ms`);
+      return add(soon, uploadOf(aim, 0, other));
     default:
-      return add(soon, uploadOf(aim, 0, [chance(stream, 1, 2) ? host : other]));
+      return add(soon, uploadOf(aim, 0, chance(1, 2) ? host : other));
   }
 }
 
@@ -121,209 +95,174 @@ function joinerOf({ servers, nth }: Aim): string {
   return `n${servers.length + 10 + nth}`;
 }
 
-function uploadOf({ nth, path, append, stream }: Aim, more: number, to: readonly string[]): UploadVerb {
-  return {
-    kind: "upload",
-    client: `c${80 + 2 * nth + more}`,
-    path: append ? `${path}${nth}${more}` : path,
-    content: 40 + 2 * nth + more,
-    files: 1 + below(stream, 4),
-    bytes: 3_000,
-    mode: append ? "append" : "replace",
-    skew: 0,
-    frozen: false,
-    key: "known",
-    old: null,
-    to,
-  };
+function uploadOf(
+  { nth, path, append, below }: Aim,
+  more: number,
+  to: string,
+  at = append ? `${path}${nth}${more}` : path,
+): string {
+  const options = `files=${1 + below(4)} bytes=3000 mode=${append ? "append" : "replace"}`;
+  return `upload c${80 + 2 * nth + more} ${at} #${40 + 2 * nth + more} ${options} to ${to}`;
 }
 
-function hit(aim: Aim): void {
-  const { kind, host, other, nth, at, add, when, stream, servers, path, append } = aim;
-  const code = FAILING_CODES.find((each) => each === kind);
-  if (code !== undefined) {
-    const deed = { kind: "fail", host, call: "*", code, count: 1 + below(stream, 2) } as const;
-    if (chance(stream, 1, 2)) return when(0, deed);
-    // In the middle of it, or near its end.
-    const call = { name: "*", nth: 1 + below(stream, 60) } as const;
-    return add(at, { kind: "when", host, phase: aim.phase, nth: 1, call, delay: 0, deed });
-  }
-  const rule = RULES[kind];
-  if (rule !== undefined) {
+/** By the kind of fault, as `kinds.ts` has it. */
+const HITS: Readonly<Record<string, Hit>> = {
+  ...Object.fromEntries(FAILING_CODES.map((code) => [code, failing])),
+  loss: linked("loss=1/1", "loss=0/1"),
+  burst: linked("loss=1/1 burst=2s", "loss=0/1 burst=0s"),
+  retransmit: linked("loss=1/2", "loss=0/1", true),
+  dup: linked("dup=1/1", "dup=0/1"),
+  corrupt: linked("corrupt=1/1", "corrupt=0/1"),
+  flip: linked("flip=1/2", "flip=0/1", true),
+  mtu: linked("mtu=50", "mtu=65535"),
+  tail: linked("tail=1/2 long=1s", "tail=0/1", true),
+  cut(aim) {
     stay(aim);
-    if (FRAMES.includes(kind)) when(MILLISECOND, uploadOf(aim, 1, [host]));
-    when(0, { kind: "link", from: "*", to: host, ...rule.on });
-    return when(WINDOW, { kind: "link", from: "*", to: host, ...rule.off });
-  }
-  switch (kind) {
-    case "cut":
-    case "held":
-      stay(aim);
-      if (kind === "held") when(0, uploadOf(aim, 1, [host]));
-      when((kind === "held" ? 10 + below(stream, 40) : 0) * MILLISECOND, {
-        kind: "cut",
-        from: "*",
-        to: host,
-        oneWay: true,
-      });
-      return when(WINDOW, { kind: "heal", from: "*", to: host, oneWay: true });
-    case "queue": {
-      // A server that joins with a line that a few packets of gossip fill has nothing that others wait for.
-      stay(aim);
-      const slow = `n${servers.length + 20 + nth}`;
-      add(at, { kind: "join", host: slow, peers: [host], machine: null });
-      return add(at + MILLISECOND, { kind: "rate", host: slow, up: 15, down: 0 });
-    }
-    case "reset":
-    case "halve":
-    case "stall":
-      stay(aim);
-      when(0, uploadOf(aim, 1, [host]));
-      return when(
-        (5 + below(stream, 60)) * MILLISECOND,
-        kind === "stall" ? { kind, host, lasting: SECOND } : { kind, from: host, to: "*" },
-      );
-    case "split":
-    case "partial": {
-      const all = aim.phase === "serving" ? [...servers, joinerOf(aim)] : servers;
-      const far = all.filter((each) => each !== host);
-      const to = kind === "split" ? far : far.slice(0, Math.max(1, far.length - 1));
-      when(0, { kind: "split", from: [host], to });
-      for (const each of to) when(WINDOW, { kind: "heal", from: host, to: each, oneWay: false });
-      return;
-    }
-    case "flap":
-      return when(0, {
-        kind,
-        from: host,
-        to: "*",
-        every: (100 + below(stream, 400)) * MILLISECOND,
-        lasting: WINDOW,
-      });
-    case "crash_weak":
-    case "crash_ordered":
-    case "crash_kept":
-      if ((aim.phase === "committing" || aim.phase === "removing") && chance(stream, 3, 4)) {
-        // Around U11 to U14: the renames are the image's, the floor's and the promise's; a sync takes up to 4 ms.
-        // Around RM2 to RM4: the floor's and the image's.
-        const renames = aim.phase === "committing" ? 3 : 2;
-        const call = { name: "rename", nth: 1 + below(stream, renames) } as const;
-        const delay = chance(stream, 1, 2) ? 0 : below(stream, 3) * MILLISECOND;
-        const deed = { kind: "crash", host, disk: kind.slice("crash_".length) } as const;
-        add(at, { kind: "when", host, phase: aim.phase, nth: 1, call, delay, deed });
-      } else when(below(stream, 3) * MILLISECOND, { kind: "crash", host, disk: kind.slice("crash_".length) });
-      return add(at + 2 * WINDOW, { kind: "start", host, machine: null });
-    case "mass_crash":
-      when(0, { kind: "crash", host: "*", disk: chance(stream, 1, 2) ? "weak" : "ordered" });
-      return add(at + 2 * WINDOW, { kind: "start", host: "*", machine: null });
-    case "disk_empty":
-    case "disk_old":
-    case "disk_copied":
-      if (kind === "disk_old") add(at - SECOND, { kind: "save", host });
-      when(0, { kind: "crash", host, disk: kind === "disk_copied" ? other : kind.slice("disk_".length) });
-      return add(at + 2 * WINDOW, { kind: "start", host, machine: null });
-    case "pause":
-      when(0, { kind: "pause", host });
-      return when(below(stream, 8_000) * MILLISECOND, { kind: "resume", host });
-    case "restart":
-      return when(0, { kind, host });
-    case "clock":
-      return when(0, { kind: "clock", host, step: stepOf(stream), drift: 0 });
-    case "rate":
-      return when(0, {
-        kind: "rate",
-        host,
-        up: 500 + below(stream, 3_000),
-        down: 500 + below(stream, 3_000),
-      });
-    case "slow":
-      return when(0, { kind: "slow", host, factor: 2 + below(stream, 100) });
-    case "hang":
-      return when(0, { kind: "hang", host, call: "*", lasting: (100 + below(stream, 3_000)) * MILLISECOND });
-    case "peers":
-      return when(0, { kind: "peers", host, peers: [other] });
-    case "leave":
-      if (servers.length > 2) when(0, { kind: "leave", host });
-      return;
-    case "betray":
-      if (servers.length > 2)
-        when(0, { kind: "betray", host, how: sample(stream, LIES, 1 + below(stream, 3)) });
-      return;
-    case "lose":
-      return when(below(stream, 20) * MILLISECOND, { kind, host, isTold: chance(stream, 3, 4) });
-    case "rot":
-    case "edit":
-      return when(0, {
-        kind,
-        host,
-        place: chance(stream, 3, 4) ? "images" : "indexes",
-        nth: below(stream, 40),
-      });
-    case "remove":
-      return when(0, { kind, host, path });
-    case "reload":
-      when(0, drawReload(stream, host, path.split("/").length - 2, append));
-      return when(WINDOW, {
-        kind,
-        host,
-        directory: true,
-        append,
-        levels: path.split("/").length - 2,
-        clean: null,
-      });
-    case "keys":
-      return when(0, { kind, host, key: "second", term: drawTerm(stream, at) });
-    case "space":
-      when(0, { kind, host, place: "images", free: below(stream, 300) });
-      return when(WINDOW, { kind, host, place: "images", free: 50_000 });
-    case "speak":
-      return when(0, { kind, host, address: 1 + below(stream, 2) });
-    case "put":
-      when(0, { kind, host, path: `${path}p${nth}` });
-      return add(at + 2 * WINDOW, { ...uploadOf(aim, 1, [host]), path: `${path}p${nth}` });
-    case "keep":
-      return when(0, { ...drawKeep(stream, servers, [path]), host });
-    case "upload":
-    default:
-      stay(aim);
-      return when(MILLISECOND, uploadOf(aim, 1, [host]));
-  }
-}
+    aim.when(0, `cut *>${aim.host}`);
+    aim.when(WINDOW_MS, `heal *>${aim.host}`);
+  },
+  held(aim) {
+    uploading(aim, 0);
+    aim.when(10 + aim.below(40), `cut *>${aim.host}`);
+    aim.when(WINDOW_MS, `heal *>${aim.host}`);
+  },
+  // A server that joins with a line that a few packets of gossip fill has nothing that others wait for.
+  queue(aim) {
+    stay(aim);
+    const slow = `n${aim.servers.length + 20 + aim.nth}`;
+    aim.add(aim.at, `join ${slow} peers=${aim.host}`);
+    aim.add(aim.at + MILLISECOND, `rate ${slow} up=15`);
+  },
+  reset: breaking("*"),
+  halve: breaking("*"),
+  stall: breaking("for=1s"),
+  split: splitting,
+  partial: splitting,
+  flap: ({ when, host, below }) => when(0, `flap ${host} * every=${100 + below(400)}ms for=${WINDOW_MS}ms`),
+  crash_weak: crashing,
+  crash_ordered: crashing,
+  crash_kept: crashing,
+  mass_crash({ when, add, at, chance }) {
+    when(0, `crash * disk=${chance(1, 2) ? "weak" : "ordered"}`);
+    add(at + 2 * WINDOW, "start *");
+  },
+  disk_empty: replacing,
+  disk_old: replacing,
+  disk_copied: replacing,
+  pause({ when, host, below }) {
+    when(0, `pause ${host}`);
+    when(below(8_000), `resume ${host}`);
+  },
+  restart: ({ when, host }) => when(0, `restart ${host}`),
+  clock: (aim) => aim.when(0, `clock ${aim.host} step=${stepOf(aim)}s`),
+  rate: ({ when, host, below }) =>
+    when(0, `rate ${host} up=${500 + below(3_000)} down=${500 + below(3_000)}`),
+  slow: ({ when, host, below }) => when(0, `slow ${host} factor=${2 + below(100)}`),
+  hang: ({ when, host, below }) => when(0, `hang ${host} * for=${100 + below(3_000)}ms`),
+  peers: ({ when, host, other }) => when(0, `peers ${host} peers=${other}`),
+  leave({ when, host, servers }) {
+    if (servers.length > 2) when(0, `leave ${host}`);
+  },
+  betray({ when, host, servers, some, below }) {
+    if (servers.length > 2) when(0, `betray ${host} how=${some(LIES, 1 + below(3)).join()}`);
+  },
+  lose: ({ when, host, below, chance }) => when(below(20), `lose ${host} told=${yesNo(chance(3, 4))}`),
+  rot: spoiling,
+  edit: spoiling,
+  remove: ({ when, host, path }) => when(0, `remove ${host} ${path}`),
+  reload(aim) {
+    const { when, host, append, levels } = aim;
+    when(0, `reload ${host} ${drawChange(aim)}`);
+    when(WINDOW_MS, `reload ${host} directory=yes append=${yesNo(append)} levels=${levels}`);
+  },
+  keys: (aim) => aim.when(0, `keys ${aim.host} second=${drawTerm(aim)}`),
+  space({ when, host, below }) {
+    when(0, `space ${host} images free=${below(300)}`);
+    when(WINDOW_MS, `space ${host} images free=50000`);
+  },
+  speak: ({ when, host, below }) => when(0, `speak ${host} from=${1 + below(2)}`),
+  put(aim) {
+    const path = `${aim.path}p${aim.nth}`;
+    aim.when(0, `put ${aim.host} images ${path}`);
+    aim.add(aim.at + 2 * WINDOW, uploadOf(aim, 1, aim.host, path));
+  },
+  keep: (aim) => aim.when(0, drawKeep(aim, [aim.path], aim.host)),
+};
 
 /** A call of the disk hangs, so that what a request is for lasts. */
 function stay({ phase, host, when }: Aim): void {
   if (["down", "idle", "connecting", "reconciling"].includes(phase)) return;
-  when(0, { kind: "hang", host, call: "*", lasting: WINDOW });
+  when(0, `hang ${host} * for=${WINDOW_MS}ms`);
 }
 
-const ALL = { hits: 1, outOf: 1 };
-const NONE = { hits: 0, outOf: 1 };
-const FRAMES = ["flip", "retransmit", "tail"];
+function uploading(aim: Aim, ms = 1): void {
+  stay(aim);
+  aim.when(ms, uploadOf(aim, 1, aim.host));
+}
 
-/** Of what comes to the server, for a while. */
-const RULES: Readonly<Record<string, { readonly on: LinkFields; readonly off: LinkFields }>> = {
-  loss: { on: { loss: ALL }, off: { loss: NONE } },
-  burst: { on: { loss: ALL, burst: 2 * SECOND }, off: { loss: NONE, burst: 0 } },
-  retransmit: { on: { loss: { hits: 1, outOf: 2 } }, off: { loss: NONE } },
-  dup: { on: { dup: ALL }, off: { dup: NONE } },
-  corrupt: { on: { corrupt: ALL }, off: { corrupt: NONE } },
-  flip: { on: { flip: { hits: 1, outOf: 2 } }, off: { flip: NONE } },
-  mtu: { on: { mtu: 50 }, off: { mtu: 65_535 } },
-  tail: { on: { tail: { hits: 1, outOf: 2 }, long: SECOND }, off: { tail: NONE } },
-};
+/** At once; or in the middle of the phase, or near its end. */
+function failing({ when, host, kind, below, chance }: Aim): void {
+  when(0, `fail ${host} * ${kind} count=${1 + below(2)}`, chance(1, 2) ? "" : `call=*:${1 + below(60)}`);
+}
+
+/** A rule for what comes to the server, for a while. `isOfFrames`: only connections show it. */
+function linked(on: string, off: string, isOfFrames = false): Hit {
+  return (aim) => {
+    (isOfFrames ? uploading : stay)(aim);
+    aim.when(0, `link *>${aim.host} ${on}`);
+    aim.when(WINDOW_MS, `link *>${aim.host} ${off}`);
+  };
+}
+
+function breaking(rest: string): Hit {
+  return (aim) => {
+    uploading(aim, 0);
+    aim.when(5 + aim.below(60), `${aim.kind} ${aim.host} ${rest}`);
+  };
+}
+
+function splitting(aim: Aim): void {
+  const { when, host, servers, kind, phase } = aim;
+  const far = (phase === "serving" ? [...servers, joinerOf(aim)] : servers).filter((each) => each !== host);
+  if (far.length === 0) return;
+  const to = kind === "split" ? far : far.slice(0, Math.max(1, far.length - 1));
+  when(0, `split ${host} ${to.join()}`);
+  for (const each of to) when(WINDOW_MS, `heal ${host} ${each}`);
+}
+
+function crashing({ when, add, at, host, kind, phase, below, chance }: Aim): void {
+  const crash = `crash ${host} disk=${kind.slice("crash_".length)}`;
+  if ((phase === "committing" || phase === "removing") && chance(3, 4)) {
+    // Around U11 to U14: the renames are the image's, the floor's and the promise's; a sync takes up to 4 ms.
+    // Around RM2 to RM4: the floor's and the image's.
+    const call = `call=rename:${1 + below(phase === "committing" ? 3 : 2)}`;
+    when(chance(1, 2) ? 0 : below(3), crash, call);
+  } else when(below(3), crash);
+  add(at + 2 * WINDOW, `start ${host}`);
+}
+
+function replacing({ when, add, at, host, other, kind }: Aim): void {
+  if (kind === "disk_old") add(at - SECOND, `save ${host}`);
+  when(0, `crash ${host} disk=${kind === "disk_copied" ? other : kind.slice("disk_".length)}`);
+  add(at + 2 * WINDOW, `start ${host}`);
+}
+
+function spoiling({ when, host, kind, below, chance }: Aim): void {
+  when(0, `${kind} ${host} ${chance(3, 4) ? "images" : "indexes"} nth=${below(40)}`);
+}
 
 const HOUR = 3_600;
 const YEAR = 8_766 * HOUR;
 
-/** Seconds, hours or years, forward or back, as far as before 1970. */
-export function stepOf(stream: Prng): number {
+/** Seconds, hours or years, forward or back, as far as before 1970; in seconds. */
+export function stepOf({ below, chance }: Dice): number {
   const [least = 1, most = 2] = [
     [1, 300],
     [HOUR, 30 * HOUR],
     [YEAR, 60 * YEAR],
-  ][below(stream, 3)] as readonly number[];
-  const seconds = least + below(stream, most - least);
-  return (chance(stream, 1, 2) ? seconds : -seconds) * SECOND;
+  ][below(3)] as readonly number[];
+  const seconds = least + below(most - least);
+  return chance(1, 2) ? seconds : -seconds;
 }
 
 function kindOf(cell: string): string {

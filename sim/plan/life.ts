@@ -1,231 +1,134 @@
-/** Lines of `life.ts` as plans draw them: what servers live through without any harm being meant. */
-import { below, chance, type Prng } from "../../kernel/prng.ts";
+/** Lines of `script/life.ts` as plans draw them: what servers live through without any harm being meant. */
+import { chance as drawn } from "../../kernel/prng.ts";
 import { NOT_TEXT } from "../disk/content.ts";
-import type { KeyTerm, LifeVerb } from "../script/life.ts";
-import type { UploadVerb, Verb } from "../script/script.ts";
+import { type Dice, diceOf, type Fault, fault, type Plan, yesNo } from "./dice.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-export const LIFE_KINDS = [
-  "reload",
-  "keys",
-  "put",
-  "space",
-  "images",
-  "system",
-  "late",
-  "look",
-  "speak",
-  "bytes",
-  "folds",
-  "versions",
-  "supply",
-  "record",
-  "names",
-] as const;
-export type LifeKind = (typeof LIFE_KINDS)[number];
-
-/** One in so many runs has each; what takes copies away is rarer, since it often leaves nothing to be judged. */
-export const LIVED: Readonly<Record<LifeKind, number>> = {
-  reload: 8,
-  keys: 8,
-  put: 14,
-  space: 14,
-  images: 24,
-  system: 6,
-  late: 14,
-  look: 3,
-  speak: 14,
-  bytes: 14,
-  folds: 14,
-  versions: 40,
-  supply: 10,
-  record: 6,
-  names: 14,
-};
-
-export type LifeOptions = {
-  readonly kind: LifeKind;
-  readonly servers: readonly string[];
-  /** The one server whose copies get lost. */
-  readonly victim: string;
-  readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
-  readonly levels: number;
-  readonly append: boolean;
-  readonly moment: (stream: Prng) => number;
-  readonly lasting: (stream: Prng) => number;
-  readonly add: (at: number, verb: Verb) => void;
-};
-
-export function addLife(stream: Prng, options: LifeOptions): void {
-  const { kind, servers, victim, uploads, levels, append, moment, lasting, add } = options;
-  const host = one(stream, servers);
-  const at = moment(stream);
-  switch (kind) {
-    case "reload": {
-      const changed = drawReload(stream, host, levels, append);
-      add(at, changed);
-      if (changed.levels !== null) {
-        // Below or above an image that was there before, which stays.
-        const { verb } = one(stream, uploads);
-        const path = levels === 1 ? `${verb.path}/x` : verb.path.slice(0, verb.path.lastIndexOf("/"));
-        add(at + lasting(stream) / 4, { ...verb, client: "c54", path, old: null, to: [host] });
-      }
-      const back = { kind, host, directory: true, append, levels, clean: null } as const;
-      if (chance(stream, 3, 4)) add(at + lasting(stream), back);
-      return;
-    }
-    case "keys": {
-      // At all servers, or one is forgotten or alone; and later ones have the files of the others.
-      const key = chance(stream, 1, 3) ? "known" : "second";
-      const term = drawTerm(stream, at);
-      const where = chance(stream, 1, 3) ? host : "*";
-      add(at, { kind, host: where, key, term });
-      const later = at + lasting(stream);
-      if (chance(stream, 1, 3))
-        add(later, { kind, host: chance(stream, 1, 2) ? host : where, key, term: "yes" });
-      if (typeof term === "number" || chance(stream, 1, 2))
-        add(later + 5 * SECOND, {
-          kind: "join",
-          host: `n${servers.length + 5}`,
-          peers: servers,
-          machine: null,
-        });
-      return;
-    }
-    case "put": {
-      // Before anything is uploaded, or at a path to which an image comes later.
-      const { at: begins, verb } = one(stream, uploads);
-      if (chance(stream, 1, 2))
-        return add(SECOND + below(stream, 400) * MILLISECOND, { kind, host, path: verb.path });
-      const path = `${verb.path}p`;
-      add(begins, { kind, host, path });
-      return add(begins + lasting(stream), { ...verb, client: "c52", path, old: null });
-    }
-    case "space": {
-      const place = chance(stream, 3, 4) ? "images" : "indexes";
-      add(at, { kind, host, place, free: below(stream, 300) });
-      if (chance(stream, 1, 2)) add(at + lasting(stream), { kind, host, place, free: 50_000 });
-      return;
-    }
-    case "images": {
-      const disk = chance(stream, 2, 3) ? "old" : "empty";
-      const only = chance(stream, 4, 5) ? "images" : "indexes";
-      if (disk === "old") add(at, { kind: "save", host: victim });
-      const crashAt = at + SECOND + lasting(stream);
-      // Half of them are stopped in order first, as by an operator that restores a backup.
-      if (chance(stream, 1, 2)) add(crashAt - SECOND / 2, { kind: "restart", host: victim });
-      add(crashAt, { kind: "crash", host: victim, disk, only });
-      return add(crashAt + lasting(stream), { kind: "start", host: victim, machine: null });
-    }
-    case "system":
-      // All its life a file system cannot be synced at once, as that of NFS or FUSE.
-      for (const each of chance(stream, 1, 2) ? servers : [host])
-        add(SECOND, {
-          kind: "fail",
-          host: each,
-          call: "sync_file_system",
-          code: "unsupported",
-          count: 1_000_000,
-        });
-      return;
-    case "look":
-      for (const each of servers) add(moment(stream), { kind, host: each });
-      return;
-    case "record":
-      return add(at, { kind, host });
-    case "names": {
-      const name = one(stream, servers);
-      const leads = one(stream, ["none", "both", "both"] as const);
-      const same = { append: null, levels: null, keys: null, clean: null };
-      // The page of a server of 0.6.12 has less on it.
-      if (leads === "both" && chance(stream, 1, 2))
-        add(0, { kind: "config", host: name, ...same, old: true });
-      add(SECOND + below(stream, 8_000) * MILLISECOND, { kind, host, name, leads });
-      return add(at + 12 * SECOND, { kind, host, name, leads: "one" });
-    }
-    case "speak":
-      // A machine with several addresses: which one its datagrams have is for its system to say, and changes.
-      for (let nth = 1 + below(stream, 3); nth > 0; nth--)
-        add(moment(stream), { kind, host, address: below(stream, 4) });
-      return;
-    case "bytes": {
-      // A file whose name is not UTF-8: servers take it when all others have shown that they can.
-      // Beside one of 0.6.12 none takes it.
-      const { verb } = one(stream, uploads);
-      const content = NOT_TEXT + below(stream, 10);
-      const same = { append: null, levels: null, keys: null, clean: null };
-      if (chance(stream, 1, 2)) {
-        add(0, { kind: "config", host, ...same, old: true });
-        // The page of a server that is not heard says less of it.
-        if (chance(stream, 1, 4)) {
-          add(at, { kind: "link", from: host, to: "*", loss: { hits: 1, outOf: 1 } });
-          add(at + 90 * SECOND, { kind: "run" });
-        }
-      }
-      return add(at, { ...verb, client: "c53", path: `${verb.path}t`, content, old: null });
-    }
-    case "folds":
-      return add(0, {
-        kind: "config",
-        host,
-        append: null,
-        levels: null,
-        keys: null,
-        clean: null,
-        folds: true,
-      });
-    case "supply": {
-      // A large image comes from other servers alone, over slow lines, and all connections break in the middle of it.
-      const { verb } = one(stream, uploads);
-      const [from, to, oneWay] = [host, "*", false] as const;
-      const others = servers.filter((each) => each !== host);
-      add(at, { kind: "cut", from, to, oneWay });
-      const large = { ...verb, client: "c46", path: `${verb.path}s`, files: 6, bytes: 600_000, old: null };
-      add(at + MILLISECOND, { ...large, to: others.slice(0, 1) });
-      const back = at + 5 * SECOND;
-      add(back - SECOND, { kind: "crash", host: "c46", disk: "kept" });
-      const up = 500 + below(stream, 1_000);
-      for (const each of others) add(back - SECOND, { kind: "rate", host: each, up, down: 20_000 });
-      add(back, { kind: "heal", from, to, oneWay });
-      for (const nth of [1, 2])
-        add(back + nth * (500 + below(stream, 1_000)) * MILLISECOND, { kind: "reset", from, to });
-      return;
-    }
-    case "versions": {
-      // A client publishes every build: readers of the ones before are given a moment each.
-      const { verb } = one(stream, uploads);
-      const small = { ...verb, path: `${verb.path}n`, files: 1, bytes: 1, old: null, to: [host] };
-      for (let nth = 0; nth < 12; nth++)
-        add(at + nth * 130 * MILLISECOND, { ...small, client: `c${30 + nth}`, content: 200 + nth });
-      return;
-    }
-    case "late":
-      // The faults last longer than anything else does.
-      return add((30 + below(stream, 60)) * SECOND, { kind: "run" });
+/** `hasCore`: not all servers are healed. */
+export function addLife(plan: Plan, hasCore: boolean): void {
+  for (const [kind, { each, lines }] of Object.entries(LIFE)) {
+    const isHarmless = kind === "look" || kind === "record";
+    // What is not healed never shows that it can.
+    if (kind === "bytes" && hasCore) continue;
+    if ((!isHarmless && (plan.calm || plan.cleaned)) || !drawn(plan.draw("life", kind), 1, each)) continue;
+    const dice = diceOf(plan, "life", kind, "1");
+    lines({ ...dice, host: dice.one(plan.servers), at: dice.moment() });
   }
 }
 
-export function drawReload(
-  stream: Prng,
-  host: string,
-  levels: number,
-  append: boolean,
-): Extract<LifeVerb, { kind: "reload" }> {
-  const same = { kind: "reload", host, directory: null, append: null, levels: null, clean: null } as const;
-  return one(stream, [
-    { ...same, isBroken: true },
-    { ...same, directory: false },
-    { ...same, directory: false },
-    { ...same, append: !append },
-    { ...same, levels: levels === 1 ? 2 : 1 },
+/** What takes copies away is rarer, since it often leaves nothing to be judged. */
+const LIFE: Readonly<Record<string, Fault>> = {
+  reload: fault(8, (dice) => {
+    const { add, at, host, uploads, levels, append, one, chance, lasting } = dice;
+    const change = drawChange(dice);
+    add(at, `reload ${host} ${change}`);
+    if (change.startsWith("levels=")) {
+      // Below or above an image that was there before, which stays.
+      const { verb } = one(uploads);
+      const path = levels === 1 ? `${verb.path}/x` : verb.path.slice(0, verb.path.lastIndexOf("/"));
+      add(at + lasting() / 4, { ...verb, client: "c54", path, old: null, to: [host] });
+    }
+    if (chance(3, 4))
+      add(at + lasting(), `reload ${host} directory=yes append=${yesNo(append)} levels=${levels}`);
+  }),
+  // At all servers, or one is forgotten or alone; and later ones have the files of the others.
+  keys: fault(8, (dice) => {
+    const { add, at, host, servers, chance, lasting } = dice;
+    const [key, term, where] = [chance(1, 3) ? "known" : "second", drawTerm(dice), chance(1, 3) ? host : "*"];
+    add(at, `keys ${where} ${key}=${term}`);
+    const later = at + lasting();
+    if (chance(1, 3)) add(later, `keys ${chance(1, 2) ? host : where} ${key}=yes`);
+    if (term.endsWith("us") || chance(1, 2))
+      add(later + 5 * SECOND, `join n${servers.length + 5} peers=${servers.join()}`);
+  }),
+  // Before anything is uploaded, or at a path to which an image comes later.
+  put: fault(14, ({ add, host, uploads, one, chance, ms, lasting }) => {
+    const { at, verb } = one(uploads);
+    if (chance(1, 2)) return add(ms(1_000, 400), `put ${host} images ${verb.path}`);
+    add(at, `put ${host} images ${verb.path}p`);
+    add(at + lasting(), { ...verb, client: "c52", path: `${verb.path}p`, old: null });
+  }),
+  space: fault(14, ({ add, at, host, below, chance, lasting }) => {
+    const space = `space ${host} ${chance(3, 4) ? "images" : "indexes"}`;
+    add(at, `${space} free=${below(300)}`);
+    if (chance(1, 2)) add(at + lasting(), `${space} free=50000`);
+  }),
+  images: fault(24, ({ add, at, victim, chance, lasting }) => {
+    const [disk, only] = [chance(2, 3) ? "old" : "empty", chance(4, 5) ? "images" : "indexes"];
+    if (disk === "old") add(at, `save ${victim}`);
+    const crashAt = at + SECOND + lasting();
+    // Half of them are stopped in order first, as by an operator that restores a backup.
+    if (chance(1, 2)) add(crashAt - SECOND / 2, `restart ${victim}`);
+    add(crashAt, `crash ${victim} ${only}=${disk}`);
+    add(crashAt + lasting(), `start ${victim}`);
+  }),
+  // All its life a file system cannot be synced at once, as that of NFS or FUSE.
+  system: fault(6, ({ add, host, servers, chance }) => {
+    for (const each of chance(1, 2) ? servers : [host])
+      add(SECOND, `fail ${each} sync_file_system unsupported count=1000000`);
+  }),
+  // The faults last longer than anything else does.
+  late: fault(14, ({ add, below }) => add((30 + below(60)) * SECOND, { kind: "run" })),
+  look: fault(3, ({ add, servers, moment }) => servers.forEach((each) => add(moment(), `look ${each}`))),
+  // A machine with several addresses: which one its datagrams have is for its system to say, and changes.
+  speak: fault(14, ({ add, host, below, moment }) => {
+    for (let nth = 1 + below(3); nth > 0; nth--) add(moment(), `speak ${host} from=${below(4)}`);
+  }),
+  // A file whose name is not UTF-8: servers take it when all others have shown that they can. Beside one of 0.6.12 none takes it.
+  bytes: fault(14, ({ add, at, host, uploads, one, below, chance }) => {
+    const [{ verb }, content] = [one(uploads), NOT_TEXT + below(10)];
+    if (chance(1, 2)) {
+      add(0, `config ${host} old=yes`);
+      // The page of a server that is not heard says less of it.
+      if (chance(1, 4)) {
+        add(at, `link ${host}>* loss=1/1`);
+        add(at + 90 * SECOND, { kind: "run" });
+      }
+    }
+    add(at, { ...verb, client: "c53", path: `${verb.path}t`, content, old: null });
+  }),
+  folds: fault(14, ({ add, host }) => add(0, `config ${host} folds=yes`)),
+  // A client publishes every build: readers of the ones before are given a moment each.
+  versions: fault(40, ({ add, at, host, uploads, one }) => {
+    const { verb } = one(uploads);
+    const small = { ...verb, path: `${verb.path}n`, files: 1, bytes: 1, old: null, to: [host] };
+    for (let nth = 0; nth < 12; nth++)
+      add(at + nth * 130 * MILLISECOND, { ...small, client: `c${30 + nth}`, content: 200 + nth });
+  }),
+  // A large image comes from other servers alone, over slow lines, and all connections break in the middle of it.
+  supply: fault(10, ({ add, at, host, servers, uploads, one, below, ms }) => {
+    const [{ verb }, up, back] = [one(uploads), 500 + below(1_000), at + 5 * SECOND];
+    const others = servers.filter((each) => each !== host);
+    const large = { ...verb, client: "c46", path: `${verb.path}s`, files: 6, bytes: 600_000, old: null };
+    add(at, `cut ${host} *`);
+    add(at + MILLISECOND, { ...large, to: others.slice(0, 1) });
+    add(back - SECOND, "crash c46 disk=kept", ...others.map((each) => `rate ${each} up=${up} down=20000`));
+    add(back, `heal ${host} *`);
+    for (const nth of [1, 2]) add(back + nth * ms(500, 1_000), `reset ${host} *`);
+  }),
+  record: fault(6, ({ add, at, host }) => add(at, `record ${host}`)),
+  names: fault(14, ({ add, at, host, servers, one, chance, ms }) => {
+    const [name, leads] = [one(servers), one(["none", "both", "both"])];
+    // The page of a server of 0.6.12 has less on it.
+    if (leads === "both" && chance(1, 2)) add(0, `config ${name} old=yes`);
+    add(ms(1_000, 8_000), `names ${host} ${name}=${leads}`);
+    add(at + 12 * SECOND, `names ${host} ${name}=one`);
+  }),
+};
+
+/** An option of `reload`. */
+export function drawChange({ levels, append, one }: Dice): string {
+  return one([
+    "broken=yes",
+    "directory=no",
+    "directory=no",
+    `append=${yesNo(!append)}`,
+    `levels=${levels === 1 ? 2 : 1}`,
   ]);
 }
 
-export function drawTerm(stream: Prng, at: number): KeyTerm {
-  const end = at + below(stream, 5_000) * MILLISECOND;
-  return one<KeyTerm>(stream, ["no", "yes", "retired", end, end]);
-}
-
-function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
+/** What `keys` does to a key. */
+export function drawTerm({ at, one, ms }: Dice & { readonly at: number }): string {
+  const end = `${at + ms(0, 5_000)}us`;
+  return one(["no", "yes", "retired", end, end]);
 }

@@ -1,421 +1,279 @@
 /**
  * Faults that are rare in a run, because each changes what can be expected of it: disks that are replaced, members that
- * come and go, servers that lie, signatures that may not count. One in twelve runs has each kind.
+ * come and go, servers that lie, signatures that may not count.
  */
-import { below, chance, type Prng, sample } from "../../kernel/prng.ts";
+import { chance as drawn } from "../../kernel/prng.ts";
 import { NOWHERE } from "../run/server-files.ts";
 import { stepOf } from "./aim.ts";
-import type { SigningKey } from "../script/life.ts";
-import { LIES, type UploadVerb, type Verb } from "../script/script.ts";
+import { type Dice, diceOf, type Fault, type Plan, yesNo } from "./dice.ts";
+import { LIES } from "../script/script.ts";
 import { BEGIN } from "./uploads.ts";
 import { TRAFFIC } from "../network/network.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-export const RARE_KINDS = [
-  "corrupt",
-  "mtu",
-  "reset",
-  "halve",
-  "stall",
-  "disk",
-  "leave",
-  "clone",
-  "peers",
-  "rot",
-  "edit",
-  "remove",
-  "betray",
-  "behind",
-  "aimed",
-  "burst",
-  "tail",
-  "flap",
-  "split",
-  "partial",
-  "hang",
-  "mass",
-  "machine",
-  "config",
-  "era",
-  "duel",
-  "pursue",
-  "crowd",
-  "exchange",
-  "starved",
-  "orphan",
-  "again",
-  "stained",
-  "cosigned",
-  "unsynced",
-  "lost",
-  "killed",
-  "away",
-  "filter",
-  "freeze",
-] as const;
-/** Faults that take copies away, or change them. */
+type More = {
+  /** A second server, which may be the same. */
+  readonly other: string;
+  /** That one, or `*` where it is the same. */
+  readonly far: string;
+  /** A line in which client cN uploads content N, unless `client` is another one. */
+  readonly upload: (number: number, path: string, to: string, options?: string, client?: string) => string;
+};
+type Lines = Fault<More>["lines"];
+
+/** Faults that take copies away, or change them: they hit the victim. */
 const SPOILING: readonly string[] = ["disk", "rot", "edit", "remove"];
 /** And those that make servers of no use to others. */
-export const TAKING: readonly string[] = [...SPOILING, "betray", "leave", "config"];
+const TAKING: readonly string[] = [...SPOILING, "betray", "leave", "config"];
 const LATE = 15 * SECOND; // most of what is planned has happened
-
-export type RareKind = (typeof RARE_KINDS)[number];
-
-export type RareOptions = {
-  readonly kind: RareKind;
-  readonly servers: readonly string[];
-  /** The one server whose copies get lost or damaged: of what all lose, nothing can be judged. */
-  readonly victim: string;
-  readonly paths: readonly string[];
-  /** When uploads begin. */
-  readonly busy: readonly number[];
-  readonly append: boolean;
-  readonly levels: number;
-  readonly moment: (stream: Prng) => number;
-  readonly lasting: (stream: Prng) => number;
-  readonly add: (at: number, verb: Verb) => void;
+const EACH = 12; // one in so many runs has each kind
+/** Kinds that often leave nothing to be judged are in fewer runs: an image that no server has whole has to be excused. */
+const OTHERWISE: Readonly<Record<string, number>> = {
+  away: 6,
+  orphan: 40,
+  edit: 40,
+  rot: 24,
+  remove: 24,
+  disk: 24,
+  leave: 24,
 };
 
-export function addRare(
-  stream: Prng,
-  { kind, servers, victim, paths, busy, append, levels, moment, lasting, add }: RareOptions,
-): void {
-  const drawn = one(stream, servers);
-  const host = SPOILING.includes(kind) ? victim : drawn;
-  const other = one(stream, servers);
-  const at = moment(stream);
-  switch (kind) {
-    case "corrupt":
-      return add(at, {
-        kind: "link",
-        from: "*",
-        to: host,
-        corrupt: { hits: 1 + below(stream, 10), outOf: 100 },
-      });
-    case "mtu":
-      return add(at, { kind: "link", from: host, to: "*", mtu: 150 + below(stream, 1_000) });
-    case "reset":
-    case "halve":
-      return add(at, { kind, from: host, to: other === host ? "*" : other });
-    case "stall":
-      return add(at, { kind, host, lasting: lasting(stream) });
-    case "disk": {
-      const disk = one(stream, ["empty", "old", other === host ? "empty" : other]);
-      if (disk === "old") add(at, { kind: "save", host });
-      const crashAt = disk === "old" ? at + lasting(stream) : at;
-      add(crashAt, { kind: "crash", host, disk });
-      return add(crashAt + lasting(stream), { kind: "start", host, machine: null });
-    }
-    case "leave": {
-      if (servers.length < 3) return;
-      add(at, { kind: "leave", host });
-      if (chance(stream, 2, 3))
-        add(at + lasting(stream), {
-          kind: "join",
-          host,
-          peers: servers.filter((each) => each !== host),
-          machine: null,
-        });
-      return;
-    }
-    case "clone": {
-      const clone = `n${servers.length + 7}`;
-      add(at, { kind: "join", host: clone, peers: [host], machine: host });
-      // The operator lists it before it is noticed.
-      if (chance(stream, 1, 2))
-        add(at + lasting(stream), { kind: "peers", host, peers: [...servers, clone] });
-      return;
-    }
-    case "peers": {
-      const listed = sample(stream, servers, below(stream, servers.length));
-      return add(at, { kind: "peers", host, peers: chance(stream, 1, 2) ? listed : [...listed, NOWHERE] });
-    }
-    case "rot":
-    case "edit":
-      for (let nth = 1 + below(stream, 4); nth > 0; nth--) {
-        const place = chance(stream, 4, 5) ? "images" : "indexes";
-        add(moment(stream), { kind, host, place, nth: below(stream, 40) });
-      }
-      return;
-    case "remove":
-      add(at, { kind: "remove", host, path: one(stream, paths) });
-      if (chance(stream, 1, 2)) add(at + lasting(stream), { kind: "restart", host });
-      return;
-    case "betray":
-      if (servers.length < 3) return;
-      return add(at, { kind: "betray", host, how: sample(stream, LIES, 1 + below(stream, 3)) });
-    case "behind":
-      // So far behind that a signature of now is from the future, until an operator sets the clock right.
-      return add(SECOND + below(stream, 400) * MILLISECOND, {
-        kind: "clock",
-        host,
-        step: -(600 + below(stream, 100_000)) * SECOND,
-        drift: 0,
-      });
-    case "aimed": {
-      // A slow disk, so that every step of a commit lasts, and a cut in the middle of it; or one after a rename of it, which
-      // are those of the image, the floor and the promise.
-      const start = one(stream, busy);
-      const disk = chance(stream, 2, 3) ? "weak" : "ordered";
-      if (chance(stream, 1, 3)) {
-        const call = { name: "rename", nth: 1 + below(stream, 3) } as const;
-        const when = { kind: "when", host, phase: "committing", nth: 1 + below(stream, 2), call } as const;
-        add(start, { ...when, delay: 0, deed: { kind: "crash", host, disk } });
-        return add(start, { ...when, delay: lasting(stream), deed: { kind: "start", host, machine: null } });
-      }
-      add(start, { kind: "slow", host, factor: 10 + below(stream, 150) });
-      if (chance(stream, 1, 3)) {
-        const call = one(stream, ["sync", "rename", "unlink", "sync_file_system"] as const);
-        add(start, { kind: "fail", host, call, code: "io", count: 1 + below(stream, 2) });
-      }
-      const cutAt = start + (20 + below(stream, 3_000)) * MILLISECOND;
-      add(cutAt, { kind: "crash", host, disk });
-      return add(cutAt + lasting(stream), { kind: "start", host, machine: null });
-    }
-    case "burst":
-      return add(at, {
-        kind: "link",
-        from: host,
-        to: "*",
-        loss: { hits: 1 + below(stream, 10), outOf: 100 },
-        burst: (100 + below(stream, 4_000)) * MILLISECOND,
-      });
-    case "tail":
-      return add(at, {
-        kind: "link",
-        from: "*",
-        to: host,
-        tail: { hits: 1 + below(stream, 5), outOf: 100 },
-        long: (500 + below(stream, 4_000)) * MILLISECOND,
-      });
-    case "flap":
-      return add(at, {
-        kind,
-        from: host,
-        to: other === host ? "*" : other,
-        every: (50 + below(stream, 3_000)) * MILLISECOND,
-        lasting: (1 + below(stream, 8)) * SECOND,
-      });
-    case "split":
-    case "partial": {
-      // All in one of two groups; or one or two in neither, which reach both.
-      const mixed = sample(stream, servers, servers.length);
-      const bridges = kind === "split" ? 0 : Math.min(mixed.length - 2, 1 + below(stream, 2));
-      const groups = mixed.slice(bridges);
-      const half = 1 + below(stream, groups.length - 1);
-      const [from, to] = [groups.slice(0, half), groups.slice(half)];
-      add(at, { kind: "split", from, to });
-      for (const a of from)
-        for (const b of to) add(at + lasting(stream), { kind: "heal", from: a, to: b, oneWay: false });
-      return;
-    }
-    case "hang":
-      return add(at, { kind, host, call: "*", lasting: (100 + below(stream, 10_000)) * MILLISECOND });
-    case "filter": {
-      // What a firewall or a tunnel does: the rest passes.
-      const only = one(stream, TRAFFIC);
-      const oneWay = chance(stream, 1, 2);
-      const [from, to] = chance(stream, 1, 2) ? [host, "*"] : ["*", host];
-      add(at, { kind: "cut", from, to, oneWay, only });
-      return add(at + lasting(stream), { kind: "heal", from, to, oneWay });
-    }
-    case "freeze":
-      return add(at, { kind, host, lasting: lasting(stream) });
-    case "mass":
-      add(at, { kind: "crash", host: "*", disk: one(stream, ["weak", "ordered", "kept"]) });
-      return add(at + lasting(stream), { kind: "start", host: "*", machine: null });
-    case "machine":
-      add(at, { kind: "crash", host, disk: one(stream, ["weak", "kept"]) });
-      return add(at + lasting(stream), { kind: "start", host, machine: `n${70 + below(stream, 9)}` });
-    case "config":
-      return add(0, {
-        kind,
-        host,
-        ...one(stream, [
-          { append: !append, levels: null, keys: null, clean: null },
-          { append: null, levels: levels === 1 ? 2 : 1, keys: null, clean: null },
-          { append: null, levels: null, keys: one(stream, KEY_SETS), clean: null },
-        ]),
-      });
-    case "era":
-      return add(at, { kind: "clock", host, step: stepOf(stream), drift: 0 });
-    case "duel":
-      // Of one path at one moment, to two servers.
-      add(at, uploadOf(61, one(stream, paths), append, [host]));
-      return add(at, uploadOf(62, one(stream, paths), append, [other]));
-    case "pursue":
-      return add(one(stream, busy), {
-        kind: "when",
-        host,
-        phase: "fetching",
-        nth: 1 + below(stream, 2),
-        call: null,
-        delay: below(stream, 40) * MILLISECOND,
-        deed: uploadOf(63, one(stream, paths), append, [other]),
-      });
-    case "crowd":
-      // More base directories than one packet tells of.
-      if (levels !== 2 || !chance(stream, 1, 4)) return;
-      for (let nth = 0; nth < 12; nth++) {
-        const small = { ...uploadOf(30 + nth, `/site/d${nth}/x`, append, [host]), files: 0, bytes: 200 };
-        add(at + nth * 100 * MILLISECOND, small);
-      }
-      return;
-    case "exchange":
-      return add(one(stream, busy), {
-        kind: "when",
-        host,
-        phase: "committing",
-        nth: 1 + below(stream, 2),
-        call: null,
-        delay: 0,
-        deed: { kind: "fail", host, call: "rename", code: "unsupported", count: 1 },
-      });
-    case "starved":
-      return add(at, { kind: "rate", host, up: 1_000 + below(stream, 2_000), down: 0 });
-    case "orphan": {
-      // For a few seconds it hears no peer, and a client that brings an image meanwhile is gone afterwards.
-      if (other === host) return;
-      const begins = LATE + below(stream, 6_000) * MILLISECOND;
-      add(begins, { kind: "cut", from: host, to: "*", oneWay: false });
-      add(begins, uploadOf(64, one(stream, paths), append, [other]));
-      add(begins, {
-        kind: "when",
-        host: other,
-        phase: "committing",
-        nth: 1,
-        call: null,
-        delay: below(stream, 1_000) * MILLISECOND,
-        deed: { kind: "crash", host: "c64", disk: "kept" },
-      });
-      return add(begins + (3_000 + below(stream, 5_000)) * MILLISECOND, {
-        kind: "heal",
-        from: host,
-        to: "*",
-        oneWay: false,
-      });
-    }
-    case "away": {
-      // For some seconds a server hears no peer, and misses an upload whose client has gone when it is back: less than after
-      // which it would ask the others of its own accord.
-      if (other === host) return;
-      const begins = LATE + below(stream, 6_000) * MILLISECOND;
-      const [from, to, oneWay] = [host, "*", false] as const;
-      add(begins, { kind: "cut", from, to, oneWay });
-      const missed = begins + below(stream, 500) * MILLISECOND;
-      add(missed, uploadOf(58, one(stream, paths), append, [other]));
-      // And the first image of a new base directory.
-      if (levels === 2) add(missed, { ...uploadOf(48, "/site/0/x", append, [other]), client: "c48" });
-      const back = begins + (3_000 + below(stream, 5_000)) * MILLISECOND;
-      for (const client of levels === 2 ? ["c58", "c48"] : ["c58"])
-        add(back - SECOND, { kind: "crash", host: client, disk: "kept" });
-      return add(back, { kind: "heal", from, to, oneWay });
-    }
-    case "again": {
-      // Another client uploads an image that is there already.
-      const path = one(stream, paths);
-      const begins = LATE + below(stream, 3_000) * MILLISECOND;
-      add(begins, uploadOf(65, path, append, [host]));
-      return add(begins + 3 * SECOND, { ...uploadOf(65, path, append, [other]), client: "c66" });
-    }
-    case "cosigned": {
-      // The same image at the same moment by two keys: all servers have both signatures in the end.
-      const first: UploadVerb = { ...uploadOf(59, one(stream, paths), append, [host]), frozen: true };
-      add(at, first);
-      return add(at, { ...first, client: "c60", key: "second", to: [other] });
-    }
-    case "unsynced": {
-      // One sync fails, after which any part of its file may be on the disk; and much later the power goes.
-      const call = one(stream, ["sync", "sync", "sync_file_system"] as const);
-      const deed = { kind: "fail", host, call, code: "io", count: 1 } as const;
-      const start = one(stream, busy);
-      add(start, { kind: "when", host, phase: "committing", nth: 1, call: null, delay: 0, deed });
-      const cutAt = LATE + below(stream, 6_000) * MILLISECOND;
-      add(cutAt, { kind: "crash", host, disk: chance(stream, 2, 3) ? "weak" : "ordered" });
-      return add(cutAt + lasting(stream), { kind: "start", host, machine: null });
-    }
-    case "lost": {
-      // So many files that their file system is synced at once. The disk fails before that, another program is told, and
-      // much later the power goes.
-      const many: UploadVerb = {
-        ...uploadOf(57, `${one(stream, paths)}l`, append, [host]),
-        files: 70,
-        bytes: 200,
-      };
-      const begins = LATE + below(stream, 3_000) * MILLISECOND; // by then nothing else is fetched
-      const cutAt = begins + (5_000 + below(stream, 5_000)) * MILLISECOND;
-      const cut = { kind: "crash", host, disk: chance(stream, 2, 3) ? "weak" : "ordered" } as const;
-      add(cutAt, cut);
-      add(cutAt + lasting(stream), { kind: "start", host, machine: null });
-      if (chance(stream, 1, 2)) {
-        // Or one file alone is lost, whose sync fails, and the process is killed: no other file tells the next one.
-        add(begins, { ...many, files: below(stream, 3), bytes: 20_000 });
-        const when = { kind: "when", host, nth: 1, delay: 0 } as const;
-        const call = { name: "write", nth: 1 } as const;
-        const deed = { kind: "lose", host, isTold: chance(stream, 1, 2) } as const;
-        add(begins, { ...when, phase: "fetching", call, deed });
-        const synced = { name: "sync", nth: 1 + below(stream, 2) } as const;
-        const killed = { ...when, phase: "committing", call: synced } as const;
-        add(begins, { ...killed, deed: { kind: "crash", host, disk: "kept" } });
-        return add(begins, {
-          ...killed,
-          delay: lasting(stream),
-          deed: { kind: "start", host, machine: null },
-        });
-      }
-      add(begins, many);
-      const phase = one(stream, ["fetching", "committing"] as const);
-      const deed = { kind: "lose", host, isTold: chance(stream, 3, 4) } as const;
-      const delay = phase === "fetching" ? below(stream, 200) * MILLISECOND : 0;
-      add(begins, { kind: "when", host, phase, nth: 1, call: null, delay, deed });
-      if (chance(stream, 1, 2)) {
-        // The process that learns of the error is killed before it can do anything about it.
-        const call = { name: "check_written", nth: 1 } as const;
-        const when = { kind: "when", host, phase: "committing", nth: 1, call } as const;
-        add(begins, { ...when, delay: 0, deed: { kind: "crash", host, disk: "kept" } });
-        add(begins, { ...when, delay: lasting(stream), deed: { kind: "start", host, machine: null } });
-      }
-      return;
-    }
-    case "killed": {
-      // A job is killed half way, and runs again with another build: to a path where something is, or nothing yet.
-      const path = chance(stream, 1, 2) ? one(stream, paths) : `${one(stream, paths)}k`;
-      const begins = BEGIN + below(stream, 8_000) * MILLISECOND;
-      add(begins, { ...uploadOf(55, path, append, [host]), bytes: 600_000 });
-      add(begins, { kind: "rate", host: "c55", up: 1_000 + below(stream, 4_000), down: 0 });
-      add(begins + (200 + below(stream, 800)) * MILLISECOND, { kind: "crash", host: "c55", disk: "kept" });
-      return add(begins + (2_000 + below(stream, 4_000)) * MILLISECOND, uploadOf(56, path, append, [other]));
-    }
-    case "stained": {
-      // Files are changed that the next image has, too.
-      const path = one(stream, paths);
-      add(at, uploadOf(67, path, append, [victim]));
-      const changed = at + (2 + below(stream, 4)) * SECOND;
-      for (let nth = 0; nth < 8; nth++) add(changed, { kind: "edit", host: victim, place: "images", nth });
-      return add(changed + 100 * MILLISECOND, uploadOf(68, path, append, [other]));
-    }
+export function addRare(plan: Plan): void {
+  const mode = plan.append ? "append" : "replace";
+  const upload: More["upload"] = (number, path, to, options = "files=4", client = `c${number}`) =>
+    `upload ${client} ${path} #${number} ${options} mode=${mode} to ${to}`;
+  for (const [kind, lines] of Object.entries(RARE)) {
+    if (
+      (plan.cleaned && TAKING.includes(kind)) ||
+      !drawn(plan.draw("rare", kind), 1, OTHERWISE[kind] ?? EACH)
+    )
+      continue;
+    const dice = diceOf(plan, "rare", kind, "1");
+    const [first, other] = [dice.one(plan.servers), dice.one(plan.servers)];
+    const host = SPOILING.includes(kind) ? plan.victim : first;
+    lines({ ...dice, host, other, far: other === host ? "*" : other, at: dice.moment(), upload });
   }
 }
 
-const KEY_SETS: readonly (readonly SigningKey[])[] = [["known"], ["second"], []];
+const RARE: Readonly<Record<string, Lines>> = {
+  corrupt: ({ add, at, host, below }) => add(at, `link *>${host} corrupt=${1 + below(10)}/100`),
+  mtu: ({ add, at, host, below }) => add(at, `link ${host}>* mtu=${150 + below(1_000)}`),
+  reset: ({ add, at, host, far }) => add(at, `reset ${host} ${far}`),
+  halve: ({ add, at, host, far }) => add(at, `halve ${host} ${far}`),
+  stall: ({ add, at, host, lasting }) => add(at, `stall ${host} for=${lasting()}us`),
+  disk({ add, at, host, other, one, lasting }) {
+    const disk = one(["empty", "old", other === host ? "empty" : other]);
+    if (disk === "old") add(at, `save ${host}`);
+    const crashAt = disk === "old" ? at + lasting() : at;
+    add(crashAt, `crash ${host} disk=${disk}`);
+    add(crashAt + lasting(), `start ${host}`);
+  },
+  leave({ add, at, host, servers, chance, lasting }) {
+    if (servers.length < 3) return;
+    add(at, `leave ${host}`);
+    if (chance(2, 3))
+      add(at + lasting(), `join ${host} peers=${servers.filter((each) => each !== host).join()}`);
+  },
+  clone({ add, at, host, servers, chance, lasting }) {
+    const clone = `n${servers.length + 7}`;
+    add(at, `join ${clone} peers=${host} machine=${host}`);
+    // The operator lists it before it is noticed.
+    if (chance(1, 2)) add(at + lasting(), `peers ${host} peers=${servers.join()},${clone}`);
+  },
+  peers: ({ add, at, host, servers, some, below, chance }) =>
+    add(
+      at,
+      `peers ${host} peers=${some(servers, below(servers.length)).join()},${chance(1, 2) ? "" : NOWHERE}`,
+    ),
+  rot: spoiling("rot"),
+  edit: spoiling("edit"),
+  remove({ add, at, host, paths, one, chance, lasting }) {
+    add(at, `remove ${host} ${one(paths)}`);
+    if (chance(1, 2)) add(at + lasting(), `restart ${host}`);
+  },
+  betray({ add, at, host, servers, some, below }) {
+    if (servers.length >= 3) add(at, `betray ${host} how=${some(LIES, 1 + below(3)).join()}`);
+  },
+  // So far behind that a signature of now is from the future, until an operator sets the clock right.
+  behind: ({ add, host, ms, below }) => add(ms(1_000, 400), `clock ${host} step=-${600 + below(100_000)}s`),
+  // A slow disk, so that every step of a commit lasts, and a cut in the middle of it; or one after a rename of it, which
+  // are those of the image, the floor and the promise.
+  aimed(dice) {
+    const { add, host, busy, one, below, chance, ms, lasting } = dice;
+    const start = one(busy);
+    const cut = powerCut(dice);
+    if (chance(1, 3)) {
+      const call = `call=rename:${1 + below(3)}`;
+      const when = `when ${host} committing nth=${1 + below(2)} ${call}`;
+      return add(start, `${when} ${cut}`, `${when} +${lasting()}us start ${host}`);
+    }
+    add(start, `slow ${host} factor=${10 + below(150)}`);
+    if (chance(1, 3))
+      add(
+        start,
+        `fail ${host} ${one(["sync", "rename", "unlink", "sync_file_system"])} io count=${1 + below(2)}`,
+      );
+    const cutAt = start + ms(20, 3_000);
+    add(cutAt, cut);
+    add(cutAt + lasting(), `start ${host}`);
+  },
+  burst: ({ add, at, host, below }) =>
+    add(at, `link ${host}>* loss=${1 + below(10)}/100 burst=${100 + below(4_000)}ms`),
+  tail: ({ add, at, host, below }) =>
+    add(at, `link *>${host} tail=${1 + below(5)}/100 long=${500 + below(4_000)}ms`),
+  flap: ({ add, at, host, far, below }) =>
+    add(at, `flap ${host} ${far} every=${50 + below(3_000)}ms for=${1 + below(8)}s`),
+  split: splitting(false),
+  partial: splitting(true),
+  hang: ({ add, at, host, below }) => add(at, `hang ${host} * for=${100 + below(10_000)}ms`),
+  mass({ add, at, one, lasting }) {
+    add(at, `crash * disk=${one(["weak", "ordered", "kept"])}`);
+    add(at + lasting(), "start *");
+  },
+  machine({ add, at, host, one, below, lasting }) {
+    add(at, `crash ${host} disk=${one(["weak", "kept"])}`);
+    add(at + lasting(), `start ${host} machine=n${70 + below(9)}`);
+  },
+  config({ add, host, append, levels, one }) {
+    const keys = `keys=${one(["known", "second", ""])}`;
+    add(0, `config ${host} ${one([`append=${yesNo(!append)}`, `levels=${levels === 1 ? 2 : 1}`, keys])}`);
+  },
+  era: (dice) => dice.add(dice.at, `clock ${dice.host} step=${stepOf(dice)}s`),
+  // Of one path at one moment, to two servers.
+  duel: ({ add, at, host, other, paths, one, upload }) =>
+    add(at, upload(61, one(paths), host), upload(62, one(paths), other)),
+  pursue: ({ add, host, other, paths, busy, one, below, upload }) =>
+    add(
+      one(busy),
+      `when ${host} fetching nth=${1 + below(2)} +${below(40)}ms ${upload(63, one(paths), other)}`,
+    ),
+  // More base directories than one packet tells of.
+  crowd({ add, at, host, levels, chance, upload }) {
+    if (levels !== 2 || !chance(1, 4)) return;
+    for (let nth = 0; nth < 12; nth++)
+      add(at + nth * 100 * MILLISECOND, upload(30 + nth, `/site/d${nth}/x`, host, "files=0 bytes=200"));
+  },
+  exchange: ({ add, host, busy, one, below }) =>
+    add(one(busy), `when ${host} committing nth=${1 + below(2)} fail ${host} rename unsupported`),
+  starved: ({ add, at, host, below }) => add(at, `rate ${host} up=${1_000 + below(2_000)}`),
+  // For a few seconds it hears no peer, and a client that brings an image meanwhile is gone afterwards.
+  orphan({ add, host, other, paths, one, below, ms, upload }) {
+    if (other === host) return;
+    const begins = LATE + ms(0, 6_000);
+    add(begins, `cut ${host} *`, upload(64, one(paths), other));
+    add(begins, `when ${other} committing +${below(1_000)}ms crash c64 disk=kept`);
+    add(begins + ms(3_000, 5_000), `heal ${host} *`);
+  },
+  // Another client uploads an image that is there already.
+  again({ add, host, other, paths, one, ms, upload }) {
+    const [path, begins] = [one(paths), LATE + ms(0, 3_000)];
+    add(begins, upload(65, path, host));
+    add(begins + 3 * SECOND, upload(65, path, other, "files=4", "c66"));
+  },
+  // Files are changed that the next image has, too.
+  stained({ add, at, victim, other, paths, one, below, upload }) {
+    const [path, changed] = [one(paths), at + (2 + below(4)) * SECOND];
+    add(at, upload(67, path, victim));
+    for (let nth = 0; nth < 8; nth++) add(changed, `edit ${victim} images nth=${nth}`);
+    add(changed + 100 * MILLISECOND, upload(68, path, other));
+  },
+  // The same image at the same moment by two keys: all servers have both signatures in the end.
+  cosigned({ add, at, host, other, paths, one, upload }) {
+    const [path, frozen] = [one(paths), "files=4 clock=frozen"];
+    add(at, upload(59, path, host, frozen), upload(59, path, other, `${frozen} key=second`, "c60"));
+  },
+  // One sync fails, after which any part of its file may be on the disk; and much later the power goes.
+  unsynced(dice) {
+    const { add, host, busy, one, ms, lasting } = dice;
+    const call = one(["sync", "sync", "sync_file_system"]);
+    add(one(busy), `when ${host} committing fail ${host} ${call} io`);
+    const cutAt = LATE + ms(0, 6_000);
+    add(cutAt, powerCut(dice));
+    add(cutAt + lasting(), `start ${host}`);
+  },
+  // So many files that their file system is synced at once. The disk fails before that, another program is told, and
+  // much later the power goes.
+  lost(dice) {
+    const { add, host, paths, one, below, chance, ms, lasting, upload } = dice;
+    const path = `${one(paths)}l`;
+    const begins = LATE + ms(0, 3_000); // by then nothing else is fetched
+    const cutAt = begins + ms(5_000, 5_000);
+    const kill = (call: string): void => {
+      const when = `when ${host} committing call=${call}`;
+      add(begins, `${when} crash ${host} disk=kept`, `${when} +${lasting()}us start ${host}`);
+    };
+    add(cutAt, powerCut(dice));
+    add(cutAt + lasting(), `start ${host}`);
+    if (chance(1, 2)) {
+      // Or one file alone is lost, whose sync fails, and the process is killed: no other file tells the next one.
+      add(begins, upload(57, path, host, `files=${below(3)}`));
+      add(begins, `when ${host} fetching call=write:1 lose ${host} told=${yesNo(chance(1, 2))}`);
+      return kill(`sync:${1 + below(2)}`);
+    }
+    const [phase, told] = [one(["fetching", "committing"]), yesNo(chance(3, 4))];
+    add(begins, upload(57, path, host, "files=70 bytes=200"));
+    add(
+      begins,
+      `when ${host} ${phase} +${phase === "fetching" ? below(200) : 0}ms lose ${host} told=${told}`,
+    );
+    // The process that learns of the error is killed before it can do anything about it.
+    if (chance(1, 2)) kill("check_written:1");
+  },
+  // A job is killed half way, and runs again with another build: to a path where something is, or nothing yet.
+  killed({ add, host, other, paths, one, below, chance, ms, upload }) {
+    const path = chance(1, 2) ? one(paths) : `${one(paths)}k`;
+    const begins = BEGIN + ms(0, 8_000);
+    add(begins, upload(55, path, host, "files=4 bytes=600000"), `rate c55 up=${1_000 + below(4_000)}`);
+    add(begins + ms(200, 800), "crash c55 disk=kept");
+    add(begins + ms(2_000, 4_000), upload(56, path, other));
+  },
+  // For some seconds a server hears no peer, and misses an upload whose client has gone when it is back: less than after
+  // which it would ask the others of its own accord.
+  away({ add, host, other, paths, levels, one, ms, upload }) {
+    if (other === host) return;
+    const begins = LATE + ms(0, 6_000);
+    const missed = begins + ms(0, 500);
+    add(begins, `cut ${host} *`);
+    add(missed, upload(58, one(paths), other));
+    // And the first image of a new base directory.
+    if (levels === 2) add(missed, upload(48, "/site/0/x", other));
+    const back = begins + ms(3_000, 5_000);
+    for (const client of levels === 2 ? ["c58", "c48"] : ["c58"])
+      add(back - SECOND, `crash ${client} disk=kept`);
+    add(back, `heal ${host} *`);
+  },
+  // What a firewall or a tunnel does: the rest passes.
+  filter({ add, at, host, one, chance, lasting }) {
+    const [only, way] = [one(TRAFFIC), chance(1, 2) ? ">" : " "];
+    const ends = (chance(1, 2) ? [host, "*"] : ["*", host]).join(way);
+    add(at, `cut ${ends} only=${only}`);
+    add(at + lasting(), `heal ${ends}`);
+  },
+  freeze: ({ add, at, host, lasting }) => add(at, `freeze ${host} for=${lasting()}us`),
+};
 
-function uploadOf(number: number, path: string, append: boolean, to: readonly string[]): UploadVerb {
-  return {
-    kind: "upload",
-    client: `c${number}`,
-    path,
-    content: number,
-    files: 4,
-    bytes: 20_000,
-    mode: append ? "append" : "replace",
-    skew: 0,
-    frozen: false,
-    key: "known",
-    old: null,
-    to,
+function powerCut({ host, chance }: Dice & { readonly host: string }): string {
+  return `crash ${host} disk=${chance(2, 3) ? "weak" : "ordered"}`;
+}
+
+function spoiling(verb: string): Lines {
+  return ({ add, host, below, chance, moment }) => {
+    for (let nth = 1 + below(4); nth > 0; nth--) {
+      const place = chance(4, 5) ? "images" : "indexes";
+      add(moment(), `${verb} ${host} ${place} nth=${below(40)}`);
+    }
   };
 }
 
-function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
+/** All servers are in one of two groups; with bridges, one or two are in neither and reach both. */
+function splitting(hasBridges: boolean): Lines {
+  return ({ add, at, servers, some, below, lasting }) => {
+    const mixed = some(servers, servers.length);
+    const groups = mixed.slice(hasBridges ? Math.min(mixed.length - 2, 1 + below(2)) : 0);
+    if (groups.length < 2) return;
+    const half = 1 + below(groups.length - 1);
+    const [from, to] = [groups.slice(0, half), groups.slice(half)];
+    add(at, `split ${from.join()} ${to.join()}`);
+    for (const a of from) for (const b of to) add(at + lasting(), `heal ${a} ${b}`);
+  };
 }
