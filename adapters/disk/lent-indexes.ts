@@ -1,44 +1,79 @@
 /**
- * Large indexes in memory that all threads see. The main thread has one as long as its node holds it, and lends it to the storage
- * threads that prepare and commit the image: each would parse it again otherwise, and have all of it a second time.
+ * Large indexes in memory that all threads of one storage see. The main thread keeps those that were used last, and any other as
+ * long as its node holds that. It lends them to the requests that name them: each thread would parse them again otherwise, and have
+ * all of them a second time.
  */
 import type { ImageId } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import type { Parsed } from "../../kernel/storage/parsed-indexes.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
+import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { free } from "../net/own-frame.ts";
 
+/** Of parsed indexes that stay for the next update: 500,000 small files, or two versions of half as many. */
+const HELD_BYTES_MAX = 32 * 1024 * 1024;
+
 export type LentIndexes = {
-  /** An index has come, with what another thread needs to know it by. */
+  /** A thread has parsed an index. */
   keep(from: Parsed): void;
-  /** For a request that reads its index. */
-  forRequest(request: DiskRequest): Parsed | null;
+  /** Those that a request may read. */
+  forRequest(request: DiskRequest): readonly Parsed[];
 };
 
-type Kept = { readonly index: WeakRef<PackedIndex>; readonly around: string };
+type Kept = Omit<Parsed, "index"> & { readonly index: WeakRef<PackedIndex> };
 
-export function createLentIndexes(): LentIndexes {
+export function createLentIndexes(heldBytesMax = HELD_BYTES_MAX): LentIndexes {
   const kept = new Map<ImageId, Kept>();
+  /** The one that was used last is the last. */
+  const held = new Map<ImageId, PackedIndex>();
+
+  function hold(index: PackedIndex): void {
+    if (bytesOf(index) > heldBytesMax) return;
+    held.delete(index.image);
+    held.set(index.image, index);
+    let bytes = 0;
+    for (const each of held.values()) bytes += bytesOf(each);
+    for (const [image, each] of held) {
+      if (bytes <= heldBytesMax) return;
+      held.delete(image);
+      bytes -= bytesOf(each);
+    }
+  }
+
   return {
-    keep({ index, around }) {
+    keep(from) {
       for (const [image, each] of kept) if (each.index.deref() === undefined) kept.delete(image);
-      kept.set(index.image, { index: new WeakRef(index), around });
+      kept.set(from.index.image, { ...from, index: new WeakRef(from.index) });
+      // The version before is needed until this one is in place. The one before that is needed no more.
+      const before = from.since === undefined ? undefined : kept.get(from.since.image)?.since?.image;
+      if (before !== undefined) held.delete(before);
+      hold(from.index);
     },
     forRequest(request) {
-      if (request.kind !== "prepare_stage" && request.kind !== "commit") return null;
-      const found = kept.get(request.image);
-      const index = found?.index.deref();
-      return found === undefined || index === undefined ? null : { index, around: found.around };
+      if (kept.size === 0) return [];
+      if (request.kind === "drop_index") held.delete(request.image);
+      return imagesIn(request).flatMap((image) => {
+        const found = kept.get(image);
+        const index = found?.index.deref();
+        if (found === undefined || index === undefined) return [];
+        hold(index);
+        return [{ ...found, index }];
+      });
     },
   };
 }
 
-/** The index of a result. */
-export function indexIn(result: DiskResult): PackedIndex | null {
-  return result.ok && result.value.kind === "index" ? result.value.index : null;
+function imagesIn(request: DiskRequest): readonly ImageId[] {
+  if (request.kind === "write_block" || request.kind === "drop_index") return [];
+  const images = [
+    ...("sources" in request ? request.sources.map(({ image }) => image) : []),
+    "older" in request ? request.older.image : null,
+    "before" in request ? request.before : null,
+    "image" in request ? request.image : null,
+  ];
+  return images.filter((image) => typeof image === "string");
 }
 
-/** The same in shared memory. Its own is gone then, one array after the other, so that there is never much of it twice. */
+/** An index in shared memory. Its own is gone then, one array after the other, so that there is never much of it twice. */
 export function shareIndex(index: PackedIndex): PackedIndex {
   const members = Object.entries(index).map(([name, member]) => [name, shareArray(member)]);
   return Object.fromEntries(members) as PackedIndex;

@@ -34,16 +34,16 @@ export type ToThread = readonly {
   readonly request: DiskRequest;
   /** Where the bytes of the request are, if not in it. */
   readonly slot: Slot | null;
-  /** Its index, if that is large and in memory already. */
-  readonly lent: Parsed | null;
+  /** Indexes that it names, if they are large and in memory already. */
+  readonly lent: readonly Parsed[];
 }[];
 /** The first, empty one says that the thread is ready. */
 export type FromThread = readonly {
   readonly op: OpId;
   /** Null: the request goes on. */
   readonly result: DiskResult | null;
-  /** The text around the body of a large index; null for other results. */
-  readonly around: string | null;
+  /** Large indexes that the request has parsed. */
+  readonly parsed: readonly Parsed[];
 }[];
 
 /** The request with bytes of its own, and the buffers that may now be moved. */
@@ -93,6 +93,7 @@ export function detachResult(result: DiskResult, moved: Set<ArrayBuffer>): DiskR
 function detachMember(member: unknown, moved: Set<ArrayBuffer>): unknown {
   if (ArrayBuffer.isView(member)) return detachView(member, moved);
   if (typeof member !== "object" || member === null || !("kinds" in member)) return member;
+  if (ArrayBuffer.isView(member.kinds) && member.kinds.buffer instanceof SharedArrayBuffer) return member;
   // A packed index or its body: flat arrays one level down.
   return Object.fromEntries(
     Object.entries(member).map(([name, inner]) => [

@@ -8,12 +8,12 @@ import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { assert } from "../../kernel/assert.ts";
 import type { OpId } from "../../kernel/ids.ts";
 import type { FileSystem, DrivenProgram } from "../../kernel/storage/call.ts";
-import { borrow, giveBack, type Parsed, parsedOf } from "../../kernel/storage/parsed-indexes.ts";
+import { borrow, giveBack, type Parsed, shareBy } from "../../kernel/storage/parsed-indexes.ts";
 import { programOf, type StorageContext } from "../../kernel/storage/program.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { driven, resume } from "../../kernel/storage/run.ts";
 import { createFileSystem } from "./file-system.ts";
-import { bytesOf, indexIn, shareIndex } from "./lent-indexes.ts";
+import { bytesOf, shareIndex } from "./lent-indexes.ts";
 import { free, ownBufferOf } from "../net/own-frame.ts";
 import { bytesIn } from "./shared-room.ts";
 import {
@@ -36,7 +36,9 @@ type Running = {
   readonly program: DrivenProgram<DiskResult>;
   /** What came with the request, and is of no use after it. */
   readonly own: ArrayBuffer | null;
-  readonly lent: Parsed | null;
+  readonly lent: readonly Parsed[];
+  /** Large indexes that it has parsed. */
+  readonly parsed: Parsed[];
 };
 
 async function main(port: MessagePort, start: ThreadData): Promise<void> {
@@ -44,17 +46,20 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
   const fs = await createFileSystem(start.watched);
   let running: readonly Running[] = [];
   let toldAt = 0;
+  /** Of the program that runs now. */
+  let parsed: Parsed[] = [];
 
   function turn(): void {
     const left: Running[] = [];
     let ended: FromThread[number][] = [];
     let sentAt = performance.now();
     for (const each of running) {
+      parsed = each.parsed;
       const result = advance(fs, each.program);
       if (result === null) left.push(each);
-      else ended.push(endedWith(each.op, result));
+      else ended.push({ op: each.op, result, parsed });
       if (result !== null && each.own !== null) free(each.own);
-      if (result !== null && each.lent !== null) giveBack(each.lent);
+      if (result !== null) for (const index of [...each.lent, ...parsed]) giveBack(index);
       if (ended.length > 0 && performance.now() - sentAt > HOLD_MS) {
         send(port, ended);
         ended = [];
@@ -63,32 +68,28 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
     }
     if (left.length > 0 && performance.now() - toldAt > MOVES_MS) {
       toldAt = performance.now();
-      ended.push(...left.map(({ op }) => ({ op, result: null, around: null })));
+      ended.push(...left.map(({ op }) => ({ op, result: null, parsed: [] })));
     }
     if (ended.length > 0) send(port, ended);
     running = left;
+    parsed = [];
     if (left.length === 0) return fs.atRest();
     fs.paused();
     setImmediate(turn); // lets messages in
   }
 
-  /** A large index goes into shared memory. */
-  function endedWith(op: OpId, result: DiskResult): FromThread[number] {
-    const index = indexIn(result);
-    const parsed = index === null ? null : parsedOf(index);
-    if (parsed === null) return { op, result, around: null };
-    fs.handedOver(bytesOf(parsed.index));
-    return {
-      op,
-      result: { ok: true, value: { kind: "index", index: shareIndex(parsed.index) } },
-      around: parsed.around,
-    };
-  }
+  /** A large index goes into shared memory, and the program that has parsed it goes on with that. */
+  shareBy((made) => {
+    fs.handedOver(bytesOf(made.index));
+    const shared = { ...made, index: shareIndex(made.index) };
+    borrow(shared);
+    parsed.push(shared);
+    return shared;
+  });
 
   port.on("message", (requests: ToThread) => {
     const idle = running.length === 0;
-    for (const { lent } of requests) {
-      if (lent === null) continue;
+    for (const lent of requests.flatMap((each) => each.lent)) {
       borrow(lent);
       fs.handedOver(bytesOf(lent.index));
     }
@@ -97,6 +98,7 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
         op: each.op,
         own: ownOf(each.request),
         lent: each.lent,
+        parsed: [],
         program: driven(module.programOf(requestOf(each, start.slots), start.context)),
       })),
       ...running,

@@ -19,7 +19,7 @@ import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { compiledUrl } from "../compiled.ts";
 import { keepYoungSmall } from "../engine.ts";
 import { createGarbage } from "../garbage.ts";
-import { bytesOf, createLentIndexes, indexIn } from "./lent-indexes.ts";
+import { bytesOf, createLentIndexes } from "./lent-indexes.ts";
 import { ownBufferOf } from "../net/own-frame.ts";
 import type { Storage } from "../port.ts";
 import { createSharedRoom, type Slot } from "./shared-room.ts";
@@ -101,13 +101,15 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       worker.once("message", keepYoungSmall);
       worker.on("message", (results: FromThread) => {
         resolve(thread);
-        for (const { op, result, around } of results) {
+        for (const { op, result, parsed } of results) {
           if (result === null) {
             moving.get(op)?.();
             continue;
           }
-          const index = around === null ? null : indexIn(result);
-          if (around !== null && index !== null) indexes.keep({ index, around });
+          for (const each of parsed) {
+            indexes.keep(each);
+            garbage.made(bytesOf(each.index)); // as much has come before it, and an older one may go
+          }
           answer(op, result);
         }
       });
@@ -158,7 +160,6 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       placed.set(started.op, { thread, slow, slot });
       const request = slot === null ? started.request : withoutBytes(started.request);
       const lent = indexes.forRequest(request);
-      if (lent !== null) garbage.made(bytesOf(lent.index)); // as much has come before it, or its blocks
       thread.outbox.push({ op: started.op, request, slot, lent });
     }
   }

@@ -80,27 +80,118 @@ export function addDirectory(builder: IndexBuilder, path: ByteString): void {
   const at = builder.directoryCount;
   const start = builder.directoryStarts[at] ?? 0;
   const end = start + (path === "/" ? 0 : path.length);
-  builder.directories = grown(builder.directories, end, (length) => new Uint8Array(length));
-  builder.directoryStarts = grown(builder.directoryStarts, at + 2, (length) => new Uint32Array(length));
+  builder.directories = grown(builder.directories, end);
+  builder.directoryStarts = grown(builder.directoryStarts, at + 2);
   if (end > start) put(builder.directories, start, path);
   builder.directoryStarts[at + 1] = end;
   builder.directoryCount = at + 1;
-  addEntry(builder, KIND_DIRECTORY, NOTHING, NOTHING, 0);
+  setName(builder, NOTHING);
+  addNamed(builder, KIND_DIRECTORY, 0, 0);
 }
 
 /** Returns the number of the file's first block; its hashes are `builder.hashes`, to be filled in by the caller. */
 export function addFile(builder: IndexBuilder, name: ByteString, executable: boolean, size: number): number {
-  const first = builder.blockCount;
-  builder.blockCount += blocksOf(size, builder.blockBytes);
-  builder.totalBytes += size;
-  if (!builder.hashesLater)
-    builder.hashes = grown(builder.hashes, builder.blockCount * 32, (length) => new Uint8Array(length));
-  addEntry(builder, executable ? KIND_EXECUTABLE : KIND_FILE, name, NOTHING, size);
-  return first;
+  setName(builder, name);
+  return addNamedFile(builder, executable, size);
 }
 
 export function addLink(builder: IndexBuilder, name: ByteString, target: ByteString): void {
-  addEntry(builder, KIND_LINK, name, target, 0);
+  setName(builder, name);
+  addNamedLink(builder, target);
+}
+
+/** The own name of the entry that is added next. */
+export function setName(builder: IndexBuilder, name: ByteString): void {
+  const start = roomForName(builder, name.length);
+  put(builder.names, start, name);
+}
+
+/** The same from a range of bytes. */
+export function setNameBytes(builder: IndexBuilder, bytes: Uint8Array, from: number, end: number): void {
+  const start = roomForName(builder, end - from);
+  for (let at = from; at < end; at++) builder.names[start + at - from] = bytes[at] ?? 0;
+}
+
+/** `addFile` after its name was set. */
+export function addNamedFile(builder: IndexBuilder, executable: boolean, size: number): number {
+  const first = builder.blockCount;
+  builder.blockCount += blocksOf(size, builder.blockBytes);
+  builder.totalBytes += size;
+  if (!builder.hashesLater) builder.hashes = grown(builder.hashes, builder.blockCount * 32);
+  addNamed(builder, executable ? KIND_EXECUTABLE : KIND_FILE, 0, size);
+  return first;
+}
+
+export function addNamedLink(builder: IndexBuilder, target: ByteString): void {
+  const start = builder.targetStarts[builder.entryCount] ?? 0;
+  builder.targets = grown(builder.targets, start + target.length);
+  put(builder.targets, start, target);
+  addNamed(builder, KIND_LINK, target.length, 0);
+}
+
+/**
+ * Adds the entries of another index from `first` up to before `end`, with their hashes unless these come later. Files and links before
+ * the first directory among them stand in the builder's present directory.
+ */
+export function copyEntries(to: IndexBuilder, from: IndexBody, first: number, end: number): void {
+  if (end <= first) return;
+  const [at, count] = [to.entryCount, end - first];
+  roomForEntries(to, at + count);
+  to.kinds.set(from.kinds.subarray(first, end), at);
+  to.sizes.set(from.sizes.subarray(first, end), at);
+  to.names = copyRanges(to.names, to.nameStarts, at, from.names, from.nameStarts, first, end);
+  to.targets = copyRanges(to.targets, to.targetStarts, at, from.targets, from.targetStarts, first, end);
+
+  const firstFolder = (from.directoryOf[first] ?? 0) + (from.kinds[first] === KIND_DIRECTORY ? 0 : 1);
+  const endFolder = (from.directoryOf[end - 1] ?? 0) + 1;
+  const folders = to.directoryCount;
+  to.directoryCount += endFolder - firstFolder;
+  to.directoryStarts = grown(to.directoryStarts, to.directoryCount + 1);
+  const { directories, directoryStarts } = from;
+  to.directories = copyRanges(
+    to.directories,
+    to.directoryStarts,
+    folders,
+    directories,
+    directoryStarts,
+    firstFolder,
+    endFolder,
+  );
+
+  const [firstBlock, endBlock] = [from.firstBlocks[first] ?? 0, from.firstBlocks[end] ?? 0];
+  const blocks = to.blockCount;
+  to.blockCount += endBlock - firstBlock;
+  if (!to.hashesLater) {
+    to.hashes = grown(to.hashes, to.blockCount * 32);
+    to.hashes.set(from.hashes.subarray(firstBlock * 32, endBlock * 32), blocks * 32);
+  }
+  let bytes = 0;
+  for (let nth = 0; nth < count; nth++) {
+    to.directoryOf[at + nth] = (from.directoryOf[first + nth] ?? 0) + folders - firstFolder;
+    to.firstBlocks[at + nth + 1] = (from.firstBlocks[first + nth + 1] ?? 0) + blocks - firstBlock;
+    bytes += from.sizes[first + nth] ?? 0;
+  }
+  to.totalBytes += bytes;
+  to.entryCount += count;
+}
+
+/** Puts texts with their offsets behind the first `at` of others; returns the array that has them all. */
+function copyRanges(
+  into: Uint8Array<ArrayBuffer>,
+  starts: Uint32Array,
+  at: number,
+  bytes: Uint8Array,
+  from: Uint32Array,
+  first: number,
+  end: number,
+): Uint8Array<ArrayBuffer> {
+  const start = starts[at] ?? 0;
+  const shift = start - (from[first] ?? 0);
+  for (let nth = 1; nth <= end - first; nth++) starts[at + nth] = (from[first + nth] ?? 0) + shift;
+  if (from[first] === from[end]) return into;
+  const all = grown(into, (from[end] ?? 0) + shift);
+  all.set(bytes.subarray(from[first], from[end]), start);
+  return all;
 }
 
 /** The arrays cut to their length. The builder is used up. */
@@ -133,32 +224,34 @@ function cut<A extends { readonly length: number; slice(start: number, end: numb
   return array.length === length ? array : array.slice(0, length);
 }
 
-function addEntry(
-  builder: IndexBuilder,
-  kind: EntryKind,
-  name: ByteString,
-  target: ByteString,
-  size: number,
-): void {
+/** Returns where the name begins. */
+function roomForName(builder: IndexBuilder, bytes: number): number {
+  const at = builder.entryCount;
+  roomForEntries(builder, at + 1);
+  const start = builder.nameStarts[at] ?? 0;
+  builder.names = grown(builder.names, start + bytes);
+  builder.nameStarts[at + 1] = start + bytes;
+  return start;
+}
+
+function roomForEntries(builder: IndexBuilder, count: number): void {
+  if (count <= builder.kinds.length) return;
+  const entries = Math.max(count, builder.kinds.length * 2);
+  builder.kinds = longer(builder.kinds, entries);
+  builder.sizes = longer(builder.sizes, entries);
+  builder.directoryOf = longer(builder.directoryOf, entries);
+  builder.nameStarts = longer(builder.nameStarts, entries + 1);
+  builder.targetStarts = longer(builder.targetStarts, entries + 1);
+  builder.firstBlocks = longer(builder.firstBlocks, entries + 1);
+}
+
+function addNamed(builder: IndexBuilder, kind: EntryKind, targetBytes: number, size: number): void {
   assert(builder.directoryCount > 0, "the root comes first");
   const at = builder.entryCount;
-  const nameEnd = (builder.nameStarts[at] ?? 0) + name.length;
-  const targetEnd = (builder.targetStarts[at] ?? 0) + target.length;
-  builder.kinds = grown(builder.kinds, at + 1, (length) => new Uint8Array(length));
-  builder.sizes = grown(builder.sizes, at + 1, (length) => new Float64Array(length));
-  builder.names = grown(builder.names, nameEnd, (length) => new Uint8Array(length));
-  builder.targets = grown(builder.targets, targetEnd, (length) => new Uint8Array(length));
-  builder.directoryOf = grown(builder.directoryOf, at + 1, (length) => new Uint32Array(length));
-  builder.nameStarts = grown(builder.nameStarts, at + 2, (length) => new Uint32Array(length));
-  builder.targetStarts = grown(builder.targetStarts, at + 2, (length) => new Uint32Array(length));
-  builder.firstBlocks = grown(builder.firstBlocks, at + 2, (length) => new Uint32Array(length));
-  put(builder.names, nameEnd - name.length, name);
-  put(builder.targets, targetEnd - target.length, target);
   builder.kinds[at] = kind;
   builder.sizes[at] = size;
   builder.directoryOf[at] = builder.directoryCount - 1;
-  builder.nameStarts[at + 1] = nameEnd;
-  builder.targetStarts[at + 1] = targetEnd;
+  builder.targetStarts[at + 1] = (builder.targetStarts[at] ?? 0) + targetBytes;
   builder.firstBlocks[at + 1] = builder.blockCount;
   builder.entryCount = at + 1;
 }
@@ -167,12 +260,15 @@ function put(into: Uint8Array, start: number, text: ByteString): void {
   for (let at = 0; at < text.length; at++) into[start + at] = text.charCodeAt(at);
 }
 
-type Grows = { readonly length: number; set(from: never, offset: number): void };
+type Numbers = Uint8Array<ArrayBuffer> | Uint32Array<ArrayBuffer> | Float64Array<ArrayBuffer>;
 
 /** The same array while it is long enough, else one of twice the length with the same beginning. */
-function grown<A extends Grows>(array: A, length: number, make: (length: number) => A): A {
-  if (length <= array.length) return array;
-  const longer = make(Math.max(length, array.length * 2));
-  longer.set(array as never, 0);
-  return longer;
+export function grown<A extends Numbers>(array: A, length: number): A {
+  return length <= array.length ? array : longer(array, Math.max(length, array.length * 2));
+}
+
+function longer<A extends Numbers>(array: A, length: number): A {
+  const made = new (array.constructor as new (length: number) => A)(length);
+  made.set(array);
+  return made;
 }

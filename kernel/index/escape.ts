@@ -7,7 +7,7 @@ import type { ByteString } from "../text.ts";
 const BACKSLASH = 0x5c;
 const LOWER_X = 0x78;
 
-function mustEscape(byte: number): boolean {
+export function mustEscape(byte: number): boolean {
   return byte <= 0x20 || byte >= 0x7f || byte === BACKSLASH;
 }
 
@@ -52,7 +52,8 @@ export function putEscaped(
   return end;
 }
 
-function digitOf(value: number): number {
+/** The lowercase hex digit of a value below 16. */
+export function digitOf(value: number): number {
   return value < 10 ? 0x30 + value : 0x57 + value;
 }
 

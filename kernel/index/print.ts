@@ -3,7 +3,7 @@ import { assert } from "../assert.ts";
 import type { ImageId } from "../ids.ts";
 import { utf8Encode } from "../text.ts";
 import { type IndexBody, blocksOf } from "./builder.ts";
-import { escapedLength, putEscaped } from "./escape.ts";
+import { digitOf, escapedLength, putEscaped } from "./escape.ts";
 import { type HashName, KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
 import { firstBlockOf, kindOf, sizeOf } from "./view.ts";
 
@@ -11,7 +11,8 @@ const HASH_BYTES = 32;
 const HASH_DIGITS = 2 * HASH_BYTES;
 const [SPACE, NEWLINE, SLASH, ZERO] = [0x20, 0x0a, 0x2f, 0x30];
 const [FILE, EXECUTABLE, LINK] = [0x66, 0x78, 0x73]; // f, x and s
-const DIGITS = Uint8Array.from("0123456789abcdef", (digit) => digit.charCodeAt(0));
+/** The two digits of each byte, the first in the lower half. */
+const DIGITS = Uint16Array.from({ length: 256 }, (_, byte) => digitOf(byte >> 4) | (digitOf(byte & 15) << 8));
 
 export function printHeader(hashName: HashName, blockBytes: number): string {
   return `DIRSIGNATURE.v1 ${hashName} block_size=${blockBytes}\n`;
@@ -56,6 +57,7 @@ function digitsOf(size: number): number {
 /** Returns where it ends. */
 function putBody(index: IndexBody, text: Uint8Array, start: number): number {
   const { directories, directoryStarts, directoryOf, names, nameStarts, targets, targetStarts } = index;
+  const words = new DataView(text.buffer, text.byteOffset, text.length);
   let end = start;
   for (let at = 0; at < index.entryCount; at++) {
     const kind = kindOf(index, at);
@@ -76,24 +78,24 @@ function putBody(index: IndexBody, text: Uint8Array, start: number): number {
     end =
       kind === KIND_LINK
         ? putEscaped(targets, targetStarts[at] ?? 0, targetStarts[at + 1] ?? 0, text, end)
-        : putSizeAndHashes(index, at, text, end);
+        : putSizeAndHashes(index, at, words, end);
     text[end++] = NEWLINE;
   }
   return end;
 }
 
-function putSizeAndHashes(index: IndexBody, at: number, text: Uint8Array, start: number): number {
+function putSizeAndHashes(index: IndexBody, at: number, text: DataView, start: number): number {
+  const { hashes } = index;
   const size = sizeOf(index, at);
-  const [first, last] = [firstBlockOf(index, at), firstBlockOf(index, at + 1)];
+  const first = firstBlockOf(index, at);
+  const last = firstBlockOf(index, at + 1);
   assert(last - first === blocksOf(size, index.blockBytes), "a file has the blocks of its size");
   let end = start + digitsOf(size);
   for (let digit = end - 1, rest = size; digit >= start; digit--, rest = Math.floor(rest / 10))
-    text[digit] = ZERO + (rest % 10);
-  for (let byte = first * HASH_BYTES; byte < last * HASH_BYTES; byte++) {
-    if (byte % HASH_BYTES === 0) text[end++] = SPACE;
-    const value = index.hashes[byte] ?? 0;
-    text[end++] = DIGITS[value >> 4] ?? 0;
-    text[end++] = DIGITS[value & 15] ?? 0;
+    text.setUint8(digit, ZERO + (rest % 10));
+  for (let byte = first * HASH_BYTES; byte < last * HASH_BYTES; byte += 2, end += 4) {
+    if (byte % HASH_BYTES === 0) text.setUint8(end++, SPACE);
+    text.setInt32(end, (DIGITS[hashes[byte] ?? 0] ?? 0) | ((DIGITS[hashes[byte + 1] ?? 0] ?? 0) << 16), true);
   }
   return end;
 }

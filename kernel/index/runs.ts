@@ -64,6 +64,12 @@ export function entryBefore(runs: readonly Run[], entry: number): number {
   return -1;
 }
 
+/** Index order of two entries. */
+export function compareEntries(a: IndexBody, entry: number, b: IndexBody, other: number): number {
+  const order = compareFolders(a, a.directoryOf[entry] ?? 0, b, b.directoryOf[other] ?? 0);
+  return order === 0 ? compareOwnNames(a, entry, b, other) : order;
+}
+
 function wordsOf(hashes: Uint8Array): Int32Array {
   const aligned = hashes.byteOffset % 4 === 0 ? hashes : hashes.slice();
   return new Int32Array(aligned.buffer, aligned.byteOffset, aligned.length >> 2);

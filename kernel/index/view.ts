@@ -16,10 +16,14 @@ export function kindOf(index: IndexBody, entry: number): EntryKind {
 export function pathOf(index: IndexBody, entry: number): ByteString {
   const own = index.directoryOf[entry];
   assert(own !== undefined, "an entry number is below entryCount");
-  const { directories, directoryStarts } = index;
-  const directory = byteString(directories.subarray(directoryStarts[own], directoryStarts[own + 1]));
+  const directory = directoryPathOf(index, own);
   if (kindOf(index, entry) !== KIND_DIRECTORY) return `${directory}/${ownNameOf(index, entry)}` as ByteString;
   return directory === "" ? ("/" as ByteString) : directory;
+}
+
+/** By its number among the directories; empty for the root. */
+export function directoryPathOf({ directories, directoryStarts }: IndexBody, own: number): ByteString {
+  return byteString(directories.subarray(directoryStarts[own], directoryStarts[own + 1]));
 }
 
 /** The last name of a file's or link's path. */
@@ -56,7 +60,7 @@ export function entryOf(index: IndexBody, entry: number): Entry {
 
 /** Files and links: with none of them, a tree is empty or has only empty directories. */
 export function fileCount(index: IndexBody): number {
-  return index.kinds.subarray(0, index.entryCount).filter((kind) => kind !== KIND_DIRECTORY).length;
+  return index.entryCount - (index.directoryStarts.length - 1);
 }
 
 /** First block of an entry; the end of its blocks is the first block of the next. */
@@ -96,23 +100,40 @@ export function hashOfBlock(index: IndexBody, block: number): BlockHash {
 
 /** The number of the file (not directory, not link) with this absolute path, or -1. */
 export function findFile(index: IndexBody, path: ByteString): number {
+  const entry = findLeaf(index, path);
+  return index.kinds[entry] === KIND_LINK ? -1 : entry;
+}
+
+/** The same of a file or a link. */
+export function findLeaf(index: IndexBody, path: string): number {
   const slash = path.lastIndexOf("/");
   const directory = slash < 0 ? -1 : findDirectory(index, path.slice(0, slash));
-  if (directory < 0) return -1;
-  const name = path.slice(slash + 1);
+  return directory < 0 ? -1 : findName(index, directory, path.slice(slash + 1));
+}
+
+/** The same by the number of a directory, and a name in it. */
+export function findName(index: IndexBody, directory: number, name: string): number {
   let low = 0;
-  let high = index.entryCount - 1;
+  let high = name === "" ? -1 : index.entryCount - 1;
   while (low <= high) {
     const middle = (low + high) >> 1;
-    const kind = kindOf(index, middle);
     // Of one directory's entries it is itself the first, and has no name here.
-    const own = kind === KIND_DIRECTORY ? "" : ownNameOf(index, middle);
-    const order = (index.directoryOf[middle] ?? 0) - directory;
-    if (order === 0 && own === name) return kind === KIND_LINK || kind === KIND_DIRECTORY ? -1 : middle;
-    if (order < 0 || (order === 0 && own < name)) low = middle + 1;
+    const order = (index.directoryOf[middle] ?? 0) - directory || compareName(index, middle, name);
+    if (order === 0) return middle;
+    if (order < 0) low = middle + 1;
     else high = middle - 1;
   }
   return -1;
+}
+
+function compareName({ names, nameStarts }: IndexBody, entry: number, name: string): number {
+  const start = nameStarts[entry] ?? 0;
+  const length = (nameStarts[entry + 1] ?? 0) - start;
+  for (let at = 0; at < length && at < name.length; at++) {
+    const difference = (names[start + at] ?? 0) - name.charCodeAt(at);
+    if (difference !== 0) return difference;
+  }
+  return length - name.length;
 }
 
 /** The number among the directories of the one with this path, without a final slash; or -1. */

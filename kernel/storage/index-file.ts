@@ -4,6 +4,7 @@ import { escapeBytes } from "../index/escape.ts";
 import { INDEX_BYTES_MAX } from "../index/limits.ts";
 import type { HashName, PackedIndex } from "../index/packed.ts";
 import { type IndexRefusal, parseIndex } from "../index/parse.ts";
+import { parseAlike, type Verified } from "../index/parse-alike.ts";
 import { printUnsealed, seal } from "../index/print.ts";
 import { fileWithoutText } from "../index/text-names.ts";
 import type { IndexBody } from "../index/builder.ts";
@@ -11,7 +12,7 @@ import { accepted, type Result } from "../result.ts";
 import { byteString, compareText, toHex } from "../text.ts";
 import { readOwn, replaceFile, setAside } from "./own-file.ts";
 import type { Handle, RootName, StorageProgram } from "./call.ts";
-import { digest, list, root, unless, unlink, usingMadePath, usingPath } from "./calls.ts";
+import { digest, list, orElse, root, unless, unlink, usingMadePath, usingPath } from "./calls.ts";
 import { keepParsed, takeParsed } from "./parsed-indexes.ts";
 import { INDEX_FOLDERS, INDEX_SUFFIX, indexFile, indexFolder, indexFolders } from "./names.ts";
 import { refuse } from "./refusal.ts";
@@ -21,21 +22,26 @@ const LF = 0x0a;
 const HEADER_BYTES_MAX = 4096;
 const FOOTER_BYTES = 65;
 
-/** The parser takes its digest at once, so the only one that it can ask for is made before. */
-export function* parseText(
+/** @param before  an index that it is mostly like: only the difference is parsed */
+function* parseText(
   text: Uint8Array,
   image: ImageId,
+  before: Verified | null = null,
 ): StorageProgram<Result<PackedIndex, IndexRefusal>> {
   const found = bodyOf(text);
-  // The parser refuses a text without a body before it asks for a digest.
+  // The parser takes its digest at once, and refuses a text without a body before it asks for one.
   const made = found === null ? NO_DIGEST : yield* digest(found.hashName, found.body);
   // The rest of the text beside the body, which has this id or not.
   const around = byteString(text.subarray(0, found?.start ?? 0)) + byteString(text.subarray(-FOOTER_BYTES));
+  const alike = before === null ? null : parseAlike(text, { image }, () => made, before);
+  if (before !== null && alike !== null) {
+    const since = { image: before.index.image, runs: alike.runs };
+    return accepted(keepParsed({ index: alike.index, around, since }));
+  }
   const known = toHex(made) === image ? takeParsed(image, around) : null;
   if (known !== null) return accepted(known);
   const parsed = parseIndex(text, { image }, () => made);
-  if (parsed.ok) keepParsed(parsed.value, around);
-  return parsed;
+  return parsed.ok ? accepted(keepParsed({ index: parsed.value, around })) : parsed;
 }
 
 const NO_DIGEST = new Uint8Array(0); // equal to no id
@@ -60,8 +66,13 @@ export function* checkIndex(text: Uint8Array): StorageProgram<PackedIndex> {
 }
 
 /** U4. */
-export function* storeIndex(db: RootName, image: ImageId, text: Uint8Array): StorageProgram<PackedIndex> {
-  const parsed = yield* parseText(text, image);
+export function* storeIndex(
+  db: RootName,
+  image: ImageId,
+  text: Uint8Array,
+  like?: ImageId,
+): StorageProgram<PackedIndex> {
+  const parsed = yield* parseText(text, image, yield* readLike(db, like));
   if (!parsed.ok) return refuse("index_invalid", `${parsed.code} ${parsed.detail}`);
   yield* usingMadePath(yield* root(db), indexFolders(image), (dir) =>
     replaceFile(dir, indexFile(image), text, TAG),
@@ -113,7 +124,22 @@ export function* dropIndex(db: RootName, image: ImageId): StorageProgram<void> {
   );
 }
 
-type Verified = { readonly text: Uint8Array; readonly index: PackedIndex };
+/** An index that saves work if it is there and sound. Its own requests deal with one that is not. */
+function* readLike(db: RootName, image: ImageId | undefined): StorageProgram<Verified | null> {
+  const text = image === undefined ? null : yield* readUnverified(db, image);
+  if (image === undefined || text === null) return null;
+  const parsed = yield* parseText(text, image);
+  return parsed.ok ? { text, index: parsed.value } : null;
+}
+
+/** Whatever the file has; null where it cannot be read. */
+export function* readUnverified(db: RootName, image: ImageId): StorageProgram<Uint8Array | null> {
+  const own = yield* orElse(
+    null,
+    usingPath(yield* root(db), indexFolders(image), (dir) => readOwn(dir, indexFile(image), INDEX_BYTES_MAX)),
+  );
+  return own?.kind === "bytes" ? own.bytes : null;
+}
 
 function* readVerified(db: RootName, image: ImageId): StorageProgram<Verified> {
   const read = yield* unless(

@@ -215,7 +215,7 @@ export const OUT_OF_REACH: readonly OutOfReach[] = [
   },
   {
     file: "kernel/storage/parsed-indexes.ts",
-    names: ["parsedOf", "borrow", "giveBack"],
+    names: ["shareBy", "borrow", "giveBack"],
     reason: "threads of the server program share parsed indexes with it; a simulated disk has no threads",
     test: "test/storage/parsed-again.test.ts",
   },

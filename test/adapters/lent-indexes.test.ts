@@ -34,11 +34,20 @@ test("an index is lent to the requests that read all of it", () => {
     again: false,
     wall: 0 as UnixMs,
   };
-  expect(indexes.forRequest(commit)).toBeNull();
+  expect(indexes.forRequest(commit)).toEqual([]);
   indexes.keep({ index, around: "header" });
-  expect(indexes.forRequest(commit)?.index).toBe(index);
-  expect(indexes.forRequest({ ...commit, image: "2".repeat(64) as ImageId })).toBeNull();
-  expect(indexes.forRequest({ kind: "drop_index", image: IMAGE })).toBeNull();
+  expect(indexes.forRequest(commit)[0]?.index).toBe(index);
+  expect(indexes.forRequest({ ...commit, image: "2".repeat(64) as ImageId })).toEqual([]);
+  const sources = [{ path: place.path, image: IMAGE }];
+  const next = {
+    kind: "prepare_stage",
+    place,
+    image: "2".repeat(64) as ImageId,
+    stage: "2",
+    afresh: false,
+  } as const;
+  expect(indexes.forRequest({ ...next, sources })).toEqual([{ index, around: "header" }]);
+  expect(indexes.forRequest({ kind: "drop_index", image: IMAGE })).toEqual([]);
 });
 
 function indexOf(names: readonly string[]): PackedIndex {

@@ -46,7 +46,8 @@ test("an index of another thread is used for its own text alone, and until it is
   borrow(lent);
   expect(takeParsed(index.image, lent.around)).toBe(index);
   expect(takeParsed(index.image, "another header")).toBeNull();
-  giveBack({ ...lent, index: { ...index } }); // of another program
+  borrow(lent); // by another program
+  giveBack(lent);
   expect(takeParsed(index.image, lent.around)).toBe(index);
   giveBack(lent);
   expect(takeParsed(index.image, lent.around)).toBeNull();

@@ -3,13 +3,17 @@
  * are reached that no changed text would have a right digest for.
  */
 import { readdirSync, readFileSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
 import { parseIndex } from "../../../kernel/index/parse.ts";
+import { parseAlike, type Verified } from "../../../kernel/index/parse-alike.ts";
+import { equalRuns } from "../../../kernel/index/runs.ts";
+import { applyDifference, differenceOf, sumsOfSections } from "../../../kernel/index/sections.ts";
 import { printHeader } from "../../../kernel/index/print.ts";
 import { printIndex } from "../../print-index.ts";
 import { findFile, kindOf, pathOf, placeOfBlock } from "../../../kernel/index/view.ts";
 import type { Target } from "./engine.ts";
 import { hold, known, roughly, vectors } from "./laws.ts";
-import { joined, type Mutate } from "./mutate-bytes.ts";
+import { joined, type Mutate, mutateBytes } from "./mutate-bytes.ts";
 import { mutateLines } from "./mutate-lines.ts";
 
 const CODES = new Set([
@@ -94,10 +98,32 @@ function inOrder(body: Uint8Array): Uint8Array {
   return Buffer.from(sorted.slice(0, -1).join("\n"), "latin1");
 }
 
+const ANY = { image: null, anyBlockBytes: true };
+
+function digestIn(text: Uint8Array): Uint8Array {
+  const footer = Buffer.from(text.subarray(-FOOTER_BYTES, -1)).toString("latin1");
+  return Uint8Array.from(Buffer.from(/^[0-9a-f]{64}$/.test(footer) ? footer : "", "hex"));
+}
+
+let older: readonly Verified[] | null = null;
+
+/** The three longest seeds that are indexes: inputs descend from them. */
+function olderOnes(): readonly Verified[] {
+  older ??= index
+    .seeds()
+    .flatMap((text) => {
+      const parsed = parseIndex(text, ANY, () => digestIn(text));
+      return parsed.ok ? [{ text, index: parsed.value }] : [];
+    })
+    .toSorted((a, b) => b.index.entryCount - a.index.entryCount)
+    .slice(0, 3);
+  return older;
+}
+
 export const index: Target = {
   name: "index",
   about:
-    "parseIndex: an index or a code; printed again it is the same text, and every entry is found by its path",
+    "parseIndex: an index or a code; printed again it is the same text, and every entry is found by its path; parseAlike agrees",
   files: ["kernel/index/"],
   msPerMiB: 50,
   seeds() {
@@ -110,9 +136,17 @@ export const index: Target = {
   },
   mutate,
   run(input) {
-    const footer = Buffer.from(input.subarray(-FOOTER_BYTES, -1)).toString("latin1");
-    const digest = Uint8Array.from(Buffer.from(/^[0-9a-f]{64}$/.test(footer) ? footer : "", "hex"));
-    const parsed = parseIndex(input, { image: null, anyBlockBytes: true }, () => digest);
+    const digest = digestIn(input);
+    const parsed = parseIndex(input, ANY, () => digest);
+    for (const before of olderOnes()) {
+      const alike = parseAlike(input, ANY, () => digest, before);
+      if (alike === null) continue;
+      hold(parsed.ok && isDeepStrictEqual(alike.index, parsed.value), "both parsers find the same index");
+      hold(
+        isDeepStrictEqual(alike.runs, equalRuns(before.index, alike.index)),
+        "the runs are all equal entries",
+      );
+    }
     if (!parsed.ok) return known(parsed.code, CODES);
     const found = parsed.value;
     const printed = printIndex(found, () => digest).text;
@@ -129,5 +163,29 @@ export const index: Target = {
     }
     if (found.blockCount > 0) placeOfBlock(found, found.blockCount - 1);
     return `ok ${roughly(found.entryCount)} ${roughly(found.blockCount)} ${new Set(found.kinds).size}`;
+  },
+};
+
+const BEFORE = Buffer.from(Array.from({ length: 40 }, (_, at) => `  f${at * 7919} f 1 ${HASH}\n`).join(""));
+const AFTER = joined(BEFORE.subarray(0, 1_000), Buffer.from("/new\n"), BEFORE.subarray(1_200));
+
+/** One input is tried as all three: a difference, sums, and a text. */
+export const difference: Target = {
+  name: "difference",
+  about:
+    "the difference of two indexes: a bounded text or none; any sums are answered; any text arrives as it is",
+  files: ["kernel/index/sections.ts"],
+  msPerMiB: 200,
+  seeds: () => [AFTER, sumsOfSections(BEFORE), differenceOf(AFTER, sumsOfSections(BEFORE)) ?? AFTER],
+  mutate: mutateBytes,
+  run(input) {
+    const made = applyDifference(BEFORE, input);
+    hold((made?.length ?? 0) <= BEFORE.length + input.length, "a text is no longer than its two parts");
+    const answer = differenceOf(AFTER, input);
+    hold((answer?.length ?? 0) < AFTER.length, "a difference is shorter than its text");
+    const sent = differenceOf(input, sumsOfSections(BEFORE));
+    const arrived = sent === null ? input : applyDifference(BEFORE, sent);
+    hold(arrived !== null && Buffer.compare(arrived, input) === 0, "a text arrives as it is");
+    return `ok ${[made, answer, sent].map((each) => (each === null ? "none" : roughly(each.length))).join(" ")}`;
   },
 };

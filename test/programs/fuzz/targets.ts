@@ -12,6 +12,7 @@ const TARGETS: Readonly<Record<string, () => Promise<Target>>> = {
   gossip: async () => (await import("./target-messages.ts")).gossip,
   state: async () => (await import("./target-state.ts")).state,
   index: async () => (await import("./target-index.ts")).index,
+  difference: async () => (await import("./target-index.ts")).difference,
   yaml: async () => (await import("./target-operator.ts")).yaml,
   keys: async () => (await import("./target-operator.ts")).keys,
 };

@@ -1,0 +1,108 @@
+/**
+ * Parses an index that is mostly like another one, whose text and parsed form are there. Equal lines are found by their bytes, and
+ * their entries are copied in runs; only other lines are read.
+ *
+ * It accepts what the strict parser accepts, and no more. That parser reads each line that is not copied and the first line of each
+ * run, so it checks order and doubled names wherever two parts meet. Inside a run the older index has passed these checks. What concerns
+ * lines far apart is checked at the end: a name that is both a file and a directory, and the bounds of the whole.
+ */
+import type { ByteString } from "../text.ts";
+import { build, copyEntries, type IndexBody, type IndexBuilder } from "./builder.ts";
+import { ENTRIES_MAX, FILE_BYTES_MAX } from "./limits.ts";
+import { KIND_DIRECTORY, type PackedIndex } from "./packed.ts";
+import { type Cursor, type DigestBytes, openIndex, parseLine, parseRoot, type Wanted } from "./parse.ts";
+import { compareEntries, type Run } from "./runs.ts";
+import { directoryPathOf, findDirectory, findLeaf, pathOf } from "./view.ts";
+
+/** A text whose digest is the id of the index. */
+export type Verified = { readonly text: Uint8Array; readonly index: PackedIndex };
+
+/** `runs`: as `equalRuns` finds them. */
+export type Alike = { readonly index: PackedIndex; readonly runs: readonly Run[] };
+
+const LF = 0x0a;
+const FOOTER_BYTES = 65;
+/** With more new names than these and a quarter of the older index, the strict parser is as fast. */
+const NEW_NAMES_FEW = 64;
+
+/** Null where the text is wrong, and where the two have little in common: then the strict parser has the answer. */
+export function parseAlike(
+  text: Uint8Array,
+  want: Wanted,
+  digest: DigestBytes,
+  before: Verified,
+): Alike | null {
+  const opened = openIndex(text, want, digest);
+  if (!opened.ok) return null;
+  const { body, builder, image } = opened.value;
+  if (builder.hashName !== before.index.hashName || builder.blockBytes !== before.index.blockBytes)
+    return null;
+  const parsed = parseLines(body, builder, before);
+  if (parsed === null || builder.entryCount > ENTRIES_MAX || builder.totalBytes > FILE_BYTES_MAX) return null;
+  const index = { ...build(builder), image, textBytes: text.length };
+  return parsed.added.some((entry) => isInConflict(index, entry)) ? null : { index, runs: parsed.runs };
+}
+
+/** `added`: entries whose paths the older index lacks. */
+type Lines = { readonly runs: readonly Run[]; readonly added: readonly number[] };
+
+function parseLines(body: Uint8Array, builder: IndexBuilder, { text, index: old }: Verified): Lines | null {
+  const root = parseRoot(body, builder);
+  if (!root.ok) return null;
+  const oldBody = text.subarray(text.indexOf(LF) + 1, -FOOTER_BYTES);
+  const [ownView, oldView] = [viewOf(body), viewOf(oldBody)];
+  const runs: Run[] = [];
+  const added: number[] = [];
+  let cursor = root.value;
+  let [other, entry] = [0, 0]; // a line of the older text, and its entry
+  for (let at = 0; at < body.length; ) {
+    const end = body.indexOf(LF, at);
+    if (end < 0 || (at > 0 && parseLine(body, at, end, cursor, builder) !== null)) return null;
+    const own = builder.entryCount - 1;
+    let order = 1;
+    for (; entry < old.entryCount && (order = compareEntries(old, entry, builder, own)) < 0; entry++)
+      other = oldBody.indexOf(LF, other) + 1;
+    if (order !== 0 && added.push(own) > NEW_NAMES_FEW + old.entryCount / 4) return null;
+    const equalEnd = order === 0 ? at + equalBytesAt(ownView, at, oldView, other) : at;
+    let [count, next] = [0, at];
+    for (let last = end; last >= 0 && last < equalEnd; last = body.indexOf(LF, next)) {
+      count += 1;
+      next = last + 1;
+    }
+    if (count > 0) {
+      runs.push({ before: entry, after: own, count });
+      const folders = builder.directoryCount;
+      copyEntries(builder, old, entry + 1, entry + count);
+      if (builder.directoryCount > folders) cursor = cursorAtEnd(builder);
+      entry += count;
+      other += next - at;
+    }
+    at = count > 0 ? next : end + 1;
+  }
+  return { runs, added };
+}
+
+function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {
+  return new DataView(buffer, byteOffset, length);
+}
+
+/** How many bytes are equal from these places on. */
+function equalBytesAt(a: DataView, at: number, b: DataView, other: number): number {
+  const most = Math.min(a.byteLength - at, b.byteLength - other);
+  let count = 0;
+  while (count + 4 <= most && a.getInt32(at + count, true) === b.getInt32(other + count, true)) count += 4;
+  while (count < most && a.getUint8(at + count) === b.getUint8(other + count)) count += 1;
+  return count;
+}
+
+/** After directories were copied. No directory has the number -1: what a new one meets there is found at the end. */
+function cursorAtEnd(builder: IndexBuilder): Cursor {
+  const path = directoryPathOf(builder, builder.directoryCount - 1);
+  const directory = path.split("/").slice(1) as ByteString[];
+  return { directory, prefixBytes: path.length + 1, numbers: [0, ...directory.map(() => -1)] };
+}
+
+function isInConflict(index: IndexBody, entry: number): boolean {
+  const path = pathOf(index, entry);
+  return (index.kinds[entry] === KIND_DIRECTORY ? findLeaf(index, path) : findDirectory(index, path)) >= 0;
+}

@@ -1,0 +1,104 @@
+/** An index that is parsed by its difference is what the strict parser makes of it, and is refused where that refuses it. */
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { parseIndex } from "../../../kernel/index/parse.ts";
+import { parseAlike, type Verified } from "../../../kernel/index/parse-alike.ts";
+import { equalRuns } from "../../../kernel/index/runs.ts";
+import { bytesOf, type ByteString } from "../../../kernel/text.ts";
+import { printIndex } from "../../print-index.ts";
+import { anyTree, indexOf } from "../trees.ts";
+
+/** All texts have this id: a body is judged by its lines alone. */
+const digest = (): Uint8Array => new Uint8Array(32);
+const HASH = "ab".repeat(32);
+
+function textOf(lines: readonly string[], blockBytes = 32_768): Uint8Array {
+  const header = `DIRSIGNATURE.v1 blake2b/256 block_size=${blockBytes}`;
+  return bytesOf([header, ...lines, "0".repeat(64), ""].join("\n") as ByteString);
+}
+const ANY = { image: null, anyBlockBytes: true };
+
+function verified(text: Uint8Array): Verified {
+  const parsed = parseIndex(text, ANY, digest);
+  if (!parsed.ok) throw new Error(parsed.code);
+  return { text, index: parsed.value };
+}
+
+/** Returns what the strict parser says. */
+function expectAgreement(old: readonly string[], lines: readonly string[], blockBytes?: number): string {
+  const [before, text] = [verified(textOf(old, blockBytes)), textOf(lines, blockBytes)];
+  const strict = parseIndex(text, ANY, digest);
+  const expected = strict.ok ? { index: strict.value, runs: equalRuns(before.index, strict.value) } : null;
+  expect(parseAlike(text, ANY, digest, before)).toEqual(expected);
+  return strict.ok ? "fine" : strict.code;
+}
+
+const anyLines = anyTree.map((tree) =>
+  Buffer.from(printIndex(indexOf(tree), digest).text)
+    .toString("latin1")
+    .split("\n")
+    .slice(1, -2),
+);
+const FOLDERS = ["/a", "/b", "/d2", "/d2/a", "/d2/e", "/d2/e/b", "/z", "/", ""];
+const FILES = ["  a f 0", "  d2 s x", "  e f 0", "  z f 0", `  b f 1 ${HASH}`, "  b f 1", "  .. f 0"];
+const anyLine = fc.constantFrom(...FOLDERS, ...FILES);
+/** Takes lines out at a place, and puts one in. */
+const anySplice = fc.tuple(fc.nat(12), fc.nat(2), fc.array(anyLine, { maxLength: 1 }));
+
+test("any change of lines gives the same index and runs, or a refusal of both", () => {
+  const seen = new Set<string>();
+  fc.assert(
+    fc.property(anyLines, fc.array(anySplice, { maxLength: 3 }), (old, splices) => {
+      const lines = [...old];
+      for (const [at, count, added] of splices) lines.splice(1 + (at % lines.length), count, ...added);
+      seen.add(expectAgreement(old, lines));
+    }),
+    { numRuns: 600, seed: 51 },
+  );
+  for (const code of ["fine", "index_order", "index_duplicate", "index_conflict"])
+    expect(seen).toContain(code);
+});
+
+test("two indexes that have little in common agree too", () => {
+  fc.assert(
+    fc.property(anyLines, anyLines, (old, lines) => void expectAgreement(old, lines)),
+    { numRuns: 100, seed: 51 },
+  );
+});
+
+test.each([
+  ["a new file with the name of a copied directory", "/|/a|/b|/c", "/|  c f 0|/a|/b|/c", "index_conflict"],
+  [
+    "a new directory with the name of a copied link",
+    "/|/a|  x s y|/a/b",
+    "/|/a|  x s y|/a/b|/a/x",
+    "index_conflict",
+  ],
+  ["a file that has become a directory", "/|/a|  x f 0|/b", "/|/a|/a/x|/b", "fine"],
+  [
+    "copied files behind their removed directory",
+    "/|/a|  y f 0|/b|  x f 0",
+    "/|/a|  y f 0|  x f 0",
+    "index_order",
+  ],
+  ["a copied directory without its parent", "/|/a|/a/b|/a/c", "/|/a/b|/a/c", "index_order"],
+  ["a run that comes twice", "/|  a f 0|  b f 0", "/|  a f 0|  b f 0|  a f 0|  b f 0", "index_order"],
+  ["a last line of a run that comes twice", "/|/a|  a f 0", "/|/a|  a f 0|  a f 0", "index_duplicate"],
+])("%s", (_, old, lines, code) => {
+  expect(expectAgreement(old.split("|"), lines.split("|"))).toBe(code);
+});
+
+test("bounds hold for copied and new lines together", () => {
+  const large = (name: string): string => `  ${name} f ${2 ** 52} ${HASH}`;
+  const old = ["/", "  b f 0", large("c")];
+  expect(expectAgreement(old, ["/", large("a"), ...old.slice(1)], 2 ** 52)).toBe("image_too_large");
+  const deep = ["/", ...Array.from({ length: 12 }, (_, at) => `/${"d".repeat(250)}`.repeat(at + 1))];
+  expect(expectAgreement(deep, [...deep, `  ${"f".repeat(59)} f 0`])).toBe("fine");
+  expect(expectAgreement(deep, [...deep, `  ${"f".repeat(60)} f 0`])).toBe("index_name_too_long");
+});
+
+test("a text with another id, or other blocks, is left to the strict parser", () => {
+  const before = verified(textOf(["/"]));
+  expect(parseAlike(before.text, ANY, () => new Uint8Array(32).fill(1), before)).toBeNull();
+  expect(parseAlike(textOf(["/"], 4_096), ANY, digest, before)).toBeNull();
+});
