@@ -42,6 +42,17 @@ export function foldersOf(index: PackedIndex): Folder {
   return top;
 }
 
+/** The entry behind the last one that is below a folder. */
+export function endBelow(folder: Folder): number {
+  const last = folder.folders.at(-1);
+  return last === undefined ? folder.end : endBelow(last);
+}
+
+/** Whether an entry of a stage was moved from a spare. A folder is the entry before its first file. */
+export function isSettled(settled: Uint8Array | null, entry: number): boolean {
+  return settled?.[entry] === 1;
+}
+
 /** Own name of a file or link. */
 export function entryName(index: PackedIndex, entry: number): FileName {
   return checked(ownNameOf(index, entry));

@@ -3,11 +3,11 @@
  * folder opened once, and such files are linked; what is left is looked at one by one (`reuse.ts`).
  */
 import type { PackedIndex } from "../index/packed.ts";
-import { compareOwnNames, kindOf, sameContent, sizeOf } from "../index/view.ts";
+import { compareOwnNames, kindOf, sameContent } from "../index/view.ts";
 import { openMade } from "./block.ts";
 import type { FileName, Handle, StorageProgram } from "./call.ts";
 import { apart, checkpoint, openFile, orElse, using, usingPath } from "./calls.ts";
-import { type Folder, entryName, foldersOf } from "./layout.ts";
+import { type Folder, entryName, foldersOf, isSettled } from "./layout.ts";
 import { isLinkable, linkAt } from "./link-file.ts";
 import { isWhole, type Prepared, setAbsent, setLinked } from "./prepared.ts";
 
@@ -39,11 +39,12 @@ function* linkFolder(
     yield* orElse(undefined, linkOne(from, to, trees, entry));
   }
   yield* checkpoint();
+  const settled = trees.prepared.inherited?.settled ?? null;
   const folders = new Map(theirs.folders.map((each) => [each.name, each]));
   for (const inner of own.folders) {
     const { name } = inner;
     const other = folders.get(name);
-    if (name === null || other === undefined) continue;
+    if (name === null || other === undefined || isSettled(settled, inner.first - 1)) continue;
     const both = usingPath(from, [name], (source) =>
       using(openMade(to, name), (made) => apart(linkFolder(source, made, trees, other, inner))),
     );
@@ -56,11 +57,12 @@ function alikeIn({ index, source, prepared }: Trees, theirs: Folder, own: Folder
   const alike: number[] = [];
   let other = theirs.first;
   for (let at = own.first; at < own.end; at++) {
+    if (isWhole(index, prepared.stored, at)) continue; // so is one without blocks
     let order = -1;
     while (other < theirs.end && (order = compareOwnNames(source, other, index, at)) < 0) other++;
     if (other === theirs.end) break;
-    if (order !== 0 || sizeOf(index, at) === 0 || kindOf(source, other) !== kindOf(index, at)) continue;
-    if (sameContent(index, at, source, other) && !isWhole(index, prepared.stored, at)) alike.push(at);
+    if (order !== 0 || kindOf(source, other) !== kindOf(index, at)) continue;
+    if (sameContent(index, at, source, other)) alike.push(at);
   }
   return alike;
 }

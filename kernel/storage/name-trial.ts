@@ -42,6 +42,7 @@ type Group = { readonly prefix: ByteString; readonly names: readonly FileName[] 
  * Refuses: `index_conflict`, `index_name_too_long`. Fails with `name_too_long` when the image's own name is.
  *
  * @param base  where the stage is going to be
+ * @param ages  of its entries: a folder that the present version has just so needs no trial
  */
 export function* tryNames(
   base: Handle,
@@ -49,9 +50,10 @@ export function* tryNames(
   stage: string,
   index: PackedIndex,
   top: Folder,
+  ages: Uint8Array | null,
 ): StorageProgram<void> {
   const around = foreignName(nameOf(path), stage); // the longest of those that are made of it
-  const { long, alike } = doubtsOf(index, top);
+  const { long, alike } = doubtsOf(index, top, ages);
   if (around.length > SHORT_NAME_BYTES && !(yield* isTaken(base, around)))
     throw new FsFailure("name_too_long", "stat_name", `no name of ${around.length} bytes, as ${around}`);
   if (long !== null && !(yield* isTaken(base, long.name)))
@@ -121,9 +123,10 @@ type Doubts = {
   readonly alike: Map<string, Group>;
 };
 
-function doubtsOf(index: PackedIndex, top: Folder): Doubts {
+function doubtsOf(index: PackedIndex, top: Folder, ages: Uint8Array | null): Doubts {
   const doubts: Doubts = { long: null, alike: new Map() };
   function look(folder: Folder): void {
+    if ((ages?.[folder.first - 1] ?? 0) > 0) return;
     const names = isPlain(index, folder) ? [] : namesIn(index, folder);
     for (const name of names)
       if (name.length > (doubts.long?.name.length ?? SHORT_NAME_BYTES))

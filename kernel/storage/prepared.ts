@@ -1,5 +1,6 @@
 /** Which blocks of a stage are there, one bit a block, and where they came from. */
 import type { PackedIndex } from "../index/packed.ts";
+import type { Inherited } from "./descent.ts";
 import type { Movable } from "./request.ts";
 import { firstBlockOf, sizeOf } from "../index/view.ts";
 
@@ -12,6 +13,7 @@ export type Prepared = {
   reusedBlocks: number;
   reusedBytes: number;
   replacedBytes?: number;
+  inherited?: Inherited;
 };
 
 export function isStored(stored: Uint8Array, block: number): boolean {

@@ -12,6 +12,7 @@ import type { CanaryPlan } from "../canary-plan.ts";
 import type { HookMark, MarkAt } from "../wire/hook-file.ts";
 import type { SignedState } from "../wire/signed-state.ts";
 import type { FsCode, RootName } from "./call.ts";
+import type { Descent, Heritage, Inherited, Present, Spare } from "./descent.ts";
 import type { Known, Shelf } from "./known-digests.ts";
 
 /** Where an image lives: its base directory below the configured one, and its own name. */
@@ -78,6 +79,8 @@ export type DiskRequest =
       readonly kept?: string;
       /** That version is large: its files are not read before. */
       readonly isKeptTrusted?: true;
+      /** Of a large image: the version that it replaces, and a tree whose unchanged parts are moved into a new stage. */
+      readonly heritage?: Heritage;
       /** Files that lack so many bytes are named if an older version is here: `find_moved` may help. */
       readonly movedBytesMin?: number;
       /** No more is copied from the sources: the disk has no room for it. */
@@ -154,6 +157,7 @@ export type DiskRequest =
       readonly stage: string;
       readonly wall: UnixMs;
       readonly comeback?: Comeback;
+      readonly inherited?: Inherited;
     }
   /** U8 to U14: completes, verifies, syncs, publishes, and turns the promise into the state. */
   | {
@@ -167,6 +171,8 @@ export type DiskRequest =
       /** What the clock shows: files are not dated far ahead of it. */
       readonly wall: UnixMs;
       readonly comeback?: Comeback;
+      /** Of a large image: what its preparation has answered, or empty lists. The answer then has a descent. */
+      readonly inherited?: Inherited;
       /** After `ready_stage`, and nothing has been written since. */
       readonly isReady?: true;
       /** Written before the image can be seen. */
@@ -198,6 +204,8 @@ export type DiskRequest =
   | { readonly kind: "forget_version"; readonly place: Place; readonly stage: string }
   /** U15: deletes the tree that a commit displaced, with its record where it was kept. */
   | { readonly kind: "delete_old"; readonly place: Place; readonly stage: string }
+  /** U15 of a large image: deletes what that tree does not share with the present version, with its record where it was kept. */
+  | { readonly kind: "trim_spare"; readonly place: Place; readonly spare: Spare; readonly present: Present }
   /** RM1 to RM4: an image that is not kept any more. `stage` names its tree until `delete_old`. */
   | { readonly kind: "remove"; readonly place: Place; readonly floor: Floor; readonly stage: string }
   /** Drops the promise, then the stage, unless that is a kept version. */
@@ -308,7 +316,9 @@ export type DiskValue =
    * `isThere`: an earlier try has given the image its name already. Else `at` says when the tree was complete, in milliseconds as the
    * file system counts them.
    */
-  | { readonly kind: "ready"; readonly isThere: boolean; readonly at?: number }
+  | { readonly kind: "ready"; readonly isThere: boolean; readonly at?: number; readonly descent?: Descent }
+  | { readonly kind: "committed"; readonly descent: Descent }
+  | { readonly kind: "trimmed"; readonly stamps: Float64Array }
   | ({ readonly kind: "written" } & Written)
   | { readonly kind: "marks"; readonly marks: readonly MarkAt[] }
   | { readonly kind: "index"; readonly index: PackedIndex }
@@ -334,6 +344,8 @@ export type DiskValue =
       readonly reusedBytes: number;
       /** Size of the image that is at the path, if it is among the sources. */
       readonly replacedBytes?: number;
+      /** For the commit of a new stage with a `heritage`. */
+      readonly inherited?: Inherited;
     };
 
 /** The first of each: files of the image that are not as its index says, and names that it does not have. */

@@ -7,7 +7,7 @@
  * A source that is not exactly what its index says is left alone, and the file is fetched.
  */
 import { type ImageId, type VPath, nameOf } from "../ids.ts";
-import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../index/packed.ts";
+import type { PackedIndex } from "../index/packed.ts";
 import {
   findFile,
   firstBlockOf,
@@ -112,6 +112,12 @@ function firstHash(index: PackedIndex, entry: number): ByteString {
   return byteString(hashesOf(index, entry).subarray(0, 32));
 }
 
+/** Three bytes of it, as a number: that rules out nearly all files of a source without a text for each. */
+function hashBeginning({ hashes, firstBlocks }: PackedIndex, entry: number): number {
+  const at = (firstBlocks[entry] ?? 0) * 32;
+  return (hashes[at] ?? 0) | ((hashes[at + 1] ?? 0) << 8) | ((hashes[at + 2] ?? 0) << 16);
+}
+
 /** Where the sources have the wanted contents, whatever the names; best source first. */
 function filesByContent(
   index: PackedIndex,
@@ -120,12 +126,10 @@ function filesByContent(
 ): ReadonlyMap<string, readonly Candidate[]> {
   const entries = new Map(wanted.map((entry) => [contentKey(index, entry), entry]));
   const found = new Map<string, Candidate[]>();
-  const sizes = new Set(wanted.map((entry) => sizeOf(index, entry)));
-  for (const source of sources) {
+  const beginnings = new Set(wanted.map((entry) => hashBeginning(index, entry)));
+  for (const source of wanted.length === 0 ? [] : sources) {
     for (let at = 0; at < source.index.entryCount; at++) {
-      if (!sizes.has(sizeOf(source.index, at))) continue;
-      const kind = kindOf(source.index, at);
-      if (kind === KIND_DIRECTORY || kind === KIND_LINK) continue;
+      if (sizeOf(source.index, at) === 0 || !beginnings.has(hashBeginning(source.index, at))) continue;
       const key = contentKey(source.index, at);
       const entry = entries.get(key);
       if (entry === undefined || !sameContent(index, entry, source.index, at)) continue;

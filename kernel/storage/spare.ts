@@ -1,0 +1,180 @@
+/**
+ * A replaced tree whose readers have had their time is the spare of its path, and the next version is made of it.
+ *
+ *   trim   U15: all goes that the present version does not have. What stays takes no room but for its folders
+ *   take   U5: a folder in which nothing has changed moves into the stage by one rename. Any other folder is made anew, so that no
+ *          folder ever shows two versions, and its unchanged files move one by one
+ *
+ * Only the very files of the present version are moved, and only out of folders in which no other program has changed a name
+ * (`descent.ts`). They are not read. What cannot be moved is linked or fetched as in any other stage. The present version is never
+ * touched, so after a power cut a stage is resumed like any other one, and a start deletes the spare.
+ */
+import { nameOf } from "../ids.ts";
+import type { PackedIndex } from "../index/packed.ts";
+import { openMade } from "./block.ts";
+import type { FileName, FileStat, Handle, RootName, StorageProgram } from "./call.ts";
+import {
+  apart,
+  checkpoint,
+  close,
+  imagesRoot,
+  list,
+  openDirectory,
+  orElse,
+  removeTree,
+  rename,
+  stat,
+  statName,
+  using,
+  usingPath,
+} from "./calls.ts";
+import { type Inherited, type Spare, stampBelow, stampOf } from "./descent.ts";
+import { folderBefore } from "./file-times.ts";
+import { loadIndex } from "./index-file.ts";
+import { dropRecord } from "./kept.ts";
+import { endBelow, entryName, type Folder, foldersOf } from "./layout.ts";
+import { imageFolders, stageName } from "./names.ts";
+import { type Prepared, setLinked } from "./prepared.ts";
+import type { DiskRequest, Place } from "./request.ts";
+
+/** Names between two places where others may run. */
+const NAMES_AT_ONCE = 256;
+
+/** A spare beside a version: it has the entries of `ageMin` and more. */
+type Shared = {
+  readonly index: PackedIndex;
+  readonly ages: Uint8Array;
+  readonly ageMin: number;
+  readonly stamps: ReadonlySet<number | null>;
+  /** Stamps of the folders that were trimmed, or moved. */
+  readonly noted: (number | null)[];
+};
+
+type Taking = Shared & { readonly prepared: Prepared; readonly settled: Uint8Array };
+
+/** The stamps of the spare afterwards. */
+export function* trimSpare(
+  db: RootName,
+  { place, spare, present }: Extract<DiskRequest, { kind: "trim_spare" }>,
+): StorageProgram<Float64Array> {
+  const index = yield* loadIndex(db, present.image);
+  const stamps = new Set(spare.stamps);
+  const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, noted: [] };
+  const top = foldersOf(index);
+  const way = [...imageFolders(place.path), stageName(nameOf(place.path), spare.stage)];
+  yield* dropRecord(db, place.path, spare.stage); // a start would take what is left for a kept version
+  yield* usingPath(yield* imagesRoot(place.root), way, (dir) => trimFolder(dir, top, shared));
+  return Float64Array.from([...stamps, ...shared.noted].filter((stamp) => stamp !== null));
+}
+
+function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgram<void> {
+  if (isShared(shared, folder.first - 1)) return;
+  const staying = new Set<FileName | null>();
+  for (const inner of folder.folders)
+    if (isShared(shared, inner.first - 1) || (yield* trimInner(dir, inner, shared))) staying.add(inner.name);
+  const isOurs = isUntouched(shared, folder, yield* stat(dir));
+  for (let at = folder.first; isOurs && at < folder.end; at++)
+    if (isShared(shared, at)) staying.add(entryName(shared.index, at));
+  const going = (yield* list(dir)).filter((name) => !staying.has(name));
+  for (const [count, name] of going.entries()) {
+    if (count % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
+    yield* removeTree(dir, name);
+  }
+  if (isOurs && going.length > 0) shared.noted.push(stampOf(folder, yield* stat(dir)));
+  yield* checkpoint();
+}
+
+/** False where the spare has no such folder. */
+function* trimInner(dir: Handle, folder: Folder, shared: Shared): StorageProgram<boolean> {
+  const inner = folder.name === null ? null : yield* folderBefore(dir, folder.name);
+  if (inner === null) return false;
+  try {
+    yield* apart(trimFolder(inner, folder, shared));
+    return true;
+  } finally {
+    yield* close(inner);
+  }
+}
+
+/** A new stage, and what it is made for. `ages`: of its version. */
+export type Taker = {
+  readonly place: Place;
+  readonly dir: Handle;
+  readonly index: PackedIndex;
+  readonly ages: Uint8Array;
+  readonly prepared: Prepared;
+};
+
+/** Never fails: what could not be moved is not settled. */
+export function* takeSpare(
+  db: RootName,
+  base: Handle,
+  spare: Spare | null,
+  { place, dir, index, ages, prepared }: Taker,
+): StorageProgram<Inherited> {
+  const settled = new Uint8Array(index.entryCount);
+  if (spare === null) return { ages, settled, stamps: new Float64Array(0) };
+  const stamps = new Set(spare.stamps);
+  const taking: Taking = { index, ages, ageMin: spare.behind + 1, stamps, noted: [], prepared, settled };
+  const tree = stageName(nameOf(place.path), spare.stage);
+  const isDropped = (yield* orElse(null, dropRecord(db, place.path, spare.stage))) !== null;
+  const take = usingPath(base, [tree], (from) => takeFolder(from, dir, foldersOf(index), taking));
+  if (isDropped) yield* orElse(undefined, take);
+  return { ages, settled, stamps: Float64Array.from(taking.noted.filter((stamp) => stamp !== null)) };
+}
+
+/** `to` is a new folder. */
+function* takeFolder(from: Handle, to: Handle, folder: Folder, taking: Taking): StorageProgram<void> {
+  const isOurs = isUntouched(taking, folder, yield* stat(from));
+  for (let at = folder.first; isOurs && at < folder.end; at++) {
+    if ((at - folder.first) % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
+    if (isShared(taking, at) && (yield* isMoved(from, to, entryName(taking.index, at))))
+      settle(taking, at, at + 1);
+  }
+  yield* checkpoint();
+  for (const [count, inner] of folder.folders.entries()) {
+    if (count % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
+    const { name } = inner;
+    if (name === null || (yield* orElse(false, takeWhole(from, to, name, inner, taking)))) continue;
+    const both = using(openDirectory(from, name), (old) =>
+      using(openMade(to, name), (made) => apart(takeFolder(old, made, inner, taking))),
+    );
+    yield* orElse(undefined, both);
+  }
+}
+
+function* takeWhole(
+  from: Handle,
+  to: Handle,
+  name: FileName,
+  folder: Folder,
+  taking: Taking,
+): StorageProgram<boolean> {
+  if (!isShared(taking, folder.first - 1)) return false;
+  const stamps = [stampOf(folder, yield* statName(from, name))];
+  if (folder.folders.length > 0)
+    yield* using(openDirectory(from, name), (dir) => stampBelow(dir, folder, null, stamps));
+  if (!stamps.every((stamp) => taking.stamps.has(stamp))) return false;
+  if (!(yield* isMoved(from, to, name))) return false;
+  settle(taking, folder.first - 1, endBelow(folder));
+  for (const stamp of stamps) taking.noted.push(stamp);
+  return true;
+}
+
+function* isMoved(from: Handle, to: Handle, name: FileName): StorageProgram<boolean> {
+  return (yield* orElse(null, rename(from, name, to, name, "keep"))) !== null;
+}
+
+function settle({ index, prepared, settled }: Taking, first: number, end: number): void {
+  settled.fill(1, first, end);
+  for (let at = first; at < end; at++) setLinked(index, at, prepared);
+}
+
+function isShared({ ages, ageMin }: Shared, entry: number): boolean {
+  return (ages[entry] ?? 0) >= ageMin;
+}
+
+/** No other program has changed a name in this folder. */
+function isUntouched({ stamps }: Shared, folder: Folder, found: FileStat): boolean {
+  return stamps.has(stampOf(folder, found));
+}

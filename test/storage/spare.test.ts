@@ -1,0 +1,222 @@
+/** A version that is made of a replaced tree: what moves, what is made anew, and what goes the way of any other upload. */
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import type { FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
+import { FsFailure } from "../../kernel/storage/call.ts";
+import * as calls from "../../kernel/storage/calls.ts";
+import { type Descent, NOTHING_INHERITED, type Spare } from "../../kernel/storage/descent.ts";
+import type { DiskRequest } from "../../kernel/storage/request.ts";
+import { runProgram } from "../../kernel/storage/run.ts";
+import {
+  below,
+  done,
+  fileName,
+  type Garden,
+  grown,
+  PATH,
+  placeAt,
+  plant,
+  requestsOf,
+  run,
+  seal,
+  type Sealed,
+  type World,
+  worlds,
+} from "./world.ts";
+
+const BASE: Garden = {
+  top: "top",
+  "one/changed": "A",
+  "one/same": "same in one",
+  "one/empty": "",
+  "one/link": { to: "same" },
+  "one/inner/same": "same in inner",
+  "two/same": "same in two",
+  "two/deep/same": "same in deep",
+  "two/nothing": null,
+};
+const withOne = (text: string): Garden => ({ ...BASE, "one/changed": text });
+const without = (garden: Garden, name: string): Garden =>
+  Object.fromEntries(Object.entries(garden).filter(([each]) => each !== name));
+
+describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
+  let world: World;
+  let versions: { readonly sealed: Sealed; readonly descent: Descent }[];
+  /** Calls of the last upload, and those that are to fail. */
+  let seen: FsCall[];
+  let isFailing: (call: FsCall) => boolean;
+  beforeEach(async () => {
+    world = await make();
+    versions = [];
+    isFailing = () => false;
+  });
+  afterEach(() => {
+    expect(world.openHandles()).toBe(0);
+    world.end();
+  });
+
+  function present() {
+    const last = versions.at(-1);
+    return last === undefined ? null : { image: last.sealed.index.image, ages: last.descent.ages };
+  }
+
+  /** The tree of a version, counted from 0, has the name of the stage of the next one. */
+  function spareOf(version: number): Spare {
+    const stamps = versions[version]?.descent.stamps ?? new Float64Array(0);
+    return { stage: `s${version + 1}`, behind: versions.length - 1 - version, stamps };
+  }
+
+  function trimmed(version: number): Spare {
+    const spare = spareOf(version);
+    const request = { kind: "trim_spare", place: placeAt(world), spare, present: present() } as DiskRequest;
+    return { ...spare, stamps: done(world, "trimmed", request).stamps };
+  }
+
+  function put(garden: Garden, spare: Spare | null = null): void {
+    plant(world, world.roots.source, garden);
+    const sealed = seal(world);
+    const before = present();
+    const sources = before === null ? [] : [{ path: PATH, image: before.image }];
+    const nth = versions.length;
+    const upload = { place: placeAt(world), sealed, stage: `s${nth}`, mode: "replace", sources } as const;
+    const requests = requestsOf(world, { ...upload, timestamp: 8 + nth });
+    seen = [];
+    function perform(call: FsCall) {
+      seen.push(call);
+      if (isFailing(call)) throw new FsFailure("busy", call.call, "EBUSY");
+      return world.fs.perform(call);
+    }
+    let inherited = NOTHING_INHERITED;
+    for (let next = requests.next(); next.done !== true; ) {
+      let request = next.value;
+      if (request.kind === "prepare_stage" && before !== null)
+        request = { ...request, heritage: { present: before, spare } };
+      if (request.kind === "commit") request = { ...request, inherited };
+      const result = run(request.kind === "read_source" ? world : { ...world, fs: { perform } }, request);
+      if (!result.ok) throw new Error(`${request.kind} ${result.code}: ${result.detail}`);
+      if (result.value.kind === "stage") inherited = result.value.inherited ?? inherited;
+      if (result.value.kind === "committed") versions.push({ sealed, descent: result.value.descent });
+      next = requests.next(result);
+    }
+    expect(tree("app")).toEqual(grown(garden));
+  }
+
+  function at<T>(path: string, use: (dir: Handle) => StorageProgram<T>): T {
+    const top = runProgram(world.fs, calls.root(world.roots.images));
+    return runProgram(world.fs, calls.usingPath(top, `group/${path}`.split("/").map(fileName), use));
+  }
+  const tree = (name: string) => below(world.tree(world.roots.images), `group/${name}`);
+  const look = (folder: string, name: string) => at(folder, (dir) => calls.statName(dir, fileName(name)));
+  const inodeOf = (folder: string): string => at(folder, calls.stat).identity;
+  const named = (kind: FsCall["call"]): readonly string[] =>
+    seen.flatMap((call) =>
+      call.call !== kind ? [] : "name" in call ? call.name : "from" in call ? call.from : [],
+    );
+  const write = (open: typeof calls.createFile, folder: string, name: string): void =>
+    at(folder, (dir) =>
+      calls.using(open(dir, fileName(name)), (file) => calls.write(file, 0, Uint8Array.of(33))),
+    );
+
+  test("an unchanged folder moves whole, a changed one is made anew, and no unchanged file is opened", () => {
+    put(withOne("A"));
+    const first = ["app", "app/one", "app/one/inner", "app/two"].map(inodeOf);
+    put(withOne("B"));
+    put(withOne("C"), trimmed(0));
+    const isSame = ["app", "app/one", "app/one/inner", "app/two"].map(
+      (each, nth) => inodeOf(each) === first[nth],
+    );
+    expect(isSame).toEqual([false, false, true, true]);
+    expect(named("rename").slice(2, 8)).toEqual(["top", "empty", "link", "same", "inner", "two"]);
+    expect(named("open_file").filter((name) => ["top", "same", "empty"].includes(name))).toEqual([]);
+    expect([...tree(".tmp.app.s1").keys()]).toEqual(["one"]);
+    expect(tree(".tmp.app.s2")).toEqual(grown(withOne("B")));
+  });
+
+  test("a folder that has moved once moves again", () => {
+    put(withOne("A"));
+    const two = inodeOf("app/two");
+    put(withOne("B"));
+    for (const [nth, text] of ["C", "D", "E"].entries()) put(withOne(text), trimmed(nth));
+    expect(inodeOf("app/two")).toBe(two);
+  });
+
+  test("a trimmed tree has only files of the present version", () => {
+    put({ ...BASE, "gone/secret": "secret", "two/secret": "secret", either: "file", "other/file": "file" });
+    put({ ...withOne("B"), "either/file": "file", other: "file" });
+    trimmed(0);
+    expect(tree(".tmp.app.s1")).toEqual(grown(without(BASE, "one/changed")));
+  });
+
+  test.each([
+    ["a removed file", without(BASE, "two/same")],
+    ["a removed folder", without(BASE, "two/nothing")],
+    ["a file in the place of another one", { ...without(BASE, "two/same"), "two/other": "same in two" }],
+    ["a new mode", { ...BASE, "two/deep/same": { run: "same in deep" } }],
+    ["a file in the place of a folder", { ...BASE, "two/nothing": "" }],
+  ])("%s makes its folders anew, in the new version or in the one between", (_, garden) => {
+    put(BASE);
+    put(withOne("B"));
+    const inodes = [inodeOf(".tmp.app.s1/two"), inodeOf("app/two")];
+    put(garden, spareOf(0));
+    expect(inodes).not.toContain(inodeOf("app/two"));
+    put({ ...garden, top: "other" }, trimmed(1));
+    expect(inodes).not.toContain(inodeOf("app/two"));
+  });
+
+  test("a file that goes from A to B and back is later each time, also out of an older tree", () => {
+    const times = [withOne("A"), withOne("B"), withOne("A")].map((garden) => {
+      put(garden);
+      return look("app/one", "changed").modified;
+    });
+    put({ ...withOne("A"), top: "other" }, spareOf(0));
+    expect(times).toEqual([...new Set(times)].toSorted((a, b) => a - b));
+    expect(look("app/one", "changed").modified).toBe(times[2]);
+  });
+
+  test("a damaged file that a version has fetched again does not come back", () => {
+    put(withOne("A"));
+    write(calls.openForWrite, "app/two/deep", "same");
+    put(withOne("B"));
+    put(withOne("C"), spareOf(0));
+  });
+
+  test.each(["two", "two/deep", "one"])(
+    "a name that a program adds in %s of the old tree stays behind",
+    (folder) => {
+      put(withOne("A"));
+      put(withOne("B"));
+      const spare = trimmed(0);
+      // Linux dates a change by a clock that moves every few milliseconds.
+      const before = at(`.tmp.app.s1/${folder}`, calls.stat).modifiedMs;
+      for (let nth = 0; at(`.tmp.app.s1/${folder}`, calls.stat).modifiedMs === before; nth++)
+        write(calls.createFile, `.tmp.app.s1/${folder}`, `cache${nth}`);
+      put(withOne("C"), spare);
+    },
+  );
+
+  test("a file that a program has replaced in the old tree is not moved", () => {
+    put(withOne("A"));
+    put(withOne("B"));
+    at(".tmp.app.s1/one", (dir) => calls.unlink(dir, fileName("same")));
+    write(calls.createFile, ".tmp.app.s1/one", "same");
+    put(withOne("C"), trimmed(0));
+  });
+
+  test("what cannot be moved is linked, as below a mount; so is all of a spare that has gone", () => {
+    put(withOne("A"));
+    put(withOne("B"));
+    isFailing = (call) => call.call === "rename" && ["two", "same"].includes(call.from);
+    put(withOne("C"), trimmed(0));
+    expect(named("link").filter((name) => name === "same")).toHaveLength(2);
+    done(world, "done", { kind: "delete_old", place: placeAt(world), stage: "s2" });
+    put(withOne("D"), spareOf(1));
+  });
+
+  test("names that may be one are tried only in a folder that has changed", () => {
+    const alike = { "two/Name": "1", "two/name": "2" };
+    put({ ...withOne("A"), ...alike });
+    put({ ...withOne("B"), ...alike });
+    expect(named("create_file")).not.toContain("Name");
+    put({ ...withOne("B"), ...alike, "two/NAME": "3" }, trimmed(0));
+    expect(named("create_file")).toContain("Name");
+  });
+});
