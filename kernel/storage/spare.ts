@@ -73,8 +73,8 @@ function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgra
   for (const inner of folder.folders)
     if (isShared(shared, inner.first - 1) || (yield* trimInner(dir, inner, shared))) staying.add(inner.name);
   const isOurs = isUntouched(shared, folder, yield* stat(dir));
-  for (let at = folder.first; isOurs && at < folder.end; at++)
-    if (isShared(shared, at)) staying.add(entryName(shared.index, at));
+  for (let at = folder.first; at < folder.end; at++)
+    if (isOurs && isShared(shared, at)) staying.add(entryName(shared.index, at));
   const going = (yield* list(dir)).filter((name) => !staying.has(name));
   for (const [count, name] of going.entries()) {
     if (count % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
@@ -125,8 +125,8 @@ export function* takeSpare(
 
 /** `to` is a new folder. */
 function* takeFolder(from: Handle, to: Handle, folder: Folder, taking: Taking): StorageProgram<void> {
-  const isOurs = isUntouched(taking, folder, yield* stat(from));
-  for (let at = folder.first; isOurs && at < folder.end; at++) {
+  const end = isUntouched(taking, folder, yield* stat(from)) ? folder.end : folder.first;
+  for (let at = folder.first; at < end; at++) {
     if ((at - folder.first) % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
     if (isShared(taking, at) && (yield* isMoved(from, to, entryName(taking.index, at))))
       settle(taking, at, at + 1);
