@@ -2,6 +2,7 @@
 import { CELLS, FAULT_NAMES } from "../script/kinds.ts";
 import { SIGHTS } from "../run/tally.ts";
 import { SECOND } from "../world/timeline.ts";
+import type { Shares } from "./hunted.ts";
 import type { Reach } from "./reach.ts";
 import { describeReach, reachObject } from "./reach-text.ts";
 import type { Result } from "./result.ts";
@@ -43,6 +44,7 @@ export function describeHunt(
   results: readonly Result[],
   seconds: number | null,
   reach: Reach | null = null,
+  shares: Shares | null = null,
 ): string {
   const kernel = reach === null ? { counts: [], lacking: [] } : describeReach(reach);
   const sum = (of: (each: Result) => number): number => results.reduce((total, each) => total + of(each), 0);
@@ -59,6 +61,7 @@ export function describeHunt(
   const impossible = [...cells.keys()].filter((cell) => !CELLS.includes(cell));
   return [
     ...describeRuns(results, seconds),
+    ...describeShares(shares),
     `faults that hit: ${sum((each) => total(each.faults))}: ${printed(faults)}`,
     `marks: ${printed(new Map(MARKS.flatMap((name) => (marks.has(name) ? [[name, marks.get(name) ?? 0]] : []))))}`,
     `fault x phase: ${CELLS.length - lackOf(CELLS, cells).length} of ${CELLS.length} cells seen, ${describeRarest(cells)}`,
@@ -73,7 +76,12 @@ export function describeHunt(
 }
 
 /** The same as data, and the branches of the kernel that were never taken. */
-export function huntObject(results: readonly Result[], seconds: number, reach: Reach | null): object {
+export function huntObject(
+  results: readonly Result[],
+  seconds: number,
+  reach: Reach | null,
+  shares: Shares,
+): object {
   const [marks, faults, cells] = [
     counted(results.map((each) => each.marks)),
     counted(results.map((each) => each.faults)),
@@ -83,6 +91,7 @@ export function huntObject(results: readonly Result[], seconds: number, reach: R
     seeds: results.filter(({ isKept }) => isKept !== true).length,
     kept: results.filter(({ isKept }) => isKept === true).length,
     seconds: Math.round(seconds),
+    processorSeconds: { seeds: Number(shares.seeds.toFixed(1)), kept: Number(shares.kept.toFixed(1)) },
     failed: results.flatMap(({ name, trouble }) => (trouble === null ? [] : [{ name, trouble }])),
     seen: Object.fromEntries(
       Object.entries({ marks, faults, cells }).map(([what, counts]) => [what, Object.fromEntries(counts)]),
@@ -123,6 +132,14 @@ function describeRuns(results: readonly Result[], seconds: number | null): reado
     `excused paths: ${sum((each) => each.excused)}, in ${share} % of the runs${named(excused)}`,
     ...(excused.length === 0 ? [] : [`  why: ${printed(counted(excused.map((each) => each.excuses)))}`]),
   ];
+}
+
+function describeShares(shares: Shares | null): readonly string[] {
+  if (shares === null || shares.kept === 0) return [];
+  const { seeds, kept } = shares;
+  const part = (seconds: number): string =>
+    `${seconds.toFixed(1)} s (${Math.round((100 * seconds) / (seeds + kept))} %)`;
+  return [`processor time: ${part(seeds)} for new seeds, ${part(kept)} for kept scripts`];
 }
 
 function named(results: readonly Result[]): string {

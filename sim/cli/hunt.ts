@@ -14,10 +14,11 @@ const SEEDS_MAX = 1_000_000;
 
 export const huntCommand = command({
   usage: `hunt [--minutes N | --seeds A..B] [--first SEED] [--json] [--mutant NAME] [--cast FILE] [--shard I/N] [--out FILE] [--jobs N]
-  Each script of \`test/sim/scripts\`, where mended failures are kept; then seeds, and these scripts with other seeds in
-  turn; until the time is over or one fails. Prints how many, simulated time of all servers, faults by kind, the upper bound
-  of the rate of failures that is left at 95 %, and by name every mark, fault and phase that was not seen, every function
-  of the kernel that was never entered, and every kind of script line that never changed anything.
+  New seeds and the scripts of \`test/sim/scripts\`, where mended failures are kept, in turn, until the time is over or one
+  fails. The seeds get at least half of the processor time. Prints how many, how the time was shared, simulated time of all
+  servers, faults by kind, the upper bound of the rate of failures that is left at 95 %, and by name every mark, fault and
+  phase that was not seen, every function of the kernel that was never entered, and every kind of script line that never
+  changed anything.
     --seeds A..B    these seeds alone, however long they take
     --json          all of it as one JSON object, with the branches of the kernel that were never taken; seeds
                     take longer`,
@@ -64,7 +65,9 @@ async function hunt({ minutes, seeds, isWhole, json, shard, out, ...hunters }: H
       hashed: json || out !== null,
       shrinkRunsMax: 150,
     }),
-    more: () => performance.now() - began < minutes * 60_000,
+    // After a long script at the end the seeds get their share, too.
+    more: () => performance.now() - began < minutes * 60_000 || work.shares().seeds < work.shares().kept,
+    spent: work.spent,
     quiet: true,
     reached: (of) => (reach = of),
     branches: json,
@@ -78,8 +81,8 @@ async function hunt({ minutes, seeds, isWhole, json, shard, out, ...hunters }: H
   }));
   process.stdout.write(
     json
-      ? `${JSON.stringify(huntObject(results, seconds, reach))}\n`
-      : `${describeHunt(results, seconds, reach)}\n`,
+      ? `${JSON.stringify(huntObject(results, seconds, reach, work.shares()))}\n`
+      : `${describeHunt(results, seconds, reach, work.shares())}\n`,
   );
   if (out !== null) await writeLines(out, { results, reach });
   if (bad === undefined || bad.trouble === null) return EXIT.ok;

@@ -1,6 +1,6 @@
 /**
  * What a hunt runs. New mistakes are often made beside old ones, and seeds seldom come there: so each script of a mended
- * failure runs as well, first as it is, then with other seeds.
+ * failure runs as well, first as it is, then with other seeds. Scripts and new seeds take turns by their processor time.
  */
 import { readdir, readFile } from "node:fs/promises";
 import { relative } from "node:path";
@@ -14,11 +14,19 @@ import { type Work, workOf } from "./work.ts";
 export type Hunted = Work & {
   /** It runs a kept script, and not what a seed has planned. */
   readonly isKept: (at: number) => boolean;
+  /** To be told the seconds of processor time of each run that has ended. */
+  readonly spent: (seconds: number, at: number) => void;
+  readonly shares: () => Shares;
 };
+/** Seconds of processor time. */
+export type Shares = { readonly seeds: number; readonly kept: number };
 type Kept = { readonly file: string; readonly script: Script };
+type Runs = Pick<Work, "of" | "nameOf" | "wordsOf">;
+
+const FIRST_SECONDS = 1; // what a kept script is expected to take before one has ended
 
 export async function seedsAlone(seeds: Seeds, shard: Shard): Promise<Hunted> {
-  return { ...(await workOf(seeds, shard)), isKept: () => false };
+  return inTurns(await workOf(seeds, shard), null);
 }
 
 /** The text of each, by its file. */
@@ -27,35 +35,51 @@ export async function keptScripts(): Promise<readonly (readonly [file: string, t
 }
 
 export async function keptAndSeeds(seeds: Seeds, shard: Shard): Promise<Hunted> {
-  const planned = await workOf(seeds);
-  const kept = await readKept();
-  const taskAt = (at: number): { kept: Kept; seed: number } | { seedAt: number } => {
+  const [planned, all] = [await workOf(seeds, shard), await readKept()];
+  const runAt = (at: number): Kept => {
     const place = shard.at + at * shard.of;
-    const first = kept[place];
-    if (first !== undefined) return { kept: first, seed: first.script.seed };
-    const round = Math.floor((place - kept.length) / 2);
-    const again = kept[round % kept.length];
-    return (place - kept.length) % 2 === 0 || again === undefined
-      ? { seedAt: round }
-      : { kept: again, seed: seeds.from + round };
+    // Short hunts with other first seeds begin at other scripts.
+    const { file, script } = all[(seeds.from + place) % all.length] as Kept;
+    const again = place - all.length;
+    return { file, script: again < 0 ? script : { ...script, seed: seeds.from + again } };
   };
+  const kept: Runs = {
+    of: (at) => ({ script: printScript(runAt(at).script) }),
+    nameOf: (at) => `${runAt(at).file}, seed ${runAt(at).script.seed}`,
+    wordsOf: (at) => `--script ${runAt(at).file} --seed ${runAt(at).script.seed}`,
+  };
+  return inTurns(planned, all.length === 0 ? null : kept);
+}
+
+/** What a place runs is decided when it is first asked for: a kept script, if the seeds have had more time even after it. */
+function inTurns(planned: Work, kept: Runs | null): Hunted {
+  const turns: { readonly runs: Runs; readonly at: number }[] = [];
+  const shares = { seeds: 0, kept: 0 };
+  const count = { begun: 0, ended: 0 }; // of kept scripts
+
+  function turnAt(at: number): (typeof turns)[number] {
+    while (turns.length <= at) {
+      const usual = count.ended === 0 ? FIRST_SECONDS : shares.kept / count.ended;
+      const isDue = shares.kept + usual * (1 + count.begun - count.ended) <= shares.seeds;
+      if (kept !== null && isDue) turns.push({ runs: kept, at: count.begun++ });
+      else turns.push({ runs: planned, at: turns.length - count.begun });
+    }
+    return turns[at] as (typeof turns)[number];
+  }
+
+  const isKept = (at: number): boolean => turnAt(at).runs === kept;
   return {
-    name: `${planned.name} and kept scripts`,
-    count: Math.ceil((2 * planned.count + kept.length - shard.at) / shard.of),
-    isKept: (at) => "kept" in taskAt(at),
-    of(at) {
-      const task = taskAt(at);
-      if (!("kept" in task)) return planned.of(task.seedAt);
-      return { script: printScript({ ...task.kept.script, seed: task.seed }) };
+    name: planned.name,
+    count: planned.count,
+    of: (at) => turnAt(at).runs.of(turnAt(at).at),
+    nameOf: (at) => turnAt(at).runs.nameOf(turnAt(at).at),
+    wordsOf: (at) => turnAt(at).runs.wordsOf(turnAt(at).at),
+    isKept,
+    spent(seconds, at) {
+      shares[isKept(at) ? "kept" : "seeds"] += seconds;
+      if (isKept(at)) count.ended += 1;
     },
-    nameOf(at) {
-      const task = taskAt(at);
-      return "kept" in task ? `${task.kept.file}, seed ${task.seed}` : planned.nameOf(task.seedAt);
-    },
-    wordsOf(at) {
-      const task = taskAt(at);
-      return "kept" in task ? `--script ${task.kept.file} --seed ${task.seed}` : planned.wordsOf(task.seedAt);
-    },
+    shares: () => ({ ...shares }),
   };
 }
 

@@ -84,7 +84,7 @@ export type Asked = {
   /** False: no further one begins. */
   readonly more?: () => boolean;
   /** Told of each finding how many seconds of processor time it took. */
-  readonly spent?: (seconds: number) => void;
+  readonly spent?: (seconds: number, at: number) => void;
   readonly quiet?: boolean;
   /** Told at the end which functions of the kernel were run; without it nothing is counted. */
   readonly reached?: (reach: Reach) => void;
@@ -115,9 +115,9 @@ export async function findingsOf(
       more: asked.more ?? (() => true),
       worker: program,
       jobs: jobs ?? availableParallelism(),
-      found: (_at, _finding, seconds) => {
+      found: (at, _finding, seconds) => {
         progress?.count((done += 1));
-        asked.spent?.(seconds);
+        asked.spent?.(seconds, at);
       },
       ...(reached === null
         ? {}

@@ -52,3 +52,9 @@ test("excused paths are a share of the runs", () => {
   const text = describeHunt([QUIET, { ...QUIET, name: "seed 2", excused: 2 }], null);
   expect(text).toContain("excused paths: 2, in 50.0 % of the runs: seed 2");
 });
+
+test("a hunt says how its processor time was shared", () => {
+  expect(describeHunt([QUIET], 10, null, { seeds: 6, kept: 4 })).toContain(
+    "processor time: 6.0 s (60 %) for new seeds, 4.0 s (40 %) for kept scripts",
+  );
+});
