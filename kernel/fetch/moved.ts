@@ -83,7 +83,7 @@ export function planMoved(
   if (moved.asked !== null || moved.searching !== null) return;
   const [file] = moved.files;
   const lacking = file === undefined ? [] : rangesOf(download, index, file.block).filter(isLacking);
-  if (file !== undefined && lacking.length === 0) return search(download, slots, index, file, out);
+  if (file !== undefined && lacking.length === 0) return search(download, slots, index, file, view, out);
   const range = lacking[0] ?? moved.forOthers.find(isLacking);
   if (range === undefined) return;
   const source = holderOf(download, view);
@@ -204,6 +204,7 @@ function search(
   slots: Slots,
   index: PackedIndex,
   { block: first, older }: Moved["files"][number],
+  { limits: { sampledAfterBytes } }: FetchView,
   out: FetchOut[],
 ): void {
   const { moved, promised } = download;
@@ -230,7 +231,17 @@ function search(
     kind: "disk",
     download,
     purpose,
-    request: { kind: "find_moved", place, image, stage, block: first, older, sums, wanted },
+    request: {
+      kind: "find_moved",
+      place,
+      image,
+      stage,
+      block: first,
+      older,
+      sums,
+      wanted,
+      sampledAfterBytes,
+    },
   });
 }
 

@@ -2,7 +2,8 @@
  * Blocks of a new file that the older version has at another place, as after an insertion.
  *
  * Weak sums say where a block may be: each of that length is compared with its hash before it counts. Behind a block that was found
- * the next one is expected, so that the file is searched byte by byte only where it differs.
+ * the next one is expected, so that the file is searched byte by byte only where it differs. After a long stretch without a find only samples
+ * are searched, until one of them has a block: a file that is entirely new then costs little.
  */
 import { nameOf } from "../ids.ts";
 import { BLOCK_BYTES, type PackedIndex, SUM_BYTES } from "../index/packed.ts";
@@ -38,6 +39,8 @@ const FILE_BLOCKS_MAX = 262_144;
 /** Offsets in one call, some milliseconds, and blocks between two places where others may run. */
 const OFFSETS_AT_ONCE = 1024 * 1024;
 const BLOCKS_AT_ONCE = 64;
+/** Samples in a stretch as long as `sampledAfterBytes`. A moved piece that is shorter than the way between two may be missed. */
+const SAMPLES = 4;
 /** So far a file is searched without a find, and so many blocks may have the sum and not the hash: then little would be found. */
 const IDLE_BYTES_MAX = 256 * 1024 * 1024;
 const MISTAKES_MAX = 1_000;
@@ -112,15 +115,17 @@ type Search = {
   /** One bit for each block of the file; those that were found are wanted no more. */
   readonly wanted: Uint8Array;
   readonly found: Uint8Array;
+  readonly sampledAfterBytes: number;
 };
 
 /** Which blocks of the file are in the stage now. An older version that cannot be read has none. */
 export function* findMoved(db: RootName, asked: Asked<"find_moved">): StorageProgram<Uint8Array> {
-  const { place, stage, older, sums } = asked;
+  const { place, stage, older, sums, sampledAfterBytes } = asked;
   const index = yield* loadIndex(db, asked.image);
   const { entry } = placeOfBlock(index, asked.block);
   const wanted = asked.wanted.slice();
-  const search: Search = { index, entry, sums, wanted, found: new Uint8Array(wanted.length) };
+  const found = new Uint8Array(wanted.length);
+  const search: Search = { index, entry, sums, wanted, found, sampledAfterBytes };
   const path = pathOf(index, entry);
   const [source] = yield* loadSources(db, index, [older]);
   const from = source === undefined ? -1 : findFile(source.index, older.file);
@@ -145,7 +150,7 @@ function* opened(handle: Handle): StorageProgram<Handle> {
 }
 
 function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<void> {
-  const { index, entry, sums, wanted } = search;
+  const { index, entry, sums, wanted, sampledAfterBytes } = search;
   const { blockBytes } = index;
   const { size } = yield* stat(old);
   const count = firstBlockOf(index, entry + 1) - firstBlockOf(index, entry);
@@ -153,24 +158,35 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
   while (first < count && !isStored(wanted, first)) first++;
   // Up to its first difference the file has its old blocks at their old places.
   let at = first * blockBytes;
-  let idle = 0;
+  let foundAt = at;
+  let sampledFrom = at + sampledAfterBytes;
+  const stride = Math.max(2 * blockBytes, Math.floor(sampledAfterBytes / SAMPLES));
   let mistakes = 0;
-  while (at + blockBytes <= size && idle < IDLE_BYTES_MAX && mistakes < MISTAKES_MAX) {
+  while (at + blockBytes <= size && at - foundAt < IDLE_BYTES_MAX && mistakes < MISTAKES_MAX) {
     yield* checkpoint();
-    const length = Math.min(OFFSETS_AT_ONCE, size - blockBytes - at + 1);
+    const isSample = at >= sampledFrom;
+    // Blocks that have moved together begin every `blockBytes`, so one of them begins among as many offsets.
+    const most = isSample ? blockBytes : Math.min(OFFSETS_AT_ONCE, sampledFrom - at);
+    const length = Math.min(most, size - blockBytes - at + 1);
     const call = { handle: old, offset: at, length, blockBytes, sums, wanted };
     const seen = yield* orElse(undefined, findBlock(call));
     if (seen === undefined) return; // the old file cannot be read
     if (seen === null) {
-      at += length;
-      idle += length;
+      // The last sample is at the end: what stands behind a long insertion or deletion may be short.
+      at = isSample ? Math.max(at + length, Math.min(at + stride, size - 2 * blockBytes + 1)) : at + length;
+      continue;
+    }
+    if (isSample) {
+      // The piece may begin in the stretch that was left out.
+      at = Math.max(sampledFrom, at - stride + blockBytes);
+      sampledFrom = seen.offset + 1;
       continue;
     }
     const end = yield* copyFrom(old, into, search, seen.block, seen.offset);
     const isFound = end > seen.offset;
-    if (!isFound) mistakes += 1;
-    idle = isFound ? 0 : idle + seen.offset + 1 - at;
     at = isFound ? end : seen.offset + 1;
+    if (isFound) [foundAt, sampledFrom] = [end, end + sampledAfterBytes];
+    else mistakes += 1;
   }
   // The end of the file is shorter than a block, and was most often its end before.
   const { length } = placeOfBlock(index, firstBlockOf(index, entry) + count - 1);

@@ -131,6 +131,8 @@ export type DiskRequest =
       /** Of each block of the file `SUM_BYTES`, and one bit that says whether it is looked for. */
       readonly sums: Uint8Array;
       readonly wanted: Uint8Array;
+      /** After so many bytes of the older version without a find, only samples of it are searched. */
+      readonly sampledAfterBytes: number;
     }
   /** Weak sums of up to `SUMS_BLOCKS` blocks of a file, from this block of a committed image on. */
   | {

@@ -1,6 +1,7 @@
 /** Blocks that have moved in a file are found in its older version, and only blocks with the right hash count. */
 import fc from "fast-check";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import { BLOCK_BYTES, SUM_BYTES } from "../../kernel/index/packed.ts";
 import { findFile, firstBlockOf } from "../../kernel/index/view.ts";
 import type { FileName, StorageProgram } from "../../kernel/storage/call.ts";
@@ -132,8 +133,8 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
     const wanted = new Uint8Array(Math.ceil(index.blockCount / 8));
     for (let at = 0; at < index.blockCount; at++) if (!isStored(stage.stored, at)) setStored(wanted, at);
     const request = { kind: "find_moved", place, image, stage: "two", block, older, wanted } as const;
-    const search = (others = sums) => {
-      const { found } = done(world, "found", { ...request, sums: others });
+    const search = (others = sums, sampledAfterBytes = DEFAULT_LIMITS.sampledAfterBytes) => {
+      const { found } = done(world, "found", { ...request, sums: others, sampledAfterBytes });
       return Array.from({ length: index.blockCount }, (_, at) => at).filter((at) => isStored(found, at));
     };
     return { place, image, sums, search };
@@ -158,6 +159,23 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
   test("all blocks behind a deletion are found", () => {
     const shorter = Buffer.concat([old.subarray(0, at), old.subarray(at + 40_000)]);
     expect(replaced(old, shorter).search()).toEqual([3, 4]);
+  });
+
+  describe("after 16 blocks without a find, with a sample in every four", () => {
+    const AFTER = 16 * BLOCK_BYTES;
+    const long = randomBytes(3, 40 * BLOCK_BYTES);
+    const from = (block: number, count: number) =>
+      long.subarray(block * BLOCK_BYTES + 5, (block + count) * BLOCK_BYTES + 5);
+
+    test("a long piece is found from its beginning, and then a short one behind it", () => {
+      const { search, sums } = replaced(long, Buffer.concat([from(21, 5), from(30, 1), from(0, 0.5)]));
+      expect(search(sums, AFTER)).toEqual([0, 1, 2, 3, 4, 5]);
+    });
+
+    test("a piece between two samples is not searched, and one at the end is", () => {
+      const { search, sums } = replaced(long, Buffer.concat([from(21, 2), from(38, 1), from(0, 0.5)]));
+      expect(search(sums, AFTER)).toEqual([2]);
+    });
   });
 
   test("a file that was renamed is searched, too", () => {
