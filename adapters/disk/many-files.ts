@@ -86,6 +86,8 @@ export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCa
           if (fd >= 0) fs.closeSync(fd);
           fd = -1;
           fd = open(dir, names[at]);
+          lookOpen(fd);
+          if (last.kind() !== "file") refuse(); // a device could be read, too
         }
         const start = end;
         end += lengths[at] ?? 0;

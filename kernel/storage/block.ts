@@ -141,12 +141,15 @@ export function* readBlock(
   offset: number,
   length: number,
 ): StorageProgram<Uint8Array> {
-  const name = nameOf(place.path);
-  const tree = stage === null ? imageName(name) : stageName(name, stage);
-  const parts = [...imageFolders(place.path), tree, ...partsOfPath(file)];
+  const parts = [...treeOf(place, stage), ...partsOfPath(file)];
   return yield* usingFileAt(yield* imagesRoot(place.root), parts, (handle) =>
     readPart(handle, offset, length),
   );
+}
+
+/** The folders down to a stage, or for null to the committed tree. */
+export function treeOf({ path }: Place, stage: string | null): readonly FileName[] {
+  return [...imageFolders(path), stage === null ? imageName(nameOf(path)) : stageName(nameOf(path), stage)];
 }
 
 export function* usingFileAt<T>(

@@ -1,9 +1,9 @@
 /** Many blocks of one tree in one request: what is asked together is read together. */
 import type { BlockHash } from "../ids.ts";
 import { type ByteString, toHex } from "../text.ts";
-import { readBlock } from "./block.ts";
-import { FsFailure, type StorageProgram } from "./call.ts";
-import { root } from "./calls.ts";
+import { readBlock, treeOf } from "./block.ts";
+import { FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { imagesRoot, orElse, root, usingPath } from "./calls.ts";
 import { inOneFolder, joined, readSmall } from "./many-files.ts";
 import { StorageRefusal } from "./refusal.ts";
 import type { Blocks, DiskRequest } from "./request.ts";
@@ -20,25 +20,34 @@ type Part = {
 
 export function* readBlocks(asked: Asked<"read_blocks">): StorageProgram<Uint8Array> {
   const { place, stage } = asked;
-  return yield* readUntilLost(asked, ({ file, offset, length }) =>
-    readBlock(place, stage, file, offset, length),
+  const readOne = ({ file, offset, length }: Part) => readBlock(place, stage, file, offset, length);
+  const read = function* (): StorageProgram<Uint8Array> {
+    return yield* usingPath(yield* imagesRoot(place.root), treeOf(place, stage), (tree) =>
+      readByFolders(tree, { ...asked, hashes: NO_BYTES }, false, readOne),
+    );
+  };
+  return yield* orElse(NO_BYTES, read());
+}
+
+export function* readSources(asked: Asked<"read_sources">): StorageProgram<Uint8Array> {
+  return yield* readByFolders(yield* root(asked.root), asked, !asked.unchecked, (part) =>
+    readSource({ kind: "read_source", root: asked.root, ...part }),
   );
 }
 
-/** Those of one directory together. */
-export function* readSources(asked: Asked<"read_sources">): StorageProgram<Uint8Array> {
-  const { root: name, files } = asked;
-  const top = yield* root(name);
+/** Those of one directory in one call, or one by one where that fails. */
+function* readByFolders(
+  top: Handle,
+  asked: Blocks & { readonly hashes: Uint8Array },
+  isChecked: boolean,
+  readOne: (part: Part) => StorageProgram<Uint8Array>,
+): StorageProgram<Uint8Array> {
   const parts: Uint8Array[] = [];
-  for (let at = 0; at < files.length; ) {
+  for (let at = 0; at < asked.files.length; ) {
     const some = inOneFolder(asked, at);
     const read =
-      (yield* readSmall(top, asked.unchecked ? { ...some, hashes: NO_BYTES } : some)) ??
-      (yield* readUntilLost(
-        some,
-        (part) => readSource({ kind: "read_source", root: name, ...part }),
-        some.hashes,
-      ));
+      (yield* readSmall(top, isChecked ? some : { ...some, hashes: NO_BYTES })) ??
+      (yield* readUntilLost(some, readOne, some.hashes));
     parts.push(read);
     if (read.length < sum(some.lengths)) break;
     at += some.files.length;
@@ -51,7 +60,7 @@ export function* readSources(asked: Asked<"read_sources">): StorageProgram<Uint8
 function* readUntilLost(
   blocks: Blocks,
   read: (part: Part) => StorageProgram<Uint8Array>,
-  hashes: Uint8Array = NO_BYTES,
+  hashes: Uint8Array,
 ): StorageProgram<Uint8Array> {
   const all = new Uint8Array(sum(blocks.lengths));
   let end = 0;

@@ -93,11 +93,35 @@ export function inOneFolder({ files, offsets, lengths, hashes }: Ranges, from: n
   };
 }
 
+/** The same bytes in the same order, with blocks that follow each other in a file as one range. */
+export function sideBySide(blocks: Blocks): Blocks {
+  const files: ByteString[] = [];
+  const offsets: number[] = [];
+  const lengths: number[] = [];
+  let end = -1;
+  for (const [at, file] of blocks.files.entries()) {
+    const offset = blocks.offsets[at] ?? 0;
+    const length = blocks.lengths[at] ?? 0;
+    if (offset === end && file === files.at(-1)) lengths.push((lengths.pop() ?? 0) + length);
+    else {
+      files.push(file);
+      offsets.push(offset);
+      lengths.push(length);
+    }
+    end = offset + length;
+  }
+  return { files, offsets, lengths };
+}
+
 /** Their bytes, one after the other. */
-export function* readSmall(top: Handle, { files, ...ranges }: Ranges): StorageProgram<Uint8Array | null> {
+export function* readSmall(top: Handle, asked: Ranges): StorageProgram<Uint8Array | null> {
+  const { hashes } = asked;
+  const { files, offsets, lengths } = hashes.length === 0 ? sideBySide(asked) : asked;
   const folder = folderOf(files[0]);
   const names = files.map((file) => file.slice(folder.length) as FileName);
-  return yield* inFolder(top, folder, (dir) => perform({ call: "read_names", dir, names, ...ranges }));
+  return yield* inFolder(top, folder, (dir) =>
+    perform({ call: "read_names", dir, names, offsets, lengths, hashes }),
+  );
 }
 
 export function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {

@@ -1,9 +1,10 @@
-/** Blocks that came together go into a stage together: each folder and each file is opened once. */
+/** Blocks that came together go into a stage together: each folder and each file is opened once, and blocks side by side are one write. */
 import { nameOf } from "../ids.ts";
 import type { ByteString } from "../text.ts";
 import { openMade, openOrCreate, writeAll } from "./block.ts";
 import type { FileName, Handle, StorageProgram } from "./call.ts";
 import { apart, imagesRoot, using, usingPath } from "./calls.ts";
+import { sideBySide } from "./many-files.ts";
 import { imageFolders, partsOfPath, stageName } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import { hasHash } from "./repeat-blocks.ts";
@@ -28,12 +29,9 @@ export function* writeBlocks(asked: Extract<DiskRequest, { kind: "write_blocks" 
   yield* usingPath(yield* imagesRoot(place.root), stageFolders, (dir) => writeGroups(dir, groupsOf(asked)));
 }
 
-function groupsOf({
-  files,
-  offsets,
-  lengths,
-  bytes,
-}: Extract<DiskRequest, { kind: "write_blocks" }>): readonly Group[] {
+function groupsOf(asked: Extract<DiskRequest, { kind: "write_blocks" }>): readonly Group[] {
+  const { files, offsets, lengths } = sideBySide(asked);
+  const { bytes } = asked;
   const groups: Group[] = [];
   let folder: string | null = null;
   let end = 0;
