@@ -1,5 +1,5 @@
 /** Between the downloads and the rest of the node: which servers and clients they may ask, what becomes of their outs. */
-import { speaksFeature } from "../features/feature.ts";
+import { type Feature, speaksFeature } from "../features/feature.ts";
 import { assert, unreachable } from "../assert.ts";
 import { getEntry, setWork } from "../catalog/catalog.ts";
 import type { Rank } from "../catalog/version.ts";
@@ -78,15 +78,10 @@ export function fetchView(node: NodeState, now: Now, blocks = 0): FetchView {
     prng: node.life.prng,
     candidates: (download) => candidatesFor(node, download, now),
     takesBytes: () => allTakeBytes(node),
-    takesMany: (holder) => {
-      const conn = connOf(node, holder);
-      return conn !== null && speaks(node.links, conn, "many-blocks");
-    },
+    takesMany: (holder) => holderSpeaks(node, holder, "many-blocks"),
+    answersLong: (holder) => holderSpeaks(node, holder, "long-answers"),
     looksForMoved: node.config.features.includes("moved-blocks"),
-    givesSums: (holder) => {
-      const conn = connOf(node, holder);
-      return conn !== null && speaks(node.links, conn, "moved-blocks");
-    },
+    givesSums: (holder) => holderSpeaks(node, holder, "moved-blocks"),
     hasRoom: () => hasRoom(node.downloads.running.values(), node.config.limits),
     holds: (download) => isChecked(node, download),
     markOf: (download) => markFor(node, download),
@@ -98,16 +93,24 @@ export function fetchView(node: NodeState, now: Now, blocks = 0): FetchView {
  * the way for all is at most what is asked of others and of the disk.
  */
 function fetchLimits({ config: { limits }, downloads: { running }, links, life }: NodeState): Limits {
-  if (links.calls + life.operations.waiting.size < limits.blocksOfAllMax) return limits;
   const share = Math.max(1, Math.floor(limits.blocksOfAllMax / Math.max(1, running.size)));
-  return { ...limits, blocksInflightMax: Math.min(limits.blocksInflightMax, share), blocksTogether: 1 };
+  if (links.calls + life.operations.waiting.size >= limits.blocksOfAllMax) return within(limits, share);
+  return share < limits.longInflightMax ? { ...limits, longInflightMax: share } : limits;
+}
+
+function within(limits: Limits, blocks: number): Limits {
+  return {
+    ...limits,
+    blocksInflightMax: Math.min(limits.blocksInflightMax, blocks),
+    longInflightMax: Math.min(limits.longInflightMax, blocks),
+    blocksTogether: 1,
+  };
 }
 
 /** Downloads with a bound of bandwidth request blocks in turn: `pacing.ts`. */
 function pacedLimits(node: NodeState, blocks: number): Limits {
   node.downloads.pacing.isDue = true;
-  const limits = fetchLimits(node);
-  return { ...limits, blocksInflightMax: Math.min(limits.blocksInflightMax, blocks), blocksTogether: 1 };
+  return within(fetchLimits(node), blocks);
 }
 
 /**
@@ -258,9 +261,9 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[], now: Now, 
   for (const each of outs) {
     switch (each.kind) {
       case "disk": {
-        const { path, promised, neighbours } = each.download;
+        const { path, promised } = each.download;
         const request = withRoom(node, each.download, withKept(node, path, each.request));
-        if (neighbours.all.size > 0) keepWritten(node.downloads.recent, request);
+        keepWritten(node.downloads.recent, each.download, request);
         disk(node, { kind: "fetch", path, stage: promised.stage, purpose: each.purpose }, request, out);
         if (each.purpose.kind === "commit") setWork(node.catalog, path, "committing");
         break;
@@ -327,6 +330,11 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[], now: Now, 
 function connOf({ links }: NodeState, holder: Holder): ConnId | null {
   if (holder.startsWith("conn:")) return Number(holder.slice(5)) as ConnId;
   return links.dialled.get(holder as Address) ?? null;
+}
+
+function holderSpeaks(node: NodeState, holder: Holder, feature: Feature): boolean {
+  const conn = connOf(node, holder);
+  return conn !== null && speaks(node.links, conn, feature);
 }
 
 function askHolder(

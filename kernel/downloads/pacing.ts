@@ -9,8 +9,8 @@ import { tick } from "../fetch/download.ts";
 import { lackingIn } from "../fetch/giving-way.ts";
 import type { AskPurpose, Download } from "../fetch/state.ts";
 import type { MonoMs, Now } from "../ids.ts";
-import { BLOCK_BYTES } from "../index/packed.ts";
 import { endBytes, roomAt, roomIn } from "../rpc/pace.ts";
+import { CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import { fetchOuts, fetchView } from "./downloads.ts";
 import type { NodeState } from "../node/state.ts";
 
@@ -34,7 +34,7 @@ export function downloadPaced(node: NodeState, now: Now, out: Effect[]): void {
     if (pacing.heldSince !== null) notIdle(all, pacing.heldSince, now.mono);
     pacing.heldSince = null;
     const onWay = download.slots?.onWayBytes ?? 0;
-    const view = fetchView(node, now, Math.ceil((onWay + room) / BLOCK_BYTES));
+    const view = fetchView(node, now, Math.ceil((onWay + room) / CREDIT_UNIT_BYTES));
     fetchOuts(node, tick(download, view), now, out);
   }
   pacing.isDue = false;

@@ -7,17 +7,18 @@
 import { assert } from "../assert.ts";
 import type { DiskRequest, DiskResult } from "../storage/request.ts";
 import type { OpId } from "../ids.ts";
-import { BLOCK_BYTES, type PackedIndex } from "../index/packed.ts";
+import type { PackedIndex } from "../index/packed.ts";
 import { hashesOfBlocks, placesOf } from "../index/some-blocks.ts";
 import { type BlockPlace, hashOfBlock, pathOf, placeOfBlock } from "../index/view.ts";
 import { logLine } from "../log-events.ts";
-import { BLOCKS_ANSWER_BYTES_MAX, BLOCKS_ASKED_MAX } from "../wire/limits.ts";
+import { BLOCKS_ANSWER_BYTES_MAX, BLOCKS_ASKED_MAX, CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import type { Request } from "../wire/message.ts";
 import { MASK_WHOLE } from "../wire/packet.ts";
 import { printHintPath } from "./hint.ts";
 import { type Holder, type Slots, arrived, failed, requested, wantedAfter, writeFailed } from "./slots.ts";
 import { lacksBlock } from "./neighbours.ts";
 import { type Source, proved, sourceFailed } from "./sources.ts";
+import { answerTimed, longBlocks, takesLong } from "./speed.ts";
 import {
   type AskPurpose,
   type DiskPurpose,
@@ -50,7 +51,10 @@ export function askForBlocks(
   assert(index !== null, "blocks are asked for by an index");
   const blockOf = (slot: number): number => download.blocks[slot] ?? 0;
   const { window, inflight } = source;
-  const most = Math.min(bytesMax, (window - inflight) * BLOCK_BYTES, BLOCKS_ANSWER_BYTES_MAX);
+  const long = takesLong(source, view) ? longBlocks(download, slots, view) : 0;
+  const usual = Math.min((window - inflight) * CREDIT_UNIT_BYTES, BLOCKS_ANSWER_BYTES_MAX);
+  // A long request may reach beyond the window: else each would be as short as the answer that has made room for it.
+  const most = Math.min(bytesMax, Math.max(usual, Math.min(long, window) * CREDIT_UNIT_BYTES));
   const together = [first];
   let bytes = placeOfBlock(index, blockOf(first)).length;
   let next = most > 0 ? wantedAfter(slots, first) : null;
@@ -86,7 +90,8 @@ export function requestedOf(
   isAlone: boolean,
 ): void {
   assert(index !== null, "blocks are asked for by an index");
-  requested(slots, slot, holder, isAlone ? BLOCK_BYTES : placeOfBlock(index, blocks[slot] ?? 0).length);
+  const { length } = placeOfBlock(index, blocks[slot] ?? 0);
+  requested(slots, slot, holder, isAlone ? Math.max(length, CREDIT_UNIT_BYTES) : length);
 }
 
 /** The request for blocks that count as requested already. */
@@ -104,6 +109,7 @@ export function requestFor(
   const isNumbered = blocks.length > 1 || (!source.client && !hasOther && view.takesMany(holder));
   const bytes = blocks.reduce((sum, block) => sum + placeOfBlock(index, block).length, 0);
   const share = sharesOf(bytes);
+  if (source.inflight === 0) source.busySince = view.now;
   source.inflight += share;
   if (!source.client) download.onWay += share;
   const purpose: Asked = { kind: "blocks", holder, blocks, share, bytes, isNumbered, askedAt: view.now };
@@ -127,7 +133,7 @@ export function ended(download: Download, source: Source, share: number): void {
 }
 
 function sharesOf(bytes: number): number {
-  return Math.max(1, Math.ceil(bytes / BLOCK_BYTES));
+  return Math.max(1, Math.ceil(bytes / CREDIT_UNIT_BYTES));
 }
 
 /** @param given  a bit for each that was asked for; null of an answer to a question for one */
@@ -145,6 +151,7 @@ export function blocksCame(
     ended(download, source, share);
     const ms = Math.max(ANSWER_MS_MIN, view.now - asked.askedAt);
     source.answerMs += (ms - source.answerMs) * ANSWER_SHARE;
+    answerTimed(download.speed, source, data.length, view);
   }
   const { index, slots, phase } = download;
   if (index === null || slots === null || phase.kind !== "blocks") return;

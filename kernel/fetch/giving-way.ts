@@ -5,14 +5,14 @@
  * an urgent image of a few files would take as long as what is on its way for a large one, once for its index and once for its files.
  */
 import type { MonoMs } from "../ids.ts";
-import { BLOCK_BYTES } from "../index/packed.ts";
+import { CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import { countOf, ON_WAY_BYTES_MAX } from "./slots.ts";
 import type { Download } from "./state.ts";
 
 /** Larger by this factor, in bytes that lack. */
 const LARGER = 8;
 /** What a larger one may request meanwhile: so it never stands still, and on a quick line hardly loses time. */
-const LITTLE_BYTES = 4 * BLOCK_BYTES;
+const LITTLE_BYTES = 4 * CREDIT_UNIT_BYTES;
 /** A download that has got nothing for this time holds up no other. */
 const IDLE_MS = 2_000;
 
@@ -24,7 +24,7 @@ export function giveWay(downloads: readonly Download[], now: MonoMs): void {
   for (const download of downloads) {
     const { slots } = download;
     if (slots === null) continue;
-    const isLarger = lackingIn(download) > LARGER * Math.max(BLOCK_BYTES, fewest);
+    const isLarger = lackingIn(download) > LARGER * Math.max(CREDIT_UNIT_BYTES, fewest);
     slots.onWayBytesMax = isLarger ? LITTLE_BYTES : ON_WAY_BYTES_MAX;
   }
 }

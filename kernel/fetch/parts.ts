@@ -4,8 +4,8 @@
  * The image consists of pieces of a few blocks, which the servers of a client take in turn. They do not go through the image from its
  * beginning, but jump: so at any time the blocks that have arrived are spread evenly, and a random search finds each of them about as often.
  */
-import { BLOCK_BYTES, type PackedIndex } from "../index/packed.ts";
-import { BLOCKS_ASKED_MAX } from "../wire/limits.ts";
+import type { PackedIndex } from "../index/packed.ts";
+import { BLOCKS_ASKED_MAX, CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import type { Part } from "../wire/message.ts";
 
 /**
@@ -23,7 +23,7 @@ const ALL: Part = { part: 0, parts: 1 };
 
 /** Large blocks that one request asks for. */
 export function togetherOf({ totalBytes }: PackedIndex): number {
-  const most = Math.round(totalBytes / BLOCK_BYTES / REQUESTS_MIN);
+  const most = Math.round(totalBytes / CREDIT_UNIT_BYTES / REQUESTS_MIN);
   return Math.min(TOGETHER_MAX, Math.max(TOGETHER_MIN, most));
 }
 
@@ -51,7 +51,7 @@ export type Pieces = {
 export function piecesOf(index: PackedIndex, part: Part | null): Pieces {
   const { blockCount, totalBytes } = index;
   const { parts } = part ?? ALL;
-  const perLarge = (blockCount * BLOCK_BYTES) / Math.max(1, totalBytes);
+  const perLarge = (blockCount * CREDIT_UNIT_BYTES) / Math.max(1, totalBytes);
   const most = Math.min(BLOCKS_ASKED_MAX, Math.round(togetherOf(index) * perLarge));
   const blocks = Math.max(1, Math.min(most, Math.floor(blockCount / (PIECES_MIN * parts))));
   const count = Math.ceil(blockCount / blocks);

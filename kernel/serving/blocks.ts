@@ -12,7 +12,7 @@ import { type ImageId, type Now, type VPath, keyOf, levelOf } from "../ids.ts";
 import { cacheIndex, cachedIndex } from "../index/cache.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { bitsOf, placesOf, wholeBlocks } from "../index/some-blocks.ts";
-import { hashOfBlock, pathOf, placeOfBlock } from "../index/view.ts";
+import { pathOf, placeOfBlock } from "../index/view.ts";
 import { answerBytesMax } from "../rpc/links.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { BLOCK_NOT_FOUND, NO_SUCH_BLOCK, type Request } from "../wire/message.ts";
@@ -149,8 +149,8 @@ function serveFrom(
   }
   const [first] = parts;
   if (first === undefined) return false;
-  const hashes = given.map((at) => hashOfBlock(index, asked[at] ?? 0));
-  const data = download === null ? null : recentBytes(node.downloads.recent, hashes);
+  const blocks = given.map((at) => asked[at] ?? 0);
+  const data = download === null ? null : recentBytes(node.downloads.recent, index, blocks);
   if (data !== null) {
     answerBlocks(node, asker, question.kind === "one" ? null : given, data, now, out);
     return true;

@@ -16,6 +16,8 @@ export const REQUEST_ITEMS_MAX = 1_000;
 export const PACKET_ITEMS_MAX = 8_192;
 /** Signatures of one state: as many keys as an upload is signed with. */
 export const SIGNATURES_MAX = 16;
+/** The unit in which windows, credit and requests count: a "large block". How long the blocks of an image are, its index says. */
+export const CREDIT_UNIT_BYTES = 32 * 1024;
 /** Blocks of one question: their files are written by one request of the disk, which others wait for. */
 export const BLOCKS_ASKED_MAX = 64;
 /** Bytes of its answer: eight large blocks, which a line of a megabit carries in two seconds. */

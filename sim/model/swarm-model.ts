@@ -362,6 +362,7 @@ function viewOf(timeline: Timeline, prng: Prng, candidates: FetchView["candidate
     prng,
     candidates,
     takesMany: () => true,
+    answersLong: () => true,
     takesBytes: () => true,
     looksForMoved: false,
     givesSums: () => false,

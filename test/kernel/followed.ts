@@ -1,7 +1,17 @@
 /** What tests of servers that follow each other begin with: an image that is uploaded, peers with features, and connections. */
 import type { Address, ConnId } from "../../kernel/ids.ts";
 import { encodePacket } from "../../kernel/wire/packet.ts";
-import { addressOf, createRig, imageOf, machineOf, NOTHING, pathOf, type Rig, WALL } from "./rig.ts";
+import {
+  addressOf,
+  createRig,
+  imageOf,
+  machineOf,
+  NOTHING,
+  pathOf,
+  type Rig,
+  type RigOptions,
+  WALL,
+} from "./rig.ts";
 
 export const IMAGE = imageOf(7);
 /** The version that these tests upload, as a follower names it. */
@@ -13,8 +23,8 @@ export const VERSION = {
 };
 
 /** Peers 1 and 2 speak `follow`. */
-export function startedWithPeers(): Rig {
-  const rig = createRig();
+export function startedWithPeers(options: RigOptions = {}): Rig {
+  const rig = createRig(options);
   rig.start();
   for (const peer of [1, 2]) {
     rig.gossip(peer, { type: "ConfigSync", paths: [pathOf("a").slice(0, 5)] } as never);

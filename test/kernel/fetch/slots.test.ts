@@ -24,6 +24,14 @@ const op = (n: number) => n as OpId;
 const holder = (n: number) => String(n).padStart(32, "0") as MachineId;
 const create = (count: number) => createSlots(count, keyed(1, "slots"));
 
+test.each([32_768, 65_536, 1_048_576])("a requested block of %i bytes counts with all of them", (bytes) => {
+  const slots = create(2);
+  requested(slots, 0, holder(1), bytes);
+  expect(slots.onWayBytes).toBe(bytes);
+  failed(slots, 0, holder(1));
+  expect(slots.onWayBytes).toBe(0);
+});
+
 test.each([
   [0, 0xffff],
   [1, 0xfffe],
