@@ -17,13 +17,16 @@ export function withVersionKeys(
   keyring: () => KeyRing,
 ): (path: string) => Json | null {
   const answers = new BoundedMap<PublicKey>(ANSWERS_MAX);
+  /** Versions of a path mostly have one signer, so its key is tried first. */
+  let last: PublicKey | null = null;
   return (target) => {
     const made = page(target);
     if (made === null || !target.startsWith(HISTORY)) return made;
     const { path, versions, ...more } = made as HistoryPage;
     const keys = keyring();
     const nameOf = (row: Signed | null): readonly [key: string | null, comment: string | null] => {
-      const key = row === null ? null : signerOf(path, row, keys, answers);
+      const key = row === null ? null : signerOf(path, row, () => allOf(keys, last), answers);
+      last = key ?? last;
       return key === null ? [null, null] : [printPublicKey(key), keys.comments?.get(key) ?? null];
     };
     const signed = versions.map((row) => {
@@ -38,11 +41,16 @@ export function withVersionKeys(
 
 type Signed = Pick<HistoryRow, "image" | "signatures">;
 
-function signerOf(path: VPath, row: Signed, keys: KeyRing, answers: BoundedMap<PublicKey>): PublicKey | null {
+function signerOf(
+  path: VPath,
+  row: Signed,
+  keys: () => readonly PublicKey[],
+  answers: BoundedMap<PublicKey>,
+): PublicKey | null {
   const payload = signedBytes(path, row);
   if (payload === null) return null;
   for (const { signature } of row.signatures) {
-    const found = answers.get(signature) ?? allOf(keys).find((key) => holds(key, payload, signature));
+    const found = answers.get(signature) ?? keys().find((key) => holds(key, payload, signature));
     if (found === undefined) continue;
     answers.set(signature, found);
     return found;
@@ -50,8 +58,9 @@ function signerOf(path: VPath, row: Signed, keys: KeyRing, answers: BoundedMap<P
   return null;
 }
 
-function allOf({ master, named, ending }: KeyRing): readonly PublicKey[] {
-  return [...new Set([...master, ...[...named.values()].flat(), ...ending.map(({ key }) => key)])];
+function allOf({ master, named, ending }: KeyRing, first: PublicKey | null): readonly PublicKey[] {
+  const all = [...master, ...[...named.values()].flat(), ...ending.map(({ key }) => key)];
+  return [...new Set([...all.filter((key) => key === first), ...all])];
 }
 
 function holds(key: PublicKey, payload: Uint8Array, signature: string): boolean {

@@ -1,0 +1,55 @@
+/** A signature does not name its key: how many checks a server needs to find it among a thousand. */
+import { expect, test } from "vitest";
+import type { PublicKey } from "../../../kernel/signature/public-key.ts";
+import { equalBytes, fromHex } from "../../../kernel/text.ts";
+import { createRig, imageOf, pathOf, type Rig, WALL } from "../rig.ts";
+
+const KEYS = Array.from({ length: 1_000 }, (_, at) => imageOf(at + 1) as string as PublicKey);
+
+function running(): Rig {
+  const rig = createRig();
+  rig.start();
+  rig.feed({ kind: "keys_changed", keys: { master: KEYS, named: new Map(), ending: [] } });
+  rig.open(2);
+  return rig;
+}
+
+/** Here a signature is its key, twice. Tells the checks that were made, and how many signatures were kept. */
+function upload(rig: Rig, ...signers: readonly number[]): { checks: number; kept: number } {
+  const signatures = signers.map((at) => fromHex(imageOf(at + 1).repeat(2)));
+  const id = rig.all.length;
+  const version = { path: pathOf(`a${id}`), image: imageOf(id), timestamp: WALL, signatures };
+  let effects = rig.request(2, id, { type: "ReplaceDir", oldImage: null, ...version });
+  let checks = 0;
+  for (let [first] = effects; first?.kind === "verify"; [first] = effects) {
+    checks += first.checks.length;
+    const holds = first.checks.map(({ publicKey, signature }) =>
+      equalBytes(publicKey, signature.subarray(32)),
+    );
+    effects = rig.feed({ kind: "verified", op: first.op, holds });
+  }
+  const promise = rig.pending.splice(0).find(({ request }) => request.kind === "put_promise")?.request;
+  return { checks, kept: promise?.kind === "put_promise" ? promise.state.signatures.length : 0 };
+}
+
+test("the key of the last signer is tried first, and those of earlier ones next", () => {
+  const rig = running();
+  expect(upload(rig, 999)).toEqual({ checks: 1_000, kept: 1 });
+  expect(upload(rig, 999)).toEqual({ checks: 1, kept: 1 });
+  expect(upload(rig, 700).kept).toBe(1);
+  expect(upload(rig, 999)).toEqual({ checks: 5, kept: 1 });
+});
+
+test("each signature finds its key, and one of a stranger is checked once with each key", () => {
+  const rig = running();
+  upload(rig, 500);
+  expect(upload(rig, 5_000, 500, 900)).toEqual({ checks: 2_001, kept: 2 });
+  expect(upload(rig, 5_000)).toEqual({ checks: 1_000, kept: 0 });
+});
+
+test("the key of the last signer counts for nothing once it is removed", () => {
+  const rig = running();
+  upload(rig, 0);
+  rig.feed({ kind: "keys_changed", keys: { master: KEYS.slice(1), named: new Map(), ending: [] } });
+  expect(upload(rig, 0)).toEqual({ checks: 999, kept: 0 });
+});
