@@ -3,8 +3,9 @@ import { join } from "node:path";
 import type { EndingKey, KeyRing } from "../../kernel/config.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { type PublicKeys, parsePublicKeys } from "../keys/public.ts";
+import { createStamps, type Stamps } from "./file-stamps.ts";
 import { type Problem, wholeFile } from "./problem.ts";
-import { namesIn, readTextFile } from "./text-file.ts";
+import { namesIn, type ReadFile, readTextFile } from "./text-file.ts";
 
 export const MASTER = "master.key";
 export const KEY_END = ".key";
@@ -25,13 +26,60 @@ export type FoundKeyFiles = {
   readonly warnings: readonly Problem[];
 };
 
+/** How the files and folders of keys are read. `keysIn` gives null when there is no such file. */
+type Reading = {
+  readonly namesIn: typeof namesIn;
+  readonly keysIn: (file: string) => PublicKeys | null;
+};
+
 /** @param path  the configuration folder */
 export function readKeyFiles(path: string): FoundKeyFiles {
+  return gather(path, { namesIn, keysIn: (file) => keysOf(file, readTextFile(file, path)) });
+}
+
+/** For a running server: reads only the files that have changed, and gives the same object as before when none has. */
+export function followKeyFiles(path: string, stamps: Stamps = createStamps()): () => FoundKeyFiles {
+  const known = new Map<string, PublicKeys | null>();
+  let last: FoundKeyFiles | null = null;
+  let met = new Set<string>();
+  const reading: Reading = {
+    namesIn(folder, problems) {
+      met.add(folder);
+      stamps.reads(folder);
+      const { length } = problems;
+      const names = namesIn(folder, problems);
+      if (problems.length > length) stamps.failed(folder);
+      return names;
+    },
+    keysIn(file) {
+      met.add(file);
+      const before = known.get(file) ?? null;
+      if (before !== null && stamps.holds(file)) return before;
+      stamps.reads(file);
+      const read = readTextFile(file, path);
+      if (read.kind === "wrong") stamps.failed(file);
+      const keys = keysOf(file, read);
+      known.set(file, keys);
+      return keys;
+    },
+  };
+  return () => {
+    if (last !== null && stamps.allHold()) return last;
+    met = new Set([path]);
+    stamps.reads(path); // a link that leads nowhere has no stamp, and the folder tells that it has come
+    last = gather(path, reading);
+    stamps.keep(met);
+    for (const file of known.keys()) if (!met.has(file)) known.delete(file);
+    return last;
+  };
+}
+
+function gather(path: string, reading: Reading): FoundKeyFiles {
   const files = new Map<string, KeyFile>();
   const problems: Problem[] = [];
   const warnings: Problem[] = [];
   const add = (file: string, name: string | null, isRetired: boolean): void => {
-    const found = readKeyFile(path, file);
+    const found = reading.keysIn(file);
     if (found === null) return;
     const { keys, ending, comments } = found;
     files.set(file, { name, isRetired, keys: isRetired ? [] : keys, ending, comments });
@@ -44,7 +92,7 @@ export function readKeyFiles(path: string): FoundKeyFiles {
   add(join(path, MASTER), null, false);
   for (const folder of ["keys", RETIRED]) {
     const isRetired = folder === RETIRED;
-    for (const name of namesIn(join(path, folder), problems) ?? []) {
+    for (const name of reading.namesIn(join(path, folder), problems) ?? []) {
       if (name.startsWith(".") || !name.endsWith(KEY_END)) continue;
       add(
         join(path, folder, name),
@@ -71,9 +119,7 @@ export function ringOf(files: KeyFiles): KeyRing {
   return { master, named, ending, ...(comments.size > 0 ? { comments } : {}) };
 }
 
-/** Null when there is no such file. */
-function readKeyFile(path: string, file: string): PublicKeys | null {
-  const read = readTextFile(file, path);
+function keysOf(file: string, read: ReadFile): PublicKeys | null {
   if (read.kind === "missing") return null;
   if (read.kind === "read") return parsePublicKeys(file, read.bytes);
   const problems = [wholeFile(file, read.what, read.mend)];

@@ -15,6 +15,7 @@ import type { Event } from "../../kernel/event.ts";
 import { type Folder, type ReadFolder, readFolder, readPeers } from "../config/folder.ts";
 import { hookWarnings } from "../config/hook-warnings.ts";
 import { listPlace, readKeepList } from "../config/keep-list.ts";
+import { rememberLast } from "../config/last-result.ts";
 import { type Problem, printProblem, wholeFile } from "../config/problem.ts";
 import { PEER_ENTRIES_MAX, type PeerEntry, unreachedPeers } from "../config/peers-file.ts";
 import { rootWarnings } from "../config/roots.ts";
@@ -67,10 +68,11 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   /** A reload has failed, and its changes are not active yet. */
   let isAwaited = false;
   let active = start;
+  let keyDoubts = rememberLast<readonly Problem[]>();
   /** What is hardly meant, and stops nothing. */
   const doubts = (): readonly Problem[] => [
     ...unreadFiles(path, active.directories),
-    ...unreadKeys(path, active.directories),
+    ...keyDoubts(String(keys.edition()), () => unreadKeys(path, active.directories)),
     ...active.odd,
   ];
 
@@ -146,6 +148,7 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
     reload(log) {
       const read = readAgain();
       if (read.ok) active = read.folder;
+      keyDoubts = rememberLast();
       configuration.hear(read.ok ? [] : read.problems, log, read.ok ? doubts() : []);
       isAwaited = !read.ok;
       if (!read.ok) return look(log);

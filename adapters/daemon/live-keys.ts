@@ -5,7 +5,13 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { KeyRing } from "../../kernel/config.ts";
-import { type KeyFile, type KeyFiles, readKeyFiles, ringOf } from "../config/key-files.ts";
+import {
+  type FoundKeyFiles,
+  followKeyFiles,
+  type KeyFile,
+  type KeyFiles,
+  ringOf,
+} from "../config/key-files.ts";
 import { type Problem, shown } from "../config/problem.ts";
 import { LINE_END_MISSING, printFingerprint } from "../keys/public.ts";
 
@@ -14,6 +20,8 @@ export type LiveKeys = {
   problems(): readonly Problem[];
   /** @param mayAdd  false: keys only end, and new ones wait */
   look(mayAdd: boolean): KeysLook;
+  /** Grows with each look that may have found other files. */
+  edition(): number;
 };
 
 export type KeysLook = {
@@ -28,7 +36,8 @@ export type KeysLook = {
 
 /** @param lostFolder  says that the configuration folder, or its `configs/`, is missing */
 export function createLiveKeys(path: string, lostFolder: () => readonly Problem[]): LiveKeys {
-  const start = readKeyFiles(path);
+  const read = followKeyFiles(path);
+  const start = read();
   const known = new Set(start.problems.map(wordsOf));
   const isNew = (problem: Problem): boolean => !known.has(wordsOf(problem));
   /** The last sound content of each file. */
@@ -36,13 +45,21 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
   /** The same when keys could last be added. */
   let granted = start.files;
   let told: string | null = null;
+  /** The last look, if it could add keys: the same files give the same again. */
+  let last: { readonly found: FoundKeyFiles; readonly look: KeysLook } | null = null;
+  let edition = 0;
 
   return {
-    problems: () => readKeyFiles(path).problems.filter(isNew),
+    problems: () => read().problems.filter(isNew),
+    edition: () => edition,
     look(mayAdd) {
-      const { files, problems: all, warnings: doubts } = readKeyFiles(path);
-      const problems = all.filter(isNew);
+      const found = read();
       const lost = lostFolder();
+      const isWhole = mayAdd && lost.length === 0;
+      if (isWhole && last?.found === found) return { ...last.look, ring: null };
+      edition += 1;
+      const { files, problems: all, warnings: doubts } = found;
+      const problems = all.filter(isNew);
       // A file system that is not mounted leaves a folder without files: then none of them was deleted.
       const isGone = lost.length > 0 && ![join(path, "peers.txt"), ...files.keys()].some(existsSync);
       const wrong = new Set(problems.map(({ file }) => file));
@@ -53,7 +70,6 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
         if (content !== undefined) next.set(file, content);
       }
       sound = next;
-      const isWhole = mayAdd && lost.length === 0;
       if (isWhole) granted = sound;
       const active = isWhole ? sound : withoutNew(sound, granted);
       const ring = ringOf(active);
@@ -64,7 +80,14 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
         ...doubts.filter(({ what }) => what === LINE_END_MISSING),
       ];
       const outlasting = outlastingIn(active, files, wrong);
-      return { ring: text === before ? null : ring, problems: [...problems, ...lost], warnings, outlasting };
+      const look = {
+        ring: text === before ? null : ring,
+        problems: [...problems, ...lost],
+        warnings,
+        outlasting,
+      };
+      last = isWhole ? { found, look } : null;
+      return look;
     },
   };
 }

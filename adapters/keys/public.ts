@@ -5,6 +5,7 @@
 import { createHash } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../kernel/signature/public-key.ts";
 import { linesOf } from "../../kernel/text.ts";
+import { BoundedMap } from "../bounded-map.ts";
 import { type Problem, shown, wholeFile } from "../config/problem.ts";
 import { foreignEncoding, strangeBlank } from "../config/text-file.ts";
 
@@ -213,9 +214,15 @@ export function keyOfBlob(blob: Buffer): { readonly key: PublicKey } | string {
   if (bytes.length !== 32) return `a key of ${bytes.length} bytes instead of 32`;
   const end = 4 + inner.length + 4 + bytes.length;
   if (end !== blob.length) return `${blob.length - end} bytes after the end of the key`;
-  const key = parsePublicKey(bytes);
+  const text = bytes.toString("hex");
+  const key = judged.get(text) ?? parsePublicKey(bytes);
+  judged.set(text, key);
   return key.ok ? { key: key.value } : `an unsafe key (${key.detail})`;
 }
+
+/** As many as a key file has room for. The check of a point takes a third of a millisecond, and a file is read again for one new line. */
+const JUDGED_MAX = 16_384;
+const judged = new BoundedMap<ReturnType<typeof parsePublicKey>>(JUDGED_MAX);
 
 /** `ssh-ed25519 BASE64`, the form of key files and of the client's list. */
 export function printPublicKey(key: PublicKey): string {
