@@ -100,7 +100,9 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
       if (!isAlone(request, response)) return;
       const { socket } = request;
       guests.get(socket)?.busy();
-      response.once("close", () => guests.get(socket)?.idle(() => socket.destroy()));
+      response.once("close", () => {
+        if (answering.get(socket)?.size === 0) guests.get(socket)?.idle(() => socket.destroy());
+      });
       const { url, host } = targetOf(request);
       const health = access.isClosed() && isLoopback(socket) ? (options.health?.(url) ?? null) : null;
       if (health !== null) return endHealth(response, health);
@@ -208,22 +210,28 @@ const FOREIGN_HOST =
 /** Peers read pages of each other, and wait for no stranger's. */
 type Desks = { readonly peers: PageDesk; readonly strangers: PageDesk };
 
-const answering = new WeakSet<Duplex>();
+const answering = new WeakMap<Duplex, Set<ServerResponse>>();
 
 /**
  * One request at a time: thousands of short ones fit into one read of a socket, and all would be answered before the server
  * notices that the client does not read. A client that pipelines repeats its requests after the connection has ended
  * (RFC 9112, section 9.3.2).
+ *
+ * Over TLS Node tells only later in the turn of its event loop that an answer is out, and a quick client has sent its next request by
+ * then. So one request may follow an answer that is written whole.
  */
 function isAlone({ socket }: IncomingMessage, response: ServerResponse): boolean {
   if (socket.destroyed) return false;
-  if (answering.has(socket)) {
+  const open = answering.get(socket) ?? new Set();
+  const [before, second] = open;
+  const isOut = socket instanceof TLSSocket && before?.writableEnded === true && second === undefined;
+  if (before !== undefined && !isOut) {
     stopParsing(socket);
     socket.destroy();
     return false;
   }
-  answering.add(socket);
-  response.once("close", () => answering.delete(socket));
+  answering.set(socket, open.add(response));
+  response.once("close", () => open.delete(response));
   return true;
 }
 

@@ -5,10 +5,11 @@ import { BASES_PAGE_BYTES_MAX } from "../../kernel/page.ts";
 import type { Address, UnixMs } from "../../kernel/ids.ts";
 import { splitAddress, writtenAddress } from "./address.ts";
 import type { Pages } from "../port.ts";
+import { isUnanswered } from "../trust/connect-tls.ts";
 import { type Dialler, hearKeys, isToRepeat } from "../trust/dialler.ts";
 import { PROOF_HEADER } from "../trust/proof.ts";
 
-const PAGE_MS = 2_000;
+export const PAGE_MS = 2_000;
 /** The same of a long page, of which a good part has come by then. */
 const LONG_PAGE_MS = 20_000;
 /** Of all long pages together there is as much as one may have: others wait for the next poll. */
@@ -32,6 +33,10 @@ export type PagesOptions = {
   readonly keepAlive?: boolean;
   /** Of a page; by default what a server takes from another. */
   readonly bytesMax?: number;
+  /** How long a short page may take; by default `PAGE_MS`. */
+  readonly pageMs?: number;
+  /** Hears before the answer that the time has run out: the server may run, unlike one that refuses the connection. */
+  readonly silent?: () => void;
   /** Opens TLS sessions; without it all is in plain. */
   readonly dialler?: Dialler;
   /** Hears before the answer that a closed server knows the user's key, and does not let it read this page. */
@@ -70,10 +75,12 @@ class SessionAgent extends Agent {
 }
 
 export function createPages(options: PagesOptions): Pages {
-  const { dialler, keepAlive = false } = options;
+  const { dialler, keepAlive = false, pageMs = PAGE_MS } = options;
   const bytesMax = options.bytesMax ?? BASES_PAGE_BYTES_MAX;
   const plain = keepAlive ? new Agent({ keepAlive, timeout: IDLE_MS, maxFreeSockets: 1 }) : false;
   const secure = dialler === undefined ? null : new SessionAgent(dialler);
+  /** Connections that have carried a request. Node's `reusedSocket` is false for a request that has waited for one of them. */
+  const used = new WeakSet<Duplex>();
   let held = 0;
   const any = options.localHost === "0.0.0.0" || options.localHost === "::";
 
@@ -124,15 +131,26 @@ export function createPages(options: PagesOptions): Pages {
       response.on("error", () => answer(null));
     });
     // Of the whole exchange; a timeout of the socket would start again with each byte.
+    const late = (): void => {
+      if (!answered) options.silent?.();
+      answer(null);
+    };
     const begin = (): void => {
       timer = setTimeout(() => {
-        if (size < SHORT_PAGE_BYTES) answer(null);
-        else timer = setTimeout(() => answer(null), LONG_PAGE_MS - PAGE_MS);
-      }, PAGE_MS);
+        if (size < SHORT_PAGE_BYTES) late();
+        else timer = setTimeout(late, LONG_PAGE_MS - PAGE_MS);
+      }, pageMs);
       request.end();
     };
     // The server may close a connection that stays for the next page just when that is asked for.
-    request.on("error", () => answer(null, undefined, request.reusedSocket ? agent : "no"));
+    let isKept = false;
+    request.once("socket", (socket) => {
+      isKept = used.has(socket);
+      used.add(socket);
+    });
+    request.on("error", (error) =>
+      isUnanswered(error) ? late() : answer(null, undefined, isKept ? agent : "no"),
+    );
     if (agent === null) return begin();
     request.once("socket", (socket) => {
       const proof = agent.proofOf(socket);

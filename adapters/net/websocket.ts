@@ -25,6 +25,7 @@ import { endWith } from "./reply-and-close.ts";
 import { refuseUpgrade } from "./upgrade-request.ts";
 import { plainBytes } from "../plain-bytes.ts";
 import type { Links } from "../port.ts";
+import { isUnanswered } from "../trust/connect-tls.ts";
 import { type Dialler, hearKeys, isToRepeat, type Session } from "../trust/dialler.ts";
 
 const YOUNG_MS = 1_000; // a busy client may take this long to note a new connection
@@ -278,8 +279,9 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       inbox.put(link, data);
       if (inbox.has(link)) socket.pause();
     });
-    socket.on("error", () => {
+    socket.on("error", (error) => {
       if (link.why === "closed") link.why = "broken";
+      if (isUnanswered(error)) link.why = "silent";
     });
     socket.on("close", () => {
       countUnended(link, 0);

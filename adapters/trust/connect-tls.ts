@@ -22,6 +22,13 @@ export const NO_AUTHORITIES: string[] = [];
 /** The cause of an error: a program has answered, and begins no session. */
 export const NO_SESSION = "no_session";
 
+/** The cause of an error: nothing has answered in time. */
+const NO_ANSWER = "no_answer";
+
+export function isUnanswered(error: unknown): boolean {
+  return error instanceof Error && error.cause === NO_ANSWER;
+}
+
 export type Connected = {
   readonly socket: TLSSocket;
   /** Fingerprint of the server's public key, whose private part it has. */
@@ -49,7 +56,9 @@ export function connectTls({ address, localAddress, serverName }: ConnectOptions
   });
   return new Promise((opened, failed) => {
     const deadline = setTimeout(() => {
-      socket.destroy(new Error(`${address} made no TLS session within ${HANDSHAKE_MS} ms`));
+      socket.destroy(
+        new Error(`${address} made no TLS session within ${HANDSHAKE_MS} ms`, { cause: NO_ANSWER }),
+      );
     }, HANDSHAKE_MS);
     const closed = (): void =>
       failed(

@@ -1,0 +1,80 @@
+/** A TLS session stays for the next page: neither side loses a request when one follows closely on the other. */
+import { once } from "node:events";
+import { createServer, type ServerResponse } from "node:http";
+import { type AddressInfo, connect, type Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
+import { Worker } from "node:worker_threads";
+import { expect, onTestFinished, test } from "vitest";
+import { splitAddress } from "../../../adapters/net/address.ts";
+import { openHttpServer } from "../../../adapters/net/http-server.ts";
+import { createPages } from "../../../adapters/net/pages.ts";
+import type { Dialler } from "../../../adapters/trust/dialler.ts";
+import { createKeyring } from "../../../adapters/trust/keyring.ts";
+import { createVerifier } from "../../../adapters/verifier.ts";
+import type { Address } from "../../../kernel/ids.ts";
+import { one } from "./port.ts";
+
+const PAGES = 5;
+/** Asks for the next page as soon as one has ended, and tells how many came. It runs while the server is busy. */
+const READER = `
+const { parentPort, workerData } = require("node:worker_threads");
+const socket = require("node:tls").connect({ ...workerData, rejectUnauthorized: false });
+const ask = () => socket.write("GET /status/ HTTP/1.1\\r\\nHost: x\\r\\n\\r\\n");
+let pages = 0;
+socket.on("secureConnect", ask).on("error", () => {}).on("close", () => parentPort.postMessage(pages));
+socket.on("data", (part) => {
+  if (!part.toString().endsWith("0\\r\\n\\r\\n")) return;
+  if (++pages < ${PAGES}) ask();
+  else socket.destroy();
+});`;
+
+const standStill = (ms: number): void =>
+  void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
+test("a busy server answers a request that comes before it has noticed that its last answer is out", async () => {
+  const keyring = createKeyring({ mode: "mixed", keys: [one], certificate: null });
+  const http = await openHttpServer({
+    host: "127.0.0.1",
+    port: 0,
+    version: "1.2.3",
+    ownNames: () => new Set(),
+    page() {
+      standStill(30); // so the next page waits, and is sent from a timer
+      process.nextTick(standStill, 30); // the system gives the processor to the reader
+      return {};
+    },
+    pageFailed: () => {},
+    upgrade: () => {},
+    access: { keyring, verifier: createVerifier() },
+  });
+  onTestFinished(() => http.close());
+  const reader = new Worker(READER, { eval: true, workerData: splitAddress(http.address) });
+  expect(await once(reader, "message")).toEqual([PAGES]);
+});
+
+test("a request that has waited for a session is repeated when the server closes that session", async () => {
+  const served = new Set<Socket>();
+  const held: ServerResponse[] = [];
+  const server = createServer(({ socket }, response) => {
+    if (served.has(socket)) socket.destroy();
+    else if (served.add(socket).size > 2) response.end("{}");
+    else held.push(response);
+  });
+  onTestFinished(() => server.close().closeAllConnections());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { port } = server.address() as AddressInfo;
+  const dialler: Dialler = {
+    wantsTls: () => true,
+    plainRefused: () => false,
+    open: () =>
+      Promise.resolve({ socket: connect(port, "127.0.0.1") as TLSSocket, proved: null, proof: null }),
+  };
+  const pages = createPages({ localHost: "127.0.0.1", dialler });
+  const get = () =>
+    new Promise((done) => pages.get(`127.0.0.1:${port}` as Address, "/", (body) => done(body?.length)));
+  const first = [get(), get()];
+  while (held.length < 2) await once(server, "request");
+  const waiting = get(); // there are as many sessions as there may be
+  for (const response of held) response.end("{}");
+  expect(await Promise.all([...first, waiting])).toEqual([2, 2, 2]);
+});
