@@ -1,6 +1,6 @@
 /** Status pages as a client reads them: objects of JSON, of which nothing is believed but what has the right type. */
 import { BASES_MAX } from "./catalog/catalog.ts";
-import { type MachineId, parseMachineId, type VPath } from "./ids.ts";
+import { type MachineId, parseMachineId, parseVPath, type VPath } from "./ids.ts";
 import { utf8Decode, utf8Encode } from "./text.ts";
 import { LISTING_BYTES_MAX } from "./wire/limits.ts";
 
@@ -70,6 +70,29 @@ export function historyPagePath(path: VPath): string {
   return `${HISTORY}${written(path).slice(1)}/`;
 }
 export const HISTORY = "/history/";
+
+/** Pages with the newest versions of these paths, each with as many as fit. Releases before it answer with 404, or with 403. */
+export function newestPagePaths(paths: readonly VPath[]): readonly string[] {
+  const queries: string[] = [];
+  for (const path of paths) {
+    const word = `path=${encodeURIComponent(path).replaceAll("%2F", "/")}`;
+    const last = queries.at(-1);
+    if (last === undefined || last.length + word.length > QUERY_LENGTH_MAX) queries.push(word);
+    else queries[queries.length - 1] = `${last}&${word}`;
+  }
+  return queries.map((query) => `${NEWEST}?${query}`);
+}
+export const NEWEST = "/newest/";
+/** A server takes 8 KiB of a request, and the proof of a user's keys needs some of that. */
+const QUERY_LENGTH_MAX = 4_000;
+
+/** The paths that the query of a target names. */
+export function pathsAsked(target: string): readonly VPath[] {
+  const words = target.slice(target.indexOf("?") + 1).split("&");
+  return words.flatMap((word) =>
+    word.startsWith("path=") ? (parseVPath(percentDecode(word.slice(5))) ?? []) : [],
+  );
+}
 
 function written(path: VPath): string {
   return ODD.test(path) ? path.replace(/[^!-~]|[#?%]/gu, encodeURIComponent) : path;

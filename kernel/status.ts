@@ -5,7 +5,7 @@
  * Source: specification of behaviour, section 9.
  */
 import { rfc3339 } from "./rfc3339.ts";
-import { entriesOf, headOf } from "./catalog/catalog.ts";
+import { entriesOf, getEntry, headOf } from "./catalog/catalog.ts";
 import { rareAt } from "./catalog/rare.ts";
 import { awaited, canaryOf, stepOf } from "./canary/plans.ts";
 import { countOf } from "./fetch/slots.ts";
@@ -22,7 +22,7 @@ import { isStalled } from "./standstill/paths.ts";
 import { readablePage } from "./trust/elsewhere.ts";
 import { narrowedPage } from "./trust/narrowed.ts";
 import { securityPage } from "./trust/page.ts";
-import { HISTORY, percentDecode } from "./page.ts";
+import { HISTORY, NEWEST, pathsAsked, percentDecode } from "./page.ts";
 import { compareText, toBase64 } from "./text.ts";
 import type { Version } from "./catalog/version.ts";
 
@@ -41,6 +41,7 @@ export function statusPage(node: NodeState, target: string): Json | null {
 function wholePage(node: NodeState, path: string): Json | null {
   if (path.startsWith("/list-dir/")) return listDir(node, path.slice("/list-dir".length));
   if (path.startsWith(HISTORY)) return historyPage(node, path.slice(HISTORY.length - 1));
+  if (path.split("?", 1)[0] === NEWEST) return newest(node, pathsAsked(path));
   return PAGES.get(path)?.(node) ?? MONITORING.get(path)?.(node) ?? readablePage(node, path);
 }
 
@@ -78,7 +79,7 @@ const MONITORING: ReadonlyMap<string, (node: NodeState) => Json> = new Map<strin
 
 function pages(): Json {
   return {
-    pages: [...PAGES.keys(), "/list-dir/BASE", "/history/PATH"].slice(1),
+    pages: [...PAGES.keys(), "/list-dir/BASE", "/history/PATH", NEWEST].slice(1),
     monitoring: [...MONITORING.keys()],
   };
 }
@@ -219,9 +220,10 @@ function baseDirs(node: NodeState): Json {
   for (const [base, { digest, at }] of [...node.reconcile.digests].toSorted(([a], [b]) =>
     compareVPath(a, b),
   )) {
-    const entries = entriesOf(node.catalog, base);
-    const running = entries.filter(([, entry]) => entry.promised !== null).length;
-    const scan = { hash: digest, num_subdirs: entries.length, num_downloading: running, last_scan: at };
+    const entries = node.catalog.bases.get(base)?.entries;
+    let running = 0;
+    for (const { promised } of entries?.values() ?? []) if (promised !== null) running += 1;
+    const scan = { hash: digest, num_subdirs: entries?.size ?? 0, num_downloading: running, last_scan: at };
     pages.push([base, scan]);
   }
   return Object.fromEntries(pages);
@@ -288,6 +290,16 @@ function listDir(node: NodeState, text: string): Json | null {
     if (head !== null) page.push([name, signedOf(head)]);
   }
   return Object.fromEntries(page);
+}
+
+/** What `/list-dir/` has of these paths, by path. */
+function newest({ catalog }: NodeState, paths: readonly VPath[]): Json {
+  return Object.fromEntries(
+    paths.flatMap((path) => {
+      const head = headOf(getEntry(catalog, path));
+      return head === null ? [] : [[path, signedOf(head)]];
+    }),
+  );
 }
 
 function clusterDownloading(node: NodeState): Json {

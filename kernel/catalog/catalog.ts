@@ -14,6 +14,7 @@ import { accepted, type Result, refused } from "../result.ts";
 import type { Mode } from "../storage/request.ts";
 import { compareText } from "../text.ts";
 import { compareVersions, stateOf, type Version, VERSION_SIGNATURES_MAX } from "./version.ts";
+import type { KeptListing } from "../wire/kept-listing.ts";
 import { LISTING_BYTES_MAX, LISTING_ENTRIES_MAX } from "../wire/limits.ts";
 import { type Listing, listedBytes } from "../wire/signed-state.ts";
 
@@ -40,6 +41,8 @@ export type BaseDir = {
   revision: number;
   /** What its listing takes at most, whatever becomes of its downloads. */
   listedBytes: number;
+  /** Of a long listing: its bytes as they were at a revision, and the names that have changed since. */
+  encoded: { readonly kept: KeptListing; revision: number; readonly changed: Set<string> } | null;
 };
 export type Catalog = {
   readonly bases: Map<VPath, BaseDir>;
@@ -193,7 +196,7 @@ export function sinceOf(catalog: Catalog, path: VPath): number {
 export function setHidden(catalog: Catalog, path: VPath, isHidden: boolean): void {
   if (rareAt(catalog.rare, path).isHidden === isHidden || getEntry(catalog, path).committed === null) return;
   putRare(catalog.rare, path, { isHidden });
-  touch(catalog, baseOf(path));
+  touch(catalog, baseOf(path), nameOf(path));
 }
 
 /** A missing image is here again, or given up. False when there was none. */
@@ -207,12 +210,44 @@ export function endMissing(catalog: Catalog, path: VPath): boolean {
 export function listingOf(catalog: Catalog, base: VPath): Listing {
   const out: (readonly [name: string, state: ReturnType<typeof stateOf>])[] = [];
   for (const [name, entry] of catalog.bases.get(base)?.entries ?? []) {
-    const head = headOf(entry);
-    if (head === null || (entry.promised === null && isHidden(catalog, base, name))) continue;
-    out.push([name, stateOf(head)]);
+    const head = listedHead(catalog, base, name, entry);
+    if (head !== null) out.push([name, stateOf(head)]);
   }
   return out.toSorted((a, b) => compareText(a[0], b[0]));
 }
+
+/** The version that the listing has of an entry. */
+export function listedHead(catalog: Catalog, base: VPath, name: string, entry: Entry): Version | null {
+  return entry.promised === null && isHidden(catalog, base, name) ? null : headOf(entry);
+}
+
+/**
+ * So many entries of a base directory that were signed last, the newest first, then by name. It sorts only these.
+ *
+ * @param versionOf  null: the entry does not count
+ */
+export function newestIn(
+  catalog: Catalog,
+  base: VPath,
+  count: number,
+  versionOf: (entry: Entry, name: string) => Version | null,
+): readonly (readonly [name: string, version: Version])[] {
+  type Found = readonly [name: string, version: Version];
+  const first = (all: Found[]): Found[] =>
+    all.toSorted((a, b) => b[1].timestamp - a[1].timestamp || (a[0] < b[0] ? -1 : 1)).slice(0, count);
+  const entries = catalog.bases.get(base)?.entries ?? new Map<string, Entry>();
+  let found: Found[] = [];
+  let least = 0;
+  entries.forEach((entry, name) => {
+    const version = versionOf(entry, name);
+    if (version === null || version.timestamp < least) return;
+    if (found.push([name, version]) < count + SORTED_AT_ONCE) return;
+    found = first(found);
+    least = found.at(-1)?.[1].timestamp ?? Infinity;
+  });
+  return first(found);
+}
+const SORTED_AT_ONCE = 256;
 
 function isHidden(catalog: Catalog, base: VPath, name: string): boolean {
   if (catalog.rare.size === 0) return false;
@@ -300,7 +335,12 @@ function store(catalog: Catalog, path: VPath, entry: Entry): void {
   const base = baseOf(path);
   const name = nameOf(path);
   assert(joinVPath(base, name) === path, "an image's path is its base directory and its name");
-  const found = catalog.bases.get(base) ?? { entries: new Map<string, Entry>(), revision: 0, listedBytes: 0 };
+  const found = catalog.bases.get(base) ?? {
+    entries: new Map<string, Entry>(),
+    revision: 0,
+    listedBytes: 0,
+    encoded: null,
+  };
   const before = found.entries.get(name);
   if (!rareAt(catalog.rare, path).isHidden && isLess(headOf(entry), headOf(before ?? NOTHING)))
     catalog.receded.add(base);
@@ -316,7 +356,7 @@ function store(catalog: Catalog, path: VPath, entry: Entry): void {
   catalog.promises += (entry.promised === null ? 0 : 1) - ((before?.promised ?? null) === null ? 0 : 1);
   if (found.entries.size === 0) catalog.bases.delete(base);
   else catalog.bases.set(base, found);
-  touch(catalog, base);
+  touch(catalog, base, name);
 }
 
 function isLess(after: Version | null, before: Version | null): boolean {
@@ -340,10 +380,11 @@ function use(catalog: Catalog, version: Version | null, more: 1 | -1): void {
   else catalog.uses.delete(version.image);
 }
 
-function touch(catalog: Catalog, base: VPath): void {
+function touch(catalog: Catalog, base: VPath, name: string): void {
   catalog.revision += 1;
   const found = catalog.bases.get(base);
   if (found !== undefined) found.revision = catalog.revision;
+  found?.encoded?.changed.add(name);
   catalog.dirty.add(base);
 }
 

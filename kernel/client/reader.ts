@@ -6,7 +6,7 @@
  *   resolving -> asking (index, then listing, then times) -> fetching (blocks) -> finishing (of a tree) -> done | failed
  *
  * It asks one server after the other, first those of the user, then some that these name. It leaves a server that fails,
- * sends something wrong, or has no image.
+ * sends something wrong, or has no image. `reader/patience.ts` has the rules for silent ones.
  *
  * Source: specification of the client, section 7. Differs from 0.6.12, which verifies nothing and waits for ever.
  */
@@ -35,6 +35,7 @@ import {
 import { wakeResting } from "./reader/slots.ts";
 import { heardFrom, lineClosed, refuseAll } from "./reader/givers.ts";
 import { lookedUp, lookUp, lookUpGiven, named } from "./reader/others.ts";
+import { answerCame, askSilentAgain, awaitsOnlyServer, leaveSilent } from "./reader/patience.ts";
 import {
   dropWhenStill,
   end,
@@ -50,7 +51,7 @@ import {
   type Waiting,
 } from "./reader/state.ts";
 import { takeTimes } from "./reader/times.ts";
-import { answered, ask, closed, connectionTo, expire, opened, prolong } from "../rpc/links.ts";
+import { answered, ask, closed, connectionTo, expire, opened, prolong, speaks } from "../rpc/links.ts";
 import { MAY_NOT_READ } from "../security.ts";
 import { uploadPayload } from "../signature/payload.ts";
 import { checksBy, signedBy } from "../signature/signers.ts";
@@ -65,6 +66,7 @@ export type { Rank } from "../catalog/version.ts";
 export type { SignedBy, Signers } from "../signature/signers.ts";
 export { checksBy, signedBy, uploadPayload };
 export {
+  ANSWER_MS,
   createReader,
   type Origin,
   type Reading,
@@ -77,10 +79,9 @@ export {
 /** After all servers list another image than they send. */
 const AGAIN_MS = 500;
 
-const ENDED_WORDS: Readonly<Record<CloseReason, string>> = {
+const ENDED_WORDS: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
   refused: "the connection was refused",
   closed: "the server closed the connection",
-  silent: "no answer",
   broken: "the connection broke",
   asked: "the client closed the connection",
 };
@@ -135,8 +136,10 @@ function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void
       return;
     case "conn_closed":
       if (state.givers !== null) return lineClosed(state, state.givers, event.conn, now);
-      if (event.conn === state.conn && state.timing === null)
-        giveUp(state, "unreachable", ENDED_WORDS[event.why], out);
+      if (event.conn === state.conn && state.timing === null) {
+        if (event.why === "silent") leaveSilent(state, out);
+        else giveUp(state, "unreachable", ENDED_WORDS[event.why], out);
+      }
       closed(state.links, event.conn, now.mono);
       if (event.conn === state.timing?.conn) openForBlocks(state, now, out);
       return;
@@ -185,12 +188,23 @@ function wake(state: ReaderState, now: Now, out: Effect[]): void {
   if (state.ending !== null) return;
   if (state.givers !== null) return wakeBlocks(state, state.givers, now, out);
   if (state.timing !== null && now.mono >= state.timing.until) return openForBlocks(state, now, out);
-  if (now.mono >= state.deadline && !state.finishing) return end(state, failureOf(state, "deadline"), out);
+  if (now.mono >= state.deadline && !state.finishing) return endLate(state, now, out);
   if (state.fetching !== null) wakeResting(state.fetching, now.mono);
   if (now.mono >= state.againAt) state.untried.push(...state.again.splice(0));
-  for (const { conn } of expire(state.links, now.mono)) {
-    if (conn === state.conn) giveUp(state, "unreachable", "no answer", out);
-  }
+  if (!awaitsOnlyServer(state, now)) leaveLate(state, now, out);
+}
+
+/** Whether the present server was left, because an answer is overdue. */
+function leaveLate(state: ReaderState, now: Now, out: Effect[]): boolean {
+  const isLate = expire(state.links, now.mono).some(({ conn }) => conn === state.conn);
+  if (isLate) leaveSilent(state, out);
+  return isLate;
+}
+
+/** A deadline that ends the wait for silent servers does not change the reason. */
+function endLate(state: ReaderState, now: Now, out: Effect[]): void {
+  const isSilent = state.patience.isAgain || (awaitsOnlyServer(state, now) && leaveLate(state, now, out));
+  end(state, failureOf(state, isSilent ? null : "deadline"), out);
 }
 
 /** Takes the next server when there is none at work; asks for blocks when there is one with the index. */
@@ -202,6 +216,10 @@ function plan(state: ReaderState, now: Now, out: Effect[]): void {
     const [address] = state.untried;
     if (address === undefined) {
       if (state.resolving > 0 || lookUp(state, out)) return;
+      if (askSilentAgain(state, now)) {
+        if (state.untried.length === 0) return;
+        continue;
+      }
       if (state.again.length === 0) return end(state, failureOf(state, null), out);
       if (now.mono >= state.againAt) state.againAt = (now.mono + AGAIN_MS) as MonoMs;
       return;
@@ -230,6 +248,11 @@ function indexRequest({ path, version = null }: ReaderConfig): Request {
   return version === null ? { type: "GetIndexAt", path } : { type: "GetIndex", image: version, hint: path };
 }
 
+function listingRequest({ links, config }: ReaderState, conn: ConnId, base: VPath): Request {
+  const part = speaks(links, conn, "short-listings") ? { part: { name: nameOf(config.path) } } : {};
+  return { type: "GetBaseDir", path: base, ...part };
+}
+
 function request(
   state: ReaderState,
   conn: ConnId,
@@ -250,6 +273,7 @@ function frame(state: ReaderState, conn: ConnId, bytes: Uint8Array, now: Now, ou
   if (tag === null || (conn !== state.conn && state.givers === null)) return;
   // A server with a bound of bandwidth may take longer for all that is requested at once than for one answer.
   prolong(state.links, conn, (now.mono + state.limits.requestMs) as MonoMs);
+  answerCame(state, tag, now);
   // An answer that cannot be read is a refusal: no other one will come.
   const refusal: Response = { type: "Error", text: "an invalid answer" };
   const response = decoded.ok && decoded.message.kind === "response" ? decoded.message.response : refusal;
@@ -303,7 +327,7 @@ function blockRefused(state: ReaderState, conn: ConnId, refusal: string, now: No
   const parent = parentOf(state.config.path);
   if (parent === null || !state.current) return;
   state.current = false;
-  request(state, conn, { type: "GetBaseDir", path: parent }, { refusal }, now, out);
+  request(state, conn, listingRequest(state, conn, parent), { refusal }, now, out);
 }
 
 function diskDone(state: ReaderState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
@@ -331,7 +355,7 @@ function diskDone(state: ReaderState, op: OpId, result: DiskResult, now: Now, ou
   const parent = parentOf(state.config.path);
   if (parent === null) return listed(state, waiting.conn, UNLISTED, [], now, out);
   // The path has an image, so its parent is a base directory: another question would kill a server of 0.6.12.
-  request(state, waiting.conn, { type: "GetBaseDir", path: parent }, "listing", now, out);
+  request(state, waiting.conn, listingRequest(state, waiting.conn, parent), "listing", now, out);
 }
 
 function checkedOwn(state: ReaderState, text: Uint8Array, result: DiskResult, now: Now, out: Effect[]): void {

@@ -30,7 +30,7 @@ import { confirm, confirmed } from "./uploader/confirm.ts";
 import { indexOfKnown } from "./uploader/known-image.ts";
 import { createMeter, measure } from "./uploader/meter.ts";
 import { lookedUp, resolve, resolved } from "./uploader/names.ts";
-import { look, looked, verified } from "./uploader/newest.ts";
+import { isLooking, look, looked, verified } from "./uploader/newest.ts";
 import {
   beginScan,
   isRefusedAsEmpty,
@@ -55,6 +55,7 @@ import {
   type UploadJob,
 } from "./uploader/state.ts";
 import { sumsRead } from "./uploader/sums.ts";
+import { beginTurn, endTurn, firstTurn, underWay } from "./uploader/turns.ts";
 import { judge, progressOf, tellEnd } from "./uploader/verdict.ts";
 import { type About, decodeFrame } from "../wire/frame.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../wire/limits.ts";
@@ -75,6 +76,7 @@ export { SOURCE_EMPTY };
 
 export const UPLOADER_DEFAULTS = {
   connections: 3,
+  turnUploads: 100, // a server stores at most 256 at once, of all its clients and peers
   earlyMs: 30_000,
   earlyShare: 750,
   earlyHosts: 3,
@@ -116,6 +118,13 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
     sources,
     clusters,
     transfers,
+    turns: clusters.map((cluster) =>
+      firstTurn(
+        cluster,
+        transfers.filter((each) => each.cluster === cluster),
+        config,
+      ),
+    ),
     links: createLinks(config.limits, config.features),
     waiting: new Map(),
     nextOp: 1,
@@ -173,6 +182,7 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     machineAt: new Map(),
     questions: new Map(),
     confirmed: new Set(),
+    unreadable: new Set(),
     clocks: "alike",
     leftAsItIs: false,
     shares: new Map(),
@@ -186,6 +196,8 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     aloneSince: now.mono,
     receivedAt: null,
     startedAt: now.mono,
+    begunAt: null,
+    turnAt: now.mono,
     finished: null,
     untoldSince: null,
   };
@@ -246,6 +258,9 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
       for (const transfer of waiting.transfers) {
         transfer.startedAt = now.mono;
         transfer.aloneSince = now.mono;
+        if (!state.turns.some(({ transfers }) => transfers.includes(transfer))) continue;
+        transfer.begunAt = now.mono;
+        transfer.turnAt = now.mono;
         reportFailures(state, transfer, out);
       }
       return;
@@ -279,7 +294,7 @@ function wake(state: UploaderState, now: Now, out: Effect[]): void {
   if (now.mono < state.progressAt) return;
   state.progressAt = (now.mono + state.config.progressMs) as MonoMs;
   for (const source of state.sources.values()) if (source.phase === "digesting") reportScan(source, out);
-  for (const transfer of state.transfers) {
+  for (const transfer of underWay(state)) {
     const subject = subjectOf(transfer);
     if (subject !== null && transfer.signed !== null && transfer.finished === null) {
       report(out, { type: "progress", ...subject, ...progressOf(state, transfer) });
@@ -289,14 +304,18 @@ function wake(state: UploaderState, now: Now, out: Effect[]): void {
 
 function plan(state: UploaderState, now: Now, out: Effect[]): void {
   look(state, now, out);
+  const looking = new Set(
+    state.transfers.filter((each) => isLooking(state, each, now)).map(({ source }) => source),
+  );
   for (const source of state.sources.values()) {
     planScan(state, source, out);
-    planSign(state, source, now, out);
+    if (!looking.has(source)) planSign(state, source, now, out);
   }
   // A source that cannot be read ends everything, and then nothing shall have been announced.
   if (state.transfers.some((transfer) => transfer.signed === null)) return dialAhead(state, now, out);
   for (const cluster of state.clusters) lookAround(state, cluster, now, out);
-  for (const transfer of state.transfers) {
+  for (const turn of state.turns) beginTurn(state, turn, now);
+  for (const transfer of underWay(state)) {
     tellEnd(state, transfer, now, out);
     if (transfer.finished !== null) continue;
     connect(state, transfer, now, out);
@@ -305,6 +324,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
     confirm(state, transfer, now, out);
     judge(state, transfer, now, out);
   }
+  for (const turn of state.turns) endTurn(state, turn, now, out);
   if (state.transfers.every(({ finished, untoldSince }) => finished !== null && untoldSince === null))
     end(state, out);
 }
@@ -313,7 +333,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
 function dialAhead(state: UploaderState, now: Now, out: Effect[]): void {
   const isWalking = [...state.sources.values()].some(({ phase }) => phase === "walking");
   if (isWalking || state.links.failures.size > 0) return;
-  for (const transfer of state.transfers) connect(state, transfer, now, out);
+  for (const transfer of underWay(state)) connect(state, transfer, now, out);
 }
 
 function diskDone(state: UploaderState, op: OpId, result: DiskResult, out: Effect[]): void {

@@ -10,6 +10,7 @@ export const FEATURES = [
   "canary", // some servers try a version first, and the others wait for them
   "times", // when the files of a version were changed on a server
   "long-answers", // answers with many blocks may be four times as long
+  "short-listings", // a question for one entry of a listing, or for its newest ones
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -103,6 +103,7 @@ function notified(node: NodeState, conn: ConnId, notification: Notification, now
   if (notification.type !== "PublishImage") return;
   const { image, part } = notification;
   if (!declareImage(node.watch, conn, image, node.config.limits, part)) {
+    trace(out, "frame_refused", { code: "too_many_watches", detail: "too many images on one connection" });
     out.push({ kind: "close", conn });
     return;
   }

@@ -9,7 +9,7 @@ import { BLOCK_BYTES, TIME_BYTES } from "../index/packed.ts";
 import { isPeersHost } from "../gossip/view.ts";
 import { cachedIndex } from "../index/cache.ts";
 import { keptAt } from "../history/state.ts";
-import { heldListing } from "../catalog/listings.ts";
+import { heldListing, partOfListing } from "../catalog/listings.ts";
 import { type Arrival, receive } from "../publish/publish.ts";
 import { watchPath } from "../receipts/watchers.ts";
 import { begin, INDEX_CREDIT_BYTES_MAX, next, stuck } from "../rpc/credit.ts";
@@ -232,7 +232,10 @@ function serve(node: NodeState, question: Parked, now: Now, out: Effect[]): void
     case "GetBaseDir": {
       const directory = node.config.directories.find(({ key }) => key === keyOf(message.path));
       if (directory === undefined) return answerError(node, asker, "No such config", now, out);
-      const listing = heldListing(node.serving.listings, node.catalog, message.path);
+      const listing =
+        message.part === undefined
+          ? heldListing(node.serving.listings, node.catalog, message.path)
+          : partOfListing(node.catalog, message.path, message.part);
       const { configHash } = directory;
       const keepListHash = digestOfKeepList(listedNames(node.retention, message.path));
       const canaries = speaks(node.links, asker.conn, "canary") ? canariesIn(node, message.path) : null;

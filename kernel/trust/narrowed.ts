@@ -4,7 +4,7 @@
  */
 import { directoryOfProblem } from "../about.ts";
 import { keyOf, type VPath } from "../ids.ts";
-import { isPage, type Page, percentDecode } from "../page.ts";
+import { isPage, NEWEST, type Page, percentDecode } from "../page.ts";
 
 type IsShown = (key: string) => boolean;
 type Narrow = (value: unknown, isShown: IsShown) => unknown;
@@ -51,6 +51,7 @@ const OF_HERE: ReadonlyMap<string, Narrow> = new Map([
   ["/status/", members(OF_SERVER)],
   ["/downloading/", byPath],
   ["/base-dirs/", byPath],
+  [NEWEST, byPath],
   ["/configs/", byKey],
   ["/deleted/", rows],
   ["/watching/", rows],

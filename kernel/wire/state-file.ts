@@ -99,10 +99,12 @@ function checkOf(state: SignedState, promise: PromiseMembers | null): Uint8Array
 }
 
 /**
- * The map of names and states, sorted by the UTF-8 bytes of the names. Written by hand: ten thousand images are encoded
- * at each change of one of them, and by the codec that takes twenty times as long.
+ * The map of names and states, sorted by the UTF-8 bytes of the names. Written by hand: the codec takes twenty
+ * times as long.
+ *
+ * @param starts  gets the offset of each entry
  */
-export function encodeListing(listing: Listing): Uint8Array<ArrayBuffer> {
+export function encodeListing(listing: Listing, starts?: number[]): Uint8Array<ArrayBuffer> {
   const sorted = isSorted(listing) ? listing : listing.toSorted(([a], [b]) => compareText(a, b));
   const names = sorted.map(([name]) => utf8Encode(name));
   let size = HEAD_BYTES_MAX;
@@ -115,6 +117,7 @@ export function encodeListing(listing: Listing): Uint8Array<ArrayBuffer> {
   putHead(out, MAP, sorted.length);
   for (const [at, [, { image, signatures }]] of sorted.entries()) {
     const name = names[at] ?? new Uint8Array();
+    starts?.push(out.at);
     putHead(out, TEXT, name.length);
     put(out, name);
     put(out, STATE_HEAD);
@@ -130,6 +133,13 @@ export function encodeListing(listing: Listing): Uint8Array<ArrayBuffer> {
     }
   }
   return out.bytes.slice(0, out.at);
+}
+
+/** What comes before so many entries. */
+export function headOfListing(entries: number): Uint8Array {
+  const out = { bytes: new Uint8Array(HEAD_BYTES_MAX), at: 0 };
+  putHead(out, MAP, entries);
+  return out.bytes.subarray(0, out.at);
 }
 
 const encoded = new WeakMap<Listing, Uint8Array>();
@@ -153,7 +163,7 @@ function isSorted(listing: Listing): boolean {
 }
 
 export const [UNSIGNED, BYTES, TEXT, ARRAY, MAP] = [0x00, 0x40, 0x60, 0x80, 0xa0];
-const HEAD_BYTES_MAX = 9;
+export const HEAD_BYTES_MAX = 9;
 export const IMAGE_BYTES = 32;
 /** A map of two: the key `image`, and the head of its 32 bytes. */
 export const STATE_HEAD = Uint8Array.of(0xa2, 0x65, ...utf8Encode("image"), 0x58, IMAGE_BYTES);
@@ -225,6 +235,6 @@ function membersOf(state: SignedState, promise: PromiseMembers | null): Readonly
   ]);
 }
 
-function digestOf(bytes: Uint8Array): Digest {
+export function digestOf(bytes: Uint8Array): Digest {
   return toHex(blake2b(bytes, { dkLen: 32 })) as Digest;
 }

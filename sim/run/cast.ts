@@ -17,7 +17,7 @@ import * as node from "../../kernel/node.ts";
 import type { Report } from "../../kernel/report.ts";
 import type { FileName } from "../../kernel/storage/call.ts";
 import { programOf } from "../../kernel/storage/program.ts";
-import { asOldPage, asOldServer } from "./old-server.ts";
+import { asOldPage, asOldServer, lacksPage } from "./old-server.ts";
 import { pageOf } from "./server-pages.ts";
 import { utf8Encode } from "../../kernel/text.ts";
 import * as uploader from "../../kernel/client/uploader.ts";
@@ -131,7 +131,7 @@ function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Proc
     ],
     page(path, proof) {
       const shown = proof === undefined ? path : node.pageFor(state, proof, path);
-      const page = shown === null ? null : pageOf(state, shown);
+      const page = shown === null || lacksPage(spec, path) ? null : pageOf(state, shown);
       if (page === null) return null;
       return utf8Encode(JSON.stringify(spec.isOld === true && path === "/status/" ? asOldPage(page) : page));
     },

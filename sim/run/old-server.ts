@@ -4,6 +4,8 @@
  *
  * Source: specification of the wire protocol, section 6 (hints of blocks); of behaviour, section 9 (`/status/`).
  */
+import type { Features } from "../../kernel/features/feature.ts";
+import { NEWEST } from "../../kernel/page.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { Json } from "../../kernel/status.ts";
 
@@ -11,6 +13,11 @@ const MEMBERS = ["machine_id", "hostname", "version", "process", "threads", "met
 
 export function asOldPage(page: Json): Json {
   return Object.fromEntries(Object.entries(page as object).filter(([name]) => MEMBERS.includes(name)));
+}
+
+/** A server without short listings stands for the releases before them, which have no page of single paths either. */
+export function lacksPage({ features }: { readonly features: Features }, path: string): boolean {
+  return path.startsWith(`${NEWEST}?`) && !features.includes("short-listings");
 }
 
 /** It does not ask whether other servers take such names. */

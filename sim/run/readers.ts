@@ -30,6 +30,8 @@ import type { World } from "../world/world.ts";
 const TARGET = "/home/target" as RootName;
 /** After its time is over it removes what it has of the image. */
 const END = 5 * SECOND;
+/** So long a reader waits for any answer, and for one of its only server. */
+const ANSWER = 30 * SECOND;
 /** Then each request has been answered or given up. */
 const PATIENCE = DEFAULT_LIMITS.requestMs * MILLISECOND + SECOND;
 /** So long a silent server may hold up a block before another one is asked. */
@@ -177,6 +179,10 @@ export function createReaders(): Readers {
     if (left !== undefined) throw new Violation("part_left", `${name} has ended and left ${left}`);
     if (!reading.ok && silent !== null)
       throw new Violation("reading_failed", `${name} has waited too long for ${silent}, which sent nothing`);
+    const waited = cluster.world.timeline.now() - since;
+    const isSilence = !reading.ok && reading.code === "unreachable" && reading.detail.endsWith("no answer");
+    if (isSilence && verb.wanted !== "blocks" && waited < Math.min(ANSWER, verb.deadline) - END)
+      throw new Violation("reading_failed", `${name} has not waited for a server that was silent`);
     const [server] = steady;
     if (reading.ok || server === undefined || OF_THE_IMAGE.includes(reading.code)) return;
     // Servers that answer slowly, or not at all, may take all its time.
@@ -317,7 +323,8 @@ export function createReaders(): Readers {
       if ((event.kind === "frame" || event.kind === "arriving") && client.server?.conn === event.conn)
         client.server.heardAt = heardAt;
       if (event.kind === "conn_closed" && client.server?.conn === event.conn) {
-        if (heardAt - client.server.heardAt >= PATIENCE) client.silent = client.server.name;
+        const patience = client.spec.read.from.length === 1 ? ANSWER + SECOND : PATIENCE;
+        if (heardAt - client.server.heardAt >= patience) client.silent = client.server.name;
         client.server = null;
       }
       if (event.kind !== "conn_open") return;

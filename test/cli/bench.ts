@@ -92,6 +92,7 @@ export class Bench {
     slow: readonly string[] = [],
     mode: UploadMode = "replace",
     prepared: Prepared | null = null,
+    turnUploads: number = UPLOADER_DEFAULTS.turnUploads,
   ) {
     for (const name of slow) this.slow.add(name);
     this.#hold = hold;
@@ -105,7 +106,7 @@ export class Bench {
       ...(prepared === null ? {} : { prepared }),
     }));
     const clusters = [{ name: "c", entryPoints: ["c"] }];
-    const config = { ...UPLOADER_DEFAULTS, uploads, clusters, confirm, lookMs };
+    const config = { ...UPLOADER_DEFAULTS, uploads, clusters, confirm, lookMs, turnUploads };
     this.state = createUploader(config, "seed", this.#now());
     this.feed({ kind: "wake" });
   }

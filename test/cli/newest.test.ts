@@ -1,11 +1,22 @@
 /** What is looked at before an upload is signed, so that a clock that is behind is no reason to be refused. */
 import { expect, test } from "vitest";
+import { pathsAsked } from "../../kernel/page.ts";
 import { Bench, BODY, KEY_ENDS } from "./bench.ts";
 
 const WALL = 1_700_000_000_000; // of the bench
 const LOOK_MS = 2_000;
-const looking = (hold: readonly string[] = [], newest: number | null = null): Bench =>
-  new Bench(["a"], hold, newest, null, LOOK_MS);
+const NEWEST = "/newest/?path=/site/current";
+
+/** With servers that have only listings. */
+function looking(hold: readonly string[] = [], newest: number | null = null): Bench {
+  const bench = new Bench(["a"], hold, newest, null, LOOK_MS);
+  lackPage(bench);
+  return bench;
+}
+
+function lackPage(bench: Bench): void {
+  while (bench.pages[0]?.path === NEWEST) bench.page(NEWEST, null);
+}
 const BASES = { "/site": {}, "/other": {} };
 const listing = (...times: readonly (number | string)[]) => ({
   current: {
@@ -93,6 +104,7 @@ test("while the sources are digested it is looked at already, and takes no time 
   if (walk === undefined) throw new Error("it was to be walked");
   const tree = { kind: "tree", tree: BODY, skipped: [], closed: [] } as const;
   bench.feed({ kind: "disk_done", op: walk.op, result: { ok: true, value: tree } });
+  lackPage(bench);
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
   for (let both = 2; both > 0; both--) bench.page("/list-dir/site", listing(WALL + 1));
   expect(bench.signedAt).toBe(0);
@@ -155,6 +167,33 @@ test("a name that leads nowhere yet is waited for like a server", () => {
   slow.wait(LOOK_MS - 1);
   expect(slow.signedAt).toBe(0);
   slow.lookedUp();
+  lackPage(slow);
   for (let both = 2; both > 0; both--) slow.page("/base-dirs/", { "/other": {} });
   expect(slow.signedAt).toBe(WALL);
+});
+
+test("a server with the page of single paths is asked for nothing else", () => {
+  const bench = new Bench(["a"], [], null, null, LOOK_MS);
+  for (const page of [{}, { "/site/current": listing(WALL + 5).current }]) bench.page(NEWEST, page);
+  expect([bench.signedAt, bench.pages]).toEqual([WALL + 7, []]);
+});
+
+test("a far time on that page needs a trusted signature as well", () => {
+  const bench = new Bench(["a"], [], null, null, LOOK_MS);
+  for (const { current } of [signedBy(OTHER, FAR + 9), signedBy(TRUSTED, FAR)])
+    bench.page(NEWEST, { "/site/current": current });
+  expect(bench.signedAt).toBe(FAR + 2);
+});
+
+test("many paths of any letters take few requests, and a server without the page is asked once for its directories", () => {
+  const names = Array.from({ length: 50 }, (_, at) => `${"ä".repeat(40)} &=?#%41+${at}`);
+  const bench = new Bench(["a", ...names], [], null, null, LOOK_MS);
+  const targets = bench.pages.map(({ path }) => path);
+  expect(targets).toHaveLength(2 * 4);
+  expect(targets.join("")).toMatch(/^[!-~]+$/);
+  expect(targets.slice(0, 4).flatMap(pathsAsked)).toEqual(
+    ["current", ...names].map((name) => `/site/${name}`),
+  );
+  for (const target of targets) bench.page(target, null);
+  expect(bench.pages.map(({ path }) => path)).toEqual(["/base-dirs/", "/base-dirs/"]);
 });

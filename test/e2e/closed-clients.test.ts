@@ -100,6 +100,20 @@ test("commands that read work with a key that may read, also of one directory al
   expect(await text("cat", "-d", "/site/a", "-f", "/d.txt")).toBe("fourth");
 }, 60_000);
 
+test.each(["all", "2"])(
+  "--confirm %s with a key that may not read says so at once",
+  async (count) => {
+    const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
+    const ended = await as(team, "sync", "--confirm", count, ...upload);
+    expect([ended.status, resultOf(ended)]).toMatchObject([3, { reason: "may_not_read" }]);
+    expect(JSON.stringify(resultOf(ended))).toContain("--confirm needs a key that may read");
+    expect(await as(team, "sync", "-i", reader.file, "--confirm", count, ...upload)).toMatchObject({
+      status: 0,
+    });
+  },
+  60_000,
+);
+
 test("with enforced download-keys an uploader does not read, and a reader does not upload", async () => {
   const upload = ["--replace", `${rig.path("source")}:/secret/a`] as const;
   expect(await as(team, "sync", ...upload)).toMatchObject({ status: 0 });

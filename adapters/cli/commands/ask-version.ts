@@ -6,18 +6,19 @@ import { existsSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
-import { type Address, keyOf, parentOf, suffixOf, type VPath } from "../../../kernel/ids.ts";
+import { type Address, keyOf, nameOf, parentOf, suffixOf, type VPath } from "../../../kernel/ids.ts";
 import {
   isPage,
   LIST_PAGE_BYTES_MAX,
   listPagePath,
+  newestPagePaths,
   type Page,
   pageOf,
   textIn,
 } from "../../../kernel/page.ts";
 import { normalHost, splitAddress } from "../../net/address.ts";
 import { createNames } from "../../net/names.ts";
-import { createPages } from "../../net/pages.ts";
+import { createPages, PAGE_MS } from "../../net/pages.ts";
 import { accessOfRun } from "../access.ts";
 import { refusalAt } from "../output/unreachable.ts";
 import { serversIn } from "./servers-beside.ts";
@@ -48,6 +49,8 @@ export type VersionQuestion = {
   readonly ask: () => Promise<Answer>;
   /** How long the last answer has taken its server, without the wait for silent ones. */
   readonly answerMs: () => number;
+  /** Whether a server has let the time for a page run out during the last question. */
+  readonly wasLate: () => boolean;
   /** Where this machine has the path, if the server at this address is on it and says that. */
   readonly directoryOf: (address: Address) => Promise<string | null>;
 };
@@ -61,13 +64,17 @@ export function createVersionQuestion(
   const names = access?.naming(plainNames) ?? plainNames;
   const dialler = access === null ? {} : { dialler: access.dialler };
   let isForbidden = false;
+  let isLate = false;
   const pages = createPages({
+    silent: () => (isLate = true),
     forbidden: () => (isForbidden = true),
     localHost: "0.0.0.0",
     keepAlive: true,
     bytesMax: LIST_PAGE_BYTES_MAX,
     ...dialler,
   });
+  /** Servers that have no page of single paths. */
+  const older = new Set<Address>();
   let answering: Address | null = null;
   let isStandIn = false;
   let others: readonly Address[] = [];
@@ -80,9 +87,22 @@ export function createVersionQuestion(
     return new Promise((done) => pages.get(address, target, (body) => done(pageOf(body))));
   }
 
-  async function askAt(address: Address): Promise<Answer> {
+  /** What a server lists beside the path, or of the path alone. */
+  async function listingAt(address: Address): Promise<Page | null> {
     isForbidden = false;
+    const askedAt = performance.now();
+    const [target = ""] = newestPagePaths([path]);
+    const newest = older.has(address) ? null : await get(address, target);
+    if (newest !== null && Object.hasOwn(newest, path)) return { [nameOf(path)]: newest[path] };
+    isForbidden = false;
+    if (newest === null && performance.now() - askedAt >= PAGE_MS) return null;
     const listing = await get(address, listPagePath(parentOf(path) ?? path));
+    if (newest === null && listing !== null) older.add(address);
+    return listing;
+  }
+
+  async function askAt(address: Address): Promise<Answer> {
+    const listing = await listingAt(address);
     if (listing === null) {
       if (isForbidden || refusalAt(address) === "key_not_allowed") return { kind: "refused" };
       // There is no list before the first image.
@@ -128,6 +148,7 @@ export function createVersionQuestion(
   }
 
   async function ask(): Promise<Answer> {
+    isLate = false;
     const isDue = performance.now() >= aroundAt;
     const before = answering;
     if (isDue && isStandIn) answering = null;
@@ -171,7 +192,12 @@ export function createVersionQuestion(
     return answer.kind === "silent" && (await access?.wasHeldUp(startedAt)) === true ? askInTime() : answer;
   }
 
-  return { ask: () => Promise.race([askInTime(), keysFailed]), answerMs: () => answerMs, directoryOf };
+  return {
+    ask: () => Promise.race([askInTime(), keysFailed]),
+    answerMs: () => answerMs,
+    wasLate: () => isLate,
+    directoryOf,
+  };
 }
 
 function isOwn(address: Address): boolean {

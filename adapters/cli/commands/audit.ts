@@ -25,7 +25,7 @@ import { failed, lineOf, objectOf } from "./look.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originObject, originSentence } from "../output/origin.ts";
 import { mayNotRead, type Seen } from "./denials.ts";
-import { MAY_NOT_READ, read, readingSentence, survey } from "./read.ts";
+import { MAY_NOT_READ, patientSurvey, read, readingSentence } from "./read.ts";
 import { type Trust, trustOf } from "./trust.ts";
 import {
   nameOfServer,
@@ -154,7 +154,7 @@ function complete(expected: Expected, readings: readonly Reading[]): Expected {
 }
 
 async function readAll(command: AuditCommand, trust: Trust): Promise<readonly Audited[]> {
-  const waiting = [...(await survey(command.path, command))];
+  const waiting = [...(await patientSurvey(command.path, command))];
   const out: Audited[] = [];
   const { port, features } = command;
   const deadlineMs = Math.min(SERVER_MS, command.deadlineMs);

@@ -27,12 +27,12 @@ export type DriveOptions = {
   /** Of a reader that lives on: called once, when it may be asked for blocks; and what takes these. */
   readonly ready?: (feed: Driver["feed"]) => void;
   readonly taker?: Taker;
-  readonly forbidden?: PagesOptions["forbidden"];
+  readonly pages?: Pick<PagesOptions, "forbidden" | "pageMs" | "silent">;
 };
 
 export async function drive(
   machine: Machine,
-  { port, features, storage, keys, report, stop, ready, taker, forbidden = () => {} }: DriveOptions,
+  { port, features, storage, keys, report, stop, ready, taker, pages }: DriveOptions,
 ): Promise<void> {
   const clock = createClock();
   const digester = await createDigester();
@@ -70,7 +70,7 @@ export async function drive(
         ready: () => ready?.((event) => driver?.feed(event)),
         stopped,
         verifier: createVerifier(),
-        pages: createPages({ localHost: "0.0.0.0", bytesMax: LIST_PAGE_BYTES_MAX, forbidden, ...dialler }),
+        pages: createPages({ localHost: "0.0.0.0", bytesMax: LIST_PAGE_BYTES_MAX, ...pages, ...dialler }),
         // Of servers alone.
         datagrams: { send: () => never("datagrams") },
       });

@@ -18,7 +18,7 @@ import { originObject, originSentence } from "../output/origin.ts";
 import { type JsonObject, jsonObject, type Members, type Part } from "../output/objects.ts";
 import { createOutput } from "../output/output.ts";
 import { mayNotRead, type Seen } from "./denials.ts";
-import { MAY_NOT_READ, read, readingSentence, survey } from "./read.ts";
+import { MAY_NOT_READ, patientSurvey, read, readingSentence } from "./read.ts";
 import { trustedKeysSentence, type Trust, trustOf } from "./trust.ts";
 import {
   nameOfServer,
@@ -162,7 +162,7 @@ function wrongTarget(output: string): string | null {
 }
 
 async function status(command: Extract<LookCommand, { kind: "status" }>, tell: Teller): Promise<number> {
-  const servers = await survey(command.path, command);
+  const servers = await patientSurvey(command.path, command);
   if (mayNotRead(servers)) return failed(tell, command.path ?? "status", MAY_NOT_READ);
   if (!servers.some(({ answered }) => answered)) {
     const reading = { ok: false, code: "unreachable", detail: command.entryPoints.join(" ") } as const;

@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { setTimeout } from "node:timers/promises";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import {
+  ANSWER_MS,
   createReader,
   type Reading,
   type ReadingCode,
@@ -22,6 +23,7 @@ import { now } from "../../clock.ts";
 import { accessOfRun } from "../access.ts";
 import { newerElsewhere } from "./newer-elsewhere.ts";
 import { type Seen, withDenials } from "./denials.ts";
+import { PAGE_MS, type PagesOptions } from "../../net/pages.ts";
 import { drive } from "./drive.ts";
 import type { ClusterOptions } from "../words/cluster-options.ts";
 import type { ReadOptions } from "../words/look-line.ts";
@@ -142,9 +144,26 @@ export async function readForChange(
   }
 }
 
+type Asking = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">;
+
+/** For a command that reads: while no server answers and some are silent, they are asked again, with more time for each page. */
+export async function patientSurvey(path: VPath | null, options: Asking): Promise<readonly Seen[]> {
+  const startedAt = performance.now();
+  const waitMs = Math.min(ANSWER_MS, options.deadlineMs);
+  for (let pageMs = PAGE_MS, spentMs = 0; ; pageMs = Math.min(2 * pageMs, waitMs - spentMs)) {
+    let isSilent = false;
+    const left = { ...options, deadlineMs: options.deadlineMs - spentMs };
+    const found = await survey(path, left, { pageMs, silent: () => (isSilent = true) });
+    spentMs = Math.ceil(performance.now() - startedAt);
+    const isTold = found.some(({ answered, denial }) => answered || denial !== null);
+    if (isTold || !isSilent || spentMs >= waitMs) return found;
+  }
+}
+
 export async function survey(
   path: VPath | null,
-  options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
+  options: Asking,
+  pages: Pick<PagesOptions, "pageMs" | "silent"> = {},
 ): Promise<readonly Seen[]> {
   const { entryPoints, deadlineMs, port } = options;
   const startedAt = performance.now();
@@ -154,11 +173,18 @@ export async function survey(
   const forbidden = (address: Address, page: string): void => void closed.add(`${address} ${page}`);
   await drive(
     { step: (event, at) => surveyStep(state, event, at), wakeAt: () => surveyAt(state) },
-    { port, features: [], storage: await createSourceStorage(1), keys: [], report: () => {}, forbidden },
+    {
+      port,
+      features: [],
+      storage: await createSourceStorage(1),
+      keys: [],
+      report: () => {},
+      pages: { ...pages, forbidden },
+    },
   );
   const found = surveyed(state);
   const isWhole = found.length > 0 && found.every(({ answered }) => answered);
-  if (!isWhole && (await accessOfRun()?.wasHeldUp(startedAt)) === true) return survey(path, options);
+  if (!isWhole && (await accessOfRun()?.wasHeldUp(startedAt)) === true) return survey(path, options, pages);
   return withDenials(found, path, port, (address, page) => closed.has(`${address} ${page}`));
 }
 

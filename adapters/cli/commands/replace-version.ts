@@ -140,6 +140,6 @@ async function afterUpload(
 
 function exitOf(sourceFailed: boolean, finished: Finished | null, refusals: readonly string[]): number {
   if (sourceFailed) return SYSEXIT.local;
-  if (!refusals.every(isConflict)) return SYSEXIT.refused;
+  if (!refusals.every(isConflict) || finished?.why === "may_not_read") return SYSEXIT.refused;
   return finished?.why === "unreachable" ? SYSEXIT.unreachable : SYSEXIT.again;
 }

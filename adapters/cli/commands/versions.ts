@@ -7,7 +7,7 @@ import { printPublicKey } from "../../keys/public.ts";
 import type { ReadOptions } from "../words/look-line.ts";
 import { quoted } from "../output/text.ts";
 import { mayNotRead, type Seen } from "./denials.ts";
-import { survey } from "./read.ts";
+import { patientSurvey } from "./read.ts";
 import { type Signer, signerOf, signerSentence } from "./signer.ts";
 import { type Trust, withWrongLine } from "./trust.ts";
 
@@ -48,7 +48,7 @@ export async function versionsAt(
   options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
   trust: Trust,
 ): Promise<Result<Versions, Code>> {
-  const all = await survey(path, options);
+  const all = await patientSurvey(path, options);
   if (mayNotRead(all)) return refused("may_not_read", path);
   const servers = all.filter(({ answered }) => answered);
   const silent = all.filter(({ answered, isConfigured }) => !answered && isConfigured !== false);

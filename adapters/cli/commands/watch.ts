@@ -5,6 +5,7 @@
 import { type Stats, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
+import { ANSWER_MS } from "../../../kernel/client/reader.ts";
 import type { VPath } from "../../../kernel/ids.ts";
 import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
 import { errnoOf } from "../../config/text-file.ts";
@@ -140,13 +141,19 @@ async function watchPath(
   tell: Teller,
   stop: AbortSignal,
 ): Promise<number> {
-  const { ask, answerMs, directoryOf } = createVersionQuestion(path, { port, entryPoints, withOthers: true });
+  const waitsUntil = performance.now() + ANSWER_MS;
+  const { ask, answerMs, wasLate, directoryOf } = createVersionQuestion(path, {
+    port,
+    entryPoints,
+    withOthers: true,
+  });
   const stopped = new Promise<void>((done) => stop.addEventListener("abort", () => done(), { once: true }));
   let told: There | null = null;
   let before: Answer["kind"] | null = null;
   while (!stop.aborted) {
     const answer = await Promise.race([ask(), stopped]);
     if (answer === undefined) break;
+    if (before === null && answer.kind === "silent" && wasLate() && performance.now() < waitsUntil) continue;
     const restMs = Math.max(ASK_MS, answerMs() * REST_FACTOR);
     const failure = before === null ? failureOf(answer, path, entryPoints, tell) : null;
     if (failure !== null) return failure;

@@ -390,6 +390,8 @@ export const WHY_WORDS = {
   // Not of 0.6.12:
   source: "the source no longer has all blocks",
   hook: "the servers have the version, and the command `after` of some has failed",
+  may_not_read:
+    "--confirm needs a key that may read this directory, and none of yours may: add one with -i, or leave out --confirm",
 } as const;
 
 /** For the `reason` of an upload in the last object. */

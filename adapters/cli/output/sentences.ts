@@ -237,7 +237,7 @@ export function finishedSentence(upload: UploadFacts): string {
   if (!finished.ok) {
     const { why } = finished;
     const words = why === "received" ? WHY_WORDS.rejected : WHY_WORDS[why];
-    const where = why === "source" || why === "hook" ? "" : "network error: ";
+    const where = why === "source" || why === "hook" || why === "may_not_read" ? "" : "network error: ";
     const holders = holdersOf(upload);
     // `known` lacks a server that has refused at once, and the lines below name each one.
     const all = Math.max(finished.known, holders.length + upload.missing.length);

@@ -186,6 +186,8 @@ export type ReaderState = {
   /** Those that another version came to, or that list another one than they send: in a moment they have one again. */
   readonly again: Address[];
   againAt: MonoMs;
+  /** Servers that were left for their silence, until when they are waited for, and whether that has begun: `patience.ts`. */
+  readonly patience: { readonly silent: Address[]; until: MonoMs; isAgain: boolean };
   resolving: number;
   /** The server that is asked now. */
   conn: ConnId | null;
@@ -212,6 +214,8 @@ export type ReaderState = {
   reading: Reading | null;
 };
 
+/** So long a command that reads waits for an answer, of any server. */
+export const ANSWER_MS = 30_000;
 const BACK_MS_MAX = 3_000;
 
 /** A program that reads a mount waits for servers that were away. */
@@ -231,6 +235,7 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
     others: { names: new Set(), waiting: [], addresses: new Set() },
     again: [],
     againAt: now.mono,
+    patience: { silent: [], until: (now.mono + ANSWER_MS) as MonoMs, isAgain: false },
     resolving: 0,
     conn: null,
     candidate: null,

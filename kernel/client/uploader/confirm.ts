@@ -9,6 +9,7 @@ import type { Address, ConnId, MachineId, MonoMs, Now } from "../../ids.ts";
 import { ask, connectionTo, isOpen } from "../../rpc/links.ts";
 import { isIndexOf } from "./known-image.ts";
 import { isUndecided } from "../settle.ts";
+import { MAY_NOT_READ } from "../../security.ts";
 import { equalBytes } from "../../text.ts";
 import type { Response } from "../../wire/message.ts";
 import { areAllSeen, copiesOf } from "./around.ts";
@@ -68,7 +69,9 @@ export function confirmed(
   if (address === undefined || subject === null) return;
   const question = transfer.questions.get(address);
   if (question !== undefined) Object.assign(question, { open: false, until: againAt(now, question.tries) });
+  if (message.type === "Error" && message.text === MAY_NOT_READ) transfer.unreadable.add(address);
   if (message.type !== "GetIndexAt") return;
+  transfer.unreadable.delete(address);
   discoverHosts(transfer, address, message.hosts);
   const { text } = transfer.source;
   if (message.data === null || message.isOwing === true) return;
@@ -85,6 +88,16 @@ export function isConfirmed(transfer: Transfer, wanted: Confirm): boolean {
     return transfer.confirmed.size > 0 && open.length === 0 && !transfer.isCrowded && areAllSeen(transfer);
   if (servers.length - open.length < wanted) return false;
   return !open.some((own) => own.some((address) => mayYetHold(transfer, address)));
+}
+
+/** Whether too many of the servers do not let this user read the path, so that waiting cannot help. */
+export function isUnconfirmable(transfer: Transfer, wanted: Confirm): boolean {
+  const { unreadable } = transfer;
+  if (unreadable.size === 0) return false;
+  const isClosed = (own: readonly Address[]): boolean => own.some((address) => unreadable.has(address));
+  return (
+    wanted === "all" || [...serversOf(transfer).values()].filter((own) => !isClosed(own)).length < wanted
+  );
 }
 
 /** Whether each server has confirmed the image, refused it for good, or given it up. */

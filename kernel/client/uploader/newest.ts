@@ -1,15 +1,16 @@
 /**
  * Looks up the newest signature of each path, so that the upload is signed later than that, also where the clock is behind. It
- * reads status pages, which servers of 0.6.12 also have, usually while the sources are read, so that it costs no time. It does
+ * reads status pages, usually while the sources are read, so that it costs no time. It does
  * not wait for servers that do not answer.
  *
- *   of each server:  base directories -> listings of those that ours go to -> signatures of far times -> done | failed
+ *   of each server:  our paths ---------------------------------------------------> signatures of far times -> done | failed
+ *                     \-> no such page: base directories -> listings of ours -/
  */
 import { versionOf, WAY_BACK_MS } from "../../catalog/version.ts";
 import type { Effect } from "../../effect.ts";
-import { type Address, joinVPath, type MonoMs, type Now, parentOf, type VPath } from "../../ids.ts";
+import { joinVPath, type MonoMs, type Now, parentOf, type VPath } from "../../ids.ts";
 import { operation } from "../../operations.ts";
-import { isPage, listPagePath, type Page, pageOf, textIn } from "../../page.ts";
+import { isPage, listPagePath, newestPagePaths, type Page, pageOf, textIn } from "../../page.ts";
 import { parseRfc3339 } from "../../rfc3339.ts";
 import { uploadPayload } from "../../signature/payload.ts";
 import { checksBy, signedBy, type Signers } from "../../signature/signers.ts";
@@ -26,6 +27,8 @@ const LOOK_ON_MS = 250;
 const SIGNED_MS_MAX = 253_402_300_799_999;
 const NO_SIGNERS: Signers = { keys: [] };
 
+type Asked = Extract<Waiting, { kind: "page" }>;
+
 /** Asks a first server of each cluster, or another one after a failure; none for a source that does not exist. */
 export function look(state: UploaderState, now: Now, out: Effect[]): void {
   if (state.config.lookMs === 0) return;
@@ -33,13 +36,15 @@ export function look(state: UploaderState, now: Now, out: Effect[]): void {
   state.lookUntil ??= (now.mono + state.config.lookMs) as MonoMs;
   if (now.mono >= state.lookUntil) return;
   for (const cluster of state.clusters) {
-    if (pathsOf(state, cluster, now).length === 0) continue;
     for (const address of cluster.initial) {
       if ([...cluster.looks.values()].filter(({ phase }) => phase !== "failed").length >= LOOKS_MAX) break;
       if (cluster.looks.has(address)) continue;
-      const own: Look = { phase: "asked", open: 0, newest: new Map() };
+      const pages = newestPagePaths(pathsOf(state, cluster, now));
+      if (pages.length === 0) break;
+      const own: Look = { phase: "asked", open: 0, isOlder: false, newest: new Map() };
       cluster.looks.set(address, own);
-      askPage(state, cluster, address, own, null, out);
+      for (const page of pages)
+        askPage(state, { kind: "page", cluster, address, own, about: "paths" }, page, out);
     }
   }
 }
@@ -57,18 +62,33 @@ export function isLooking(state: UploaderState, transfer: Transfer, now: Now): b
 /** What a server has said, or that it has not. */
 export function looked(
   state: UploaderState,
-  waiting: Extract<Waiting, { kind: "page" }>,
+  waiting: Asked,
   body: Uint8Array | null,
   now: Now,
   out: Effect[],
 ): void {
-  const { cluster, address, own, base } = waiting;
+  const { cluster, own, about } = waiting;
   const page = pageOf(body);
-  if (page === null) own.phase = "failed";
-  else if (base !== null) learn(state, { cluster, own, base }, page, now, out);
-  else
-    for (const each of new Set(pathsOf(state, cluster, now).map(parentOf)))
-      if (each !== null && Object.hasOwn(page, each)) askPage(state, cluster, address, own, each, out);
+  if (page === null && about === "paths") {
+    // A silent server has used up the time.
+    if (!own.isOlder && now.mono < (state.lookUntil ?? 0))
+      askPage(state, { ...waiting, about: "bases" }, "/base-dirs/", out);
+    own.isOlder = true;
+  } else if (page === null) own.phase = "failed";
+  else if (about === "bases") {
+    for (const base of new Set(pathsOf(state, cluster, now).map(parentOf)))
+      if (base !== null && Object.hasOwn(page, base))
+        askPage(state, { ...waiting, about: { base } }, listPagePath(base), out);
+  } else {
+    const pathOf = (name: string): string | null => (about === "paths" ? name : joinVPath(about.base, name));
+    learn(
+      state,
+      waiting,
+      new Map(Object.entries(page).map(([name, entry]) => [pathOf(name), entry])),
+      now,
+      out,
+    );
+  }
   answered(cluster, own, now);
 }
 
@@ -121,27 +141,19 @@ function isFar(time: number, now: Now): boolean {
   return time > now.wall + AHEAD_MS_MAX;
 }
 
-function askPage(
-  state: UploaderState,
-  cluster: Cluster,
-  address: Address,
-  own: Look,
-  base: VPath | null,
-  out: Effect[],
-): void {
-  own.open += 1;
-  const op = operation(state, { kind: "page", cluster, address, own, base });
-  out.push({ kind: "http_get", op, address, path: base === null ? "/base-dirs/" : listPagePath(base) });
+function askPage(state: UploaderState, asked: Asked, path: string, out: Effect[]): void {
+  asked.own.open += 1;
+  out.push({ kind: "http_get", op: operation(state, asked), address: asked.address, path });
 }
 
+/** @param listed  by path */
 function learn(
   state: UploaderState,
-  { cluster, own, base }: { readonly cluster: Cluster; readonly own: Look; readonly base: VPath },
-  page: Page,
+  { cluster, own }: Asked,
+  listed: ReadonlyMap<string | null, unknown>,
   now: Now,
   out: Effect[],
 ): void {
-  const listed = new Map(Object.entries(page).map(([name, entry]) => [joinVPath(base, name), entry]));
   for (const transfer of state.transfers) {
     const { path, trusted = NO_SIGNERS } = transfer.job;
     const entry = transfer.cluster === cluster ? listed.get(path) : undefined;

@@ -15,7 +15,7 @@ import { uploadPayload } from "../../signature/payload.ts";
 import { WAY_BACK_MS } from "../../catalog/version.ts";
 import type { DiskValue } from "../../storage/request.ts";
 import { type ByteString, textOfByteString } from "../../text.ts";
-import { isLooking, momentOf } from "./newest.ts";
+import { momentOf } from "./newest.ts";
 import { blocksIn, blocksOfRuns } from "./own-blocks.ts";
 import { report, type Source, type Transfer, type UploaderState, type Waiting } from "./state.ts";
 import { operation } from "../../operations.ts";
@@ -200,12 +200,11 @@ export function isRefusedAsEmpty(state: UploaderState, source: Source): boolean 
   );
 }
 
-/** Signs what is sealed, later than what was seen of its paths, once nothing more is to be learnt of these. */
+/** Signs what is sealed, later than what was seen of its paths. */
 export function planSign(state: UploaderState, source: Source, now: Now, out: Effect[]): void {
   const { index } = source;
   if (source.phase !== "sealed" || index === null) return;
   const transfers = state.transfers.filter((transfer) => transfer.source === source);
-  if (transfers.some((transfer) => isLooking(state, transfer, now))) return;
   source.phase = "ready";
   const { timestamp, doubted } = momentOf(transfers, now);
   if (doubted > 0) report(out, { type: "slow_clock", behindMs: doubted - now.wall, isDoubted: true });

@@ -19,8 +19,8 @@ const SLICES = 15;
 export function askShares(state: UploaderState, out: Effect[]): void {
   const open = new Set<Address>();
   for (const waiting of state.waiting.values()) if (waiting.kind === "share") open.add(waiting.address);
-  for (const cluster of state.clusters) {
-    const transfers = state.transfers.filter((each) => each.cluster === cluster && each.finished === null);
+  for (const { cluster, transfers: inTurn } of state.turns) {
+    const transfers = inTurn.filter(({ finished }) => finished === null);
     const places = transfers.flatMap((transfer) =>
       missingOf(transfer).flatMap(({ address, refusal, silence }) =>
         address === null || refusal !== null || (silence !== null && silence.contact !== "tcp_only")

@@ -69,6 +69,8 @@ export type UploaderConfig = {
   readonly uploads: readonly UploadJob[];
   readonly clusters: readonly ClusterJob[];
   readonly connections: number;
+  /** So many uploads go to a cluster at once. */
+  readonly turnUploads: number;
   readonly earlyMs: number;
   /** Of a thousand. */
   readonly earlyShare: number;
@@ -145,10 +147,24 @@ export type Cluster = {
   sharesFrom: number;
 };
 
+/** Which uploads go to a cluster just now: `turns.ts`. */
+export type Turn = {
+  readonly cluster: Cluster;
+  /** None between two turns. */
+  transfers: readonly Transfer[];
+  waiting: Transfer[];
+  /** Connections of the last turn. */
+  closing: readonly ConnId[];
+  /** The last turn has reached no server, so the next one does not wait as long again. */
+  isUnreachable: boolean;
+};
+
 /** What a server is asked for its listings, and how many pages and checks of signatures are still to come. */
 export type Look = {
   phase: "asked" | "done" | "failed";
   open: number;
+  /** It has no page of single paths, and is asked for listings. */
+  isOlder: boolean;
   /** When what it lists at our paths was signed last, by its word. */
   readonly newest: Map<VPath, number>;
 };
@@ -197,6 +213,8 @@ export type Transfer = {
   readonly questions: Map<Address, Question>;
   /** Those that hold it by their own word. */
   readonly confirmed: Set<Address>;
+  /** Closed servers that do not tell this user: none of its keys may read the path. */
+  readonly unreadable: Set<Address>;
   /** A server finds the signature dated in the future: which of the clocks is wrong is found out, once. */
   clocks: "alike" | "wanted" | "told";
   /** Another image stands there, and may (`append_weak`). */
@@ -218,7 +236,11 @@ export type Transfer = {
   aloneSince: MonoMs | null;
   /** When the only server that has taken it had it; null where there are others. */
   receivedAt: MonoMs | null;
+  /** When it was signed: the deadline counts from here. */
   startedAt: MonoMs;
+  /** When its first turn began, from which the early time counts; null before. And when its last one did. */
+  begunAt: MonoMs | null;
+  turnAt: MonoMs;
   finished: { readonly ok: boolean; readonly why: Why } | null;
   /** When it has finished, as long as that is not reported. */
   untoldSince: MonoMs | null;
@@ -237,7 +259,8 @@ export type Waiting =
       readonly cluster: Cluster;
       readonly address: Address;
       readonly own: Look;
-      readonly base: VPath | null;
+      /** The newest versions of our paths; of a server without that page its base directories, and then their listings. */
+      readonly about: "paths" | "bases" | { readonly base: VPath };
     }
   /** Whether a trusted key has signed a time that a server lists. */
   | {
@@ -289,6 +312,7 @@ export type UploaderState = {
   readonly sources: Map<RootName, Source>;
   readonly clusters: readonly Cluster[];
   readonly transfers: Transfer[];
+  readonly turns: readonly Turn[];
   readonly links: Links<Tag>;
   readonly waiting: Map<OpId, Waiting>;
   nextOp: number;

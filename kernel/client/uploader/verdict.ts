@@ -6,7 +6,7 @@ import type { EarlyRule, Progress, Why } from "../../report.ts";
 import { plainName } from "../told-name.ts";
 import { mayNameOthers, maySayWhy } from "./around.ts";
 import { reportBehind } from "./behind.ts";
-import { isConfirmed, isLost, isSettled } from "./confirm.ts";
+import { isConfirmed, isLost, isSettled, isUnconfirmable } from "./confirm.ts";
 import { bytesPerSecond, remainingMs } from "./meter.ts";
 import { holdersOf, missingOf } from "./servers.ts";
 import { heldOf, withShares } from "./shares.ts";
@@ -36,7 +36,8 @@ export function judge(state: UploaderState, transfer: Transfer, now: Now, out: E
 export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
   const { finished, untoldSince, accepted } = transfer;
   if (finished === null || untoldSince === null) return;
-  const isEarly = !finished.ok && finished.why !== "deadline" && accepted.size > 0;
+  const isEarly =
+    !finished.ok && finished.why !== "deadline" && finished.why !== "may_not_read" && accepted.size > 0;
   const isOpen = isEarly && missingOf(transfer).some(({ refusal }) => refusal === null);
   if (isOpen && maySayWhy(state, transfer, now.mono - untoldSince, now, out)) return;
   transfer.untoldSince = null;
@@ -161,7 +162,8 @@ function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null
   if (config.confirm !== null && !transfer.leftAsItIs) {
     if (isConfirmed(transfer, config.confirm)) return "received";
     if (isLost(transfer) && !unanswered && isSettled(transfer)) return "rejected";
-  } else if (isReceived(state, transfer, elapsed)) return "received";
+    if (isUnconfirmable(transfer, config.confirm)) return "may_not_read";
+  } else if (isReceived(state, transfer, now.mono - (transfer.begunAt ?? now.mono))) return "received";
   if (transfer.lacksBlock) return "source";
   if (transfer.overtakenAt !== null && now.mono - transfer.overtakenAt >= OVERTAKEN_MS) return "rejected";
   if (elapsed >= config.deadlineMs) return "deadline";

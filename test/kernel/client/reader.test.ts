@@ -68,6 +68,12 @@ const failing: Server = () => ({ type: "Error", text: "no" });
 /** Its index takes longer than an answer may, and comes all the time. */
 const slow: Server = (request) => honest(request);
 const SLOW_MS = 25_000;
+/** Its index takes as long, and nothing of it comes meanwhile. */
+const busy: Server = (request) => honest(request);
+const refusing: Server = () => null;
+/** Until when servers stand still. */
+const STOPPED = new Map<Server, number>();
+const HANDSHAKE_MS = 3_000;
 /** Its bound of bandwidth allows a block in this time. */
 const bounded: Server = (request) => honest(request);
 const BLOCK_MS = 8_000;
@@ -146,7 +152,8 @@ function read(
   const waiting: Event[] = [{ kind: "wake" }];
   const writes = new Set<Event>();
   const digested: Uint8Array[] = [];
-  const coming: { readonly event: Extract<Event, { kind: "frame" }>; readonly at: number }[] = [];
+  const coming: { readonly event: Extract<Event, { kind: "frame" | "conn_closed" }>; readonly at: number }[] =
+    [];
   const arrive = (): void => {
     for (const each of coming.splice(0)) {
       if (mono >= each.at) waiting.push(each.event);
@@ -167,7 +174,11 @@ function read(
       if (port !== "1") throw new Error("another cluster is asked");
       const server = others.get(host) ?? servers[Number(host.split(".")[3])];
       if (server !== undefined) serverOf.set(effect.conn, server);
-      waiting.push({ kind: "conn_open", conn: effect.conn, address: effect.address, side: "dialled" });
+      const closed = { kind: "conn_closed", conn: effect.conn } as const;
+      if (server === refusing) waiting.push({ ...closed, why: "refused" });
+      else if (server !== undefined && mono < (STOPPED.get(server) ?? 0))
+        coming.push({ event: { ...closed, why: "silent" }, at: mono + HANDSHAKE_MS });
+      else waiting.push({ kind: "conn_open", conn: effect.conn, address: effect.address, side: "dialled" });
     } else if (effect.kind === "http_get") {
       const server = servers[Number(effect.address.split(":")[0]?.split(".")[3])];
       const page = server === undefined ? undefined : PAGES.get(server);
@@ -184,7 +195,8 @@ function read(
       if (response === null) return;
       const bytes = encodeFrame({ kind: "response", id: decoded.message.id, response });
       const event = { kind: "frame", conn: effect.conn, bytes } as const;
-      if (server === slow && request.type === "GetIndexAt") coming.push({ event, at: mono + SLOW_MS });
+      if ((server === slow || server === busy) && request.type === "GetIndexAt")
+        coming.push({ event, at: mono + SLOW_MS });
       else if (server === bounded && request.type === "GetBlock")
         coming.push({ event, at: mono + BLOCK_MS * (coming.length + 1) });
       else waiting.push(event);
@@ -298,9 +310,39 @@ test("a path that no server has ends the read soon, with the reason", () => {
   expect(read([empty, failing])).toMatchObject({ reading: { code: "nothing_there" }, seconds: 0 });
   expect(read([lying, forged])).toMatchObject({ reading: { code: "index_invalid" }, seconds: 0 });
   expect(read([])).toMatchObject({ reading: { code: "unreachable" }, seconds: 0 });
-  const { reading, seconds } = read([silent]);
-  expect(reading).toMatchObject({ ok: false });
-  expect(seconds).toBeLessThanOrEqual(11);
+});
+
+/** Its system takes connections, and nothing comes on them until it goes on. */
+function stoppedFor(ms: number): Server {
+  const server: Server = (request) => honest(request);
+  STOPPED.set(server, ms);
+  return server;
+}
+
+test("silent servers are waited for 30 s, and one that refuses the connection is not", () => {
+  for (const servers of [
+    [silent],
+    [silent, silent],
+    [stoppedFor(Infinity)],
+    [refusing, stoppedFor(Infinity)],
+  ])
+    expect(read(servers)).toMatchObject({
+      reading: { code: "unreachable" },
+      seconds: expect.toBeOneOf([30, 31]),
+    });
+  expect(read([refusing, refusing])).toMatchObject({ reading: { code: "unreachable" }, seconds: 0 });
+});
+
+test("a server that stands still for a while is read when it goes on, unless another one can be read sooner", () => {
+  expect(read([stoppedFor(26_000)])).toMatchObject({ reading: { ok: true }, seconds: 28 });
+  expect(read([stoppedFor(26_000), stoppedFor(3_000), refusing]).seconds).toBeLessThanOrEqual(7);
+});
+
+test("the only server may take 25 s for an answer, and one that never sends a block is not asked for ever", () => {
+  expect(read([busy])).toMatchObject({ reading: { ok: true }, seconds: SLOW_MS / 1000 });
+  const noBlocks: Server = (request) => (request.type === "GetBlock" ? null : honest(request));
+  const { reading, seconds } = read([noBlocks, noBlocks]);
+  expect([reading, seconds <= 40]).toMatchObject([{ code: "unreachable" }, true]);
 });
 
 test("what no trusted key has signed is no answer; without that demand it is one, and says so", () => {
