@@ -66,8 +66,9 @@ function imagesIn(request: DiskRequest): readonly ImageId[] {
   if (request.kind === "write_block" || request.kind === "drop_index") return [];
   const images = [
     ...("sources" in request ? request.sources.map(({ image }) => image) : []),
-    "older" in request ? request.older.image : null,
+    request.kind === "find_moved" ? request.older.image : null,
     "before" in request ? request.before : null,
+    request.kind === "store_index" || request.kind === "check_index" ? request.like : null,
     "image" in request ? request.image : null,
   ];
   return images.filter((image) => typeof image === "string");

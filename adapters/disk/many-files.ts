@@ -30,13 +30,15 @@ const SETTLED_MS = 2_000;
 const LOCAL: ReadonlySet<number> = new Set([
   0xef53, 0x58465342, 0x9123683e, 0xf2f52010, 0x2fc12fc1, 0xca451a4e, 0x01021994, 0x794c7630,
 ]);
-const devices = new Map<number, boolean>();
+/** A directory of an overlay has the times of one layer and the names of all. */
+const OVERLAY = 0x794c7630;
+const devices = new Map<number, number>();
 
-/** The device that a directory is on; the system is asked once for each. */
-function isLocalDevice(dir: number, device: number): boolean {
-  const isLocal = devices.get(device) ?? LOCAL.has(fs.statfsSync(`/proc/self/fd/${dir}`).type);
-  devices.set(device, isLocal);
-  return isLocal;
+/** Of the device that a directory is on; the system is asked once for each. */
+function fileSystemOf(dir: number, device: number): number {
+  const type = devices.get(device) ?? fs.statfsSync(`/proc/self/fd/${dir}`).type;
+  devices.set(device, type);
+  return type;
 }
 
 type Asked<Call extends ManyCall["call"]> = Extract<ManyCall, { readonly call: Call }>;
@@ -126,7 +128,13 @@ function statNames({ dir, names }: Asked<"stat_names">): NamesFound {
   const now = Date.now();
   lookOpen(dir);
   const device = last.device();
-  const isLocal = isLocalDevice(dir, device);
+  const type = fileSystemOf(dir, device);
+  const isLocal = LOCAL.has(type);
+  if (names.length === 0) {
+    const stamp = new Uint32Array(STAMP_WORDS);
+    if (isLocal && type !== OVERLAY && now - last.changedMs() >= SETTLED_MS) last.putStamp(stamp, 0);
+    return { kinds, modes, sizes, modifiedMs, stamps, stamp };
+  }
   for (let at = 0; at < names.length; at++) {
     lookAt(dir, names[at] ?? "");
     kinds.push(last.kind());

@@ -165,13 +165,9 @@ export function copyEntries(to: IndexBuilder, from: IndexBody, first: number, en
     to.hashes = grown(to.hashes, to.blockCount * 32);
     to.hashes.set(from.hashes.subarray(firstBlock * 32, endBlock * 32), blocks * 32);
   }
-  let bytes = 0;
-  for (let nth = 0; nth < count; nth++) {
-    to.directoryOf[at + nth] = (from.directoryOf[first + nth] ?? 0) + folders - firstFolder;
-    to.firstBlocks[at + nth + 1] = (from.firstBlocks[first + nth + 1] ?? 0) + blocks - firstBlock;
-    bytes += from.sizes[first + nth] ?? 0;
-  }
-  to.totalBytes += bytes;
+  putShifted(to.directoryOf, at, from.directoryOf.subarray(first, end), folders - firstFolder);
+  putShifted(to.firstBlocks, at + 1, from.firstBlocks.subarray(first + 1, end + 1), blocks - firstBlock);
+  to.totalBytes += sumOf(from.sizes, first, end);
   to.entryCount += count;
 }
 
@@ -187,11 +183,22 @@ function copyRanges(
 ): Uint8Array<ArrayBuffer> {
   const start = starts[at] ?? 0;
   const shift = start - (from[first] ?? 0);
-  for (let nth = 1; nth <= end - first; nth++) starts[at + nth] = (from[first + nth] ?? 0) + shift;
+  putShifted(starts, at + 1, from.subarray(first + 1, end + 1), shift);
   if (from[first] === from[end]) return into;
   const all = grown(into, (from[end] ?? 0) + shift);
   all.set(bytes.subarray(from[first], from[end]), start);
   return all;
+}
+
+function putShifted(into: Uint32Array, at: number, numbers: Uint32Array, shift: number): void {
+  if (shift === 0) return into.set(numbers, at);
+  for (let nth = 0; nth < numbers.length; nth++) into[at + nth] = (numbers[nth] ?? 0) + shift;
+}
+
+function sumOf(sizes: Float64Array, first: number, end: number): number {
+  let sum = 0;
+  for (let at = first; at < end; at++) sum += sizes[at] ?? 0;
+  return sum;
 }
 
 /** The arrays cut to their length. The builder is used up. */

@@ -3,7 +3,7 @@ import { assert } from "../assert.ts";
 import type { ByteString } from "../text.ts";
 import { build, copyEntries, createBuilder, type IndexBody } from "./builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "./packed.ts";
-import { compareEntries } from "./runs.ts";
+import { compareEntries, type Run } from "./runs.ts";
 import { findDirectory, findLeaf, kindOf, pathOf } from "./view.ts";
 
 /**
@@ -11,6 +11,14 @@ import { findDirectory, findLeaf, kindOf, pathOf } from "./view.ts";
  * has a directory and the other has not, there is no answer: see `obstacleAt`. The lower tree is copied in runs.
  */
 export function overlay(lower: IndexBody, upper: IndexBody): IndexBody {
+  return overlaid(lower, upper).tree;
+}
+
+/** The same, with the runs that come from the lower tree. */
+export function overlaid(
+  lower: IndexBody,
+  upper: IndexBody,
+): { readonly tree: IndexBody; readonly runs: readonly Run[] } {
   const { hashName, blockBytes } = lower;
   assert(upper.hashName === hashName && upper.blockBytes === blockBytes, "trees of one kind");
   const builder = createBuilder(hashName, blockBytes, false, {
@@ -18,20 +26,25 @@ export function overlay(lower: IndexBody, upper: IndexBody): IndexBody {
     directories: lower.directoryStarts.length + upper.directoryStarts.length,
     blocks: lower.blockCount + upper.blockCount,
   });
+  const runs: Run[] = [];
   let copied = 0;
+  function copyUpTo(end: number): void {
+    if (end > copied) runs.push({ before: copied, after: builder.entryCount, count: end - copied });
+    copyEntries(builder, lower, copied, end);
+  }
   for (let entry = 0; entry < upper.entryCount; entry++) {
     const path = pathOf(upper, entry);
     if (kindOf(upper, entry) === KIND_DIRECTORY)
       assert(findLeaf(lower, path) < 0, "a directory takes no file's place");
     else assert(findDirectory(lower, path) < 0, "a file takes no directory's place");
     const place = placeOf(lower, copied, upper, entry);
-    copyEntries(builder, lower, copied, place);
+    copyUpTo(place);
     copyEntries(builder, upper, entry, entry + 1);
     const isReplaced = place < lower.entryCount && compareEntries(lower, place, upper, entry) === 0;
     copied = isReplaced ? place + 1 : place;
   }
-  copyEntries(builder, lower, copied, lower.entryCount);
-  return build(builder);
+  copyUpTo(lower.entryCount);
+  return { tree: build(builder), runs };
 }
 
 /** The first entry, from one on, that does not stand before an entry of another tree. */

@@ -5,6 +5,7 @@ import { utf8Encode } from "../text.ts";
 import { type IndexBody, blocksOf } from "./builder.ts";
 import { digitOf, escapedLength, putEscaped } from "./escape.ts";
 import { type HashName, KIND_DIRECTORY, KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
+import type { Gap, Run } from "./runs.ts";
 import { firstBlockOf, kindOf, sizeOf } from "./view.ts";
 
 const HASH_BYTES = 32;
@@ -18,16 +19,31 @@ export function printHeader(hashName: HashName, blockBytes: number): string {
   return `DIRSIGNATURE.v1 ${hashName} block_size=${blockBytes}\n`;
 }
 
+/** The text of another index, with entries that both have: their lines are copied. */
+export type Printed = { readonly text: Uint8Array; readonly runs: readonly Run[] };
+
 /** With room for the id; `body` is a part of the text. It is written in place: as lines it would take ten times the room. */
-export function printUnsealed(index: IndexBody): {
+export function printUnsealed(
+  index: IndexBody,
+  older?: Printed,
+): {
   readonly text: Uint8Array<ArrayBuffer>;
   readonly body: Uint8Array<ArrayBuffer>;
 } {
   const header = utf8Encode(printHeader(index.hashName, index.blockBytes));
-  const end = header.length + lengthOfBody(index);
+  const parts = partsOf(index, older);
+  const end = parts.reduce(
+    (sum, part) => sum + ("first" in part ? lengthOfLines(index, part) : part.length),
+    header.length,
+  );
   const text = new Uint8Array(end + HASH_DIGITS + 1);
   text.set(header);
-  assert(putBody(index, text, header.length) === end, "an index is as long as its lines");
+  let at = header.length;
+  for (const part of parts) {
+    if (!("first" in part)) text.set(part, at);
+    at = "first" in part ? putLines(index, part, text, at) : at + part.length;
+  }
+  assert(at === end, "an index is as long as its lines");
   return { text, body: text.subarray(header.length, end) };
 }
 
@@ -35,17 +51,46 @@ export function seal(text: Uint8Array, image: ImageId): void {
   text.set(utf8Encode(`${image}\n`), text.length - HASH_DIGITS - 1);
 }
 
-function lengthOfBody(index: IndexBody): number {
-  let length = index.blockCount * (1 + HASH_DIGITS);
-  for (const bytes of [index.directories, index.names, index.targets])
-    length += escapedLength(bytes, 0, bytes.length);
-  for (let at = 0; at < index.entryCount; at++) {
-    const kind = kindOf(index, at);
-    if (kind === KIND_DIRECTORY) length += "\n".length;
-    else if (kind === KIND_LINK) length += "   s \n".length;
-    else length += "   f \n".length + digitsOf(sizeOf(index, at));
+/** Entries to print and lines to copy, in turns. */
+function partsOf(index: IndexBody, older: Printed | undefined): readonly (Gap | Uint8Array)[] {
+  const parts: (Gap | Uint8Array)[] = [];
+  const { text = new Uint8Array(), runs = [] } = older ?? {};
+  let [first, line, place] = [0, -1, 0]; // the header is no entry
+  for (const { before, after, count } of runs) {
+    const start = behindLines(text, place, before - line);
+    place = behindLines(text, start, count);
+    line = before + count;
+    parts.push({ first, end: after }, text.subarray(start, place));
+    first = after + count;
   }
-  return length + "/".length; // the root, which has no bytes among the directories
+  parts.push({ first, end: index.entryCount });
+  return parts;
+}
+
+function behindLines(text: Uint8Array, from: number, count: number): number {
+  let place = from;
+  for (let left = count; left > 0; left--) place = text.indexOf(NEWLINE, place) + 1;
+  return place;
+}
+
+function lengthOfLines(index: IndexBody, { first, end }: Gap): number {
+  const { directories, directoryStarts, directoryOf, names, nameStarts, targets, targetStarts } = index;
+  let length = (firstBlockOf(index, end) - firstBlockOf(index, first)) * (1 + HASH_DIGITS);
+  length += escapedLength(names, nameStarts[first] ?? 0, nameStarts[end] ?? 0);
+  length += escapedLength(targets, targetStarts[first] ?? 0, targetStarts[end] ?? 0);
+  for (let at = first; at < end; at++) {
+    const kind = kindOf(index, at);
+    if (kind === KIND_LINK) length += "   s \n".length;
+    else if (kind !== KIND_DIRECTORY) length += "   f \n".length + digitsOf(sizeOf(index, at));
+    else if (at === 0)
+      length += "/\n".length; // the root has no bytes among the directories
+    else {
+      const own = directoryOf[at] ?? 0;
+      length +=
+        escapedLength(directories, directoryStarts[own] ?? 0, directoryStarts[own + 1] ?? 0) + "\n".length;
+    }
+  }
+  return length;
 }
 
 function digitsOf(size: number): number {
@@ -55,11 +100,11 @@ function digitsOf(size: number): number {
 }
 
 /** Returns where it ends. */
-function putBody(index: IndexBody, text: Uint8Array, start: number): number {
+function putLines(index: IndexBody, lines: Gap, text: Uint8Array, start: number): number {
   const { directories, directoryStarts, directoryOf, names, nameStarts, targets, targetStarts } = index;
   const words = new DataView(text.buffer, text.byteOffset, text.length);
   let end = start;
-  for (let at = 0; at < index.entryCount; at++) {
+  for (let at = lines.first; at < lines.end; at++) {
     const kind = kindOf(index, at);
     if (kind === KIND_DIRECTORY) {
       const own = directoryOf[at] ?? 0;

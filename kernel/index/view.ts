@@ -126,7 +126,8 @@ export function findName(index: IndexBody, directory: number, name: string): num
   return -1;
 }
 
-function compareName({ names, nameStarts }: IndexBody, entry: number, name: string): number {
+/** Order of an own name and another one. */
+export function compareName({ names, nameStarts }: IndexBody, entry: number, name: string): number {
   const start = nameStarts[entry] ?? 0;
   const length = (nameStarts[entry + 1] ?? 0) - start;
   for (let at = 0; at < length && at < name.length; at++) {

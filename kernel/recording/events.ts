@@ -11,7 +11,7 @@ import { bulkIn } from "./bulk.ts";
 import { Damaged, type Reader } from "./reader.ts";
 import { TooLarge, type Writer } from "./writer.ts";
 
-const FORM = { value: 0, wake: 1, sent: 2, done: 3, bytes: 4, datagram: 5, frame: 6 } as const;
+const FORM = { value: 0, wake: 1, sent: 2, done: 3, bytes: 4, datagram: 5, frame: 6, difference: 7 } as const;
 const NO_BYTES = new Uint8Array();
 
 export function writeEvent(writer: Writer, event: Event, bytesMax: number): void {
@@ -42,8 +42,8 @@ export function writeEvent(writer: Writer, event: Event, bytesMax: number): void
         writer.byte(FORM.done);
         return writer.whole(event.op);
       }
-      if (value?.kind === "bytes") {
-        writer.byte(FORM.bytes);
+      if (value?.kind === "bytes" || value?.kind === "difference") {
+        writer.byte(FORM[value.kind]);
         writer.whole(event.op);
         return writer.whole(value.bytes.length);
       }
@@ -87,11 +87,13 @@ export function readEvent(reader: Reader): Event {
         op: reader.whole() as OpId,
         result: { ok: true, value: { kind: "done" } },
       };
-    case FORM.bytes: {
+    case FORM.bytes:
+    case FORM.difference: {
       const op = reader.whole() as OpId;
       const length = reader.zeros();
       const bytes = length === 0 ? NO_BYTES : new Uint8Array(length);
-      return { kind: "disk_done", op, result: { ok: true, value: { kind: "bytes", bytes } } };
+      const kind = form === FORM.bytes ? "bytes" : "difference";
+      return { kind: "disk_done", op, result: { ok: true, value: { kind, bytes } } };
     }
     default:
       throw new Damaged(`an event of the form ${form}, which this version does not know`);

@@ -109,6 +109,8 @@ function isRead(request: DiskRequest): boolean {
     request.kind === "read_source" ||
     request.kind === "read_sources" ||
     request.kind === "read_index" ||
+    request.kind === "cut_index" ||
+    request.kind === "sum_index" ||
     request.kind === "load_index"
   );
 }
@@ -151,6 +153,9 @@ function lockOf(request: DiskRequest): string | null {
     case "keep_digests":
     case "digest_files":
     case "check_index":
+    case "cut_index":
+    case "sum_index":
+    case "join_index":
     case "seal_index":
     case "read_source":
     case "read_sources":

@@ -5,7 +5,7 @@ import { INDEX_BYTES_MAX } from "../index/limits.ts";
 import type { HashName, PackedIndex } from "../index/packed.ts";
 import { type IndexRefusal, parseIndex } from "../index/parse.ts";
 import { parseAlike, type Verified } from "../index/parse-alike.ts";
-import { printUnsealed, seal } from "../index/print.ts";
+import { type Printed, printUnsealed, seal } from "../index/print.ts";
 import { fileWithoutText } from "../index/text-names.ts";
 import type { IndexBody } from "../index/builder.ts";
 import { accepted, type Result } from "../result.ts";
@@ -58,10 +58,10 @@ function bodyOf(text: Uint8Array): Body | null {
 }
 
 /** The index of a text that came without an id: its footer has one, which is verified. */
-export function* checkIndex(text: Uint8Array): StorageProgram<PackedIndex> {
+export function* checkIndex(db: RootName, text: Uint8Array, like?: ImageId): StorageProgram<PackedIndex> {
   const image = parseImageId(byteString(text.subarray(-FOOTER_BYTES, -1)));
   if (image === null) return refuse("index_invalid", "no footer");
-  const parsed = yield* parseText(text, image);
+  const parsed = yield* parseText(text, image, yield* readLike(db, like));
   return parsed.ok ? parsed.value : refuse("index_invalid", `${parsed.code} ${parsed.detail}`);
 }
 
@@ -160,8 +160,8 @@ function* readIn(dir: Handle, image: ImageId): StorageProgram<Verified | null> {
   return refuse("index_missing", `was not what its name says, now ${backup}`);
 }
 
-export function* sealIndex(tree: IndexBody): StorageProgram<Verified> {
-  const { text, body } = printUnsealed(tree);
+export function* sealIndex(tree: IndexBody, older?: Printed): StorageProgram<Verified> {
+  const { text, body } = printUnsealed(tree, older);
   const image = toHex(yield* digest(tree.hashName, body)) as ImageId;
   seal(text, image);
   return { text, index: { ...tree, image, textBytes: text.length } };

@@ -6,6 +6,7 @@ import type { BlockHash, ImageId, UnixMs, VPath } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import type { Pieces } from "../index/pieces.ts";
+import type { Printed } from "../index/print.ts";
 import type { ByteString } from "../text.ts";
 import type { Floor, RemovedFloor } from "../wire/floor-file.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
@@ -54,11 +55,30 @@ export type DiskRequest =
       /** Of the same version, while it is tried. */
       readonly canary?: CanaryPlan;
     }
-  /** U4: checks an index against its id, parses it, and makes it durable. */
-  | { readonly kind: "store_index"; readonly image: ImageId; readonly text: Uint8Array }
+  /** U4: checks an index against its id, parses it, and makes it durable. `like`: a stored one, to which only the difference is parsed. */
+  | {
+      readonly kind: "store_index";
+      readonly image: ImageId;
+      readonly text: Uint8Array;
+      readonly like?: ImageId;
+    }
   | { readonly kind: "load_index"; readonly image: ImageId }
-  /** `textOnly`: refuses an image with a file whose path is not UTF-8, as in `prepare_stage`. */
-  | { readonly kind: "read_index"; readonly image: ImageId; readonly textOnly?: true }
+  /**
+   * `textOnly`: refuses an image with a file whose path is not UTF-8, as in `prepare_stage`. `sums`: answers with a `difference` to the
+   * text that has them, if that is shorter.
+   */
+  | {
+      readonly kind: "read_index";
+      readonly image: ImageId;
+      readonly textOnly?: true;
+      readonly sums?: Uint8Array;
+    }
+  /** The same of a text in memory. */
+  | { readonly kind: "cut_index"; readonly text: Uint8Array; readonly sums: Uint8Array }
+  /** Sums of the sections of a stored index or of a text; no bytes if it is shorter than `bytesMin`, or cannot be read. */
+  | { readonly kind: "sum_index"; readonly like: ImageId | Uint8Array; readonly bytesMin: number }
+  /** The text that a difference makes of it, not verified yet. */
+  | { readonly kind: "join_index"; readonly like: ImageId | Uint8Array; readonly difference: Uint8Array }
   /** Folders of the indexes that there are, `00` to `ff`. */
   | { readonly kind: "list_index_folders" }
   /** Names of one folder of the indexes, `00` to `ff`. */
@@ -235,8 +255,13 @@ export type DiskRequest =
   | { readonly kind: "mark_clean" }
   /** A source tree of an uploader: lists it, with no digests but those on its shelf. */
   | { readonly kind: "walk"; readonly root: RootName; readonly shelf?: Shelf }
-  /** A tree has all of its digests: the next walk finds them. */
-  | { readonly kind: "keep_digests"; readonly known: Known; readonly tree: IndexBody }
+  /** A tree has all of its digests, and this text: the next walk finds them. */
+  | {
+      readonly kind: "keep_digests";
+      readonly known: Known;
+      readonly tree: IndexBody;
+      readonly text?: Uint8Array;
+    }
   /** Digests of the entries numbered `from` up to before `to` of a walked tree, block after block, without those where `found` has 1. */
   | {
       readonly kind: "digest_files";
@@ -247,9 +272,9 @@ export type DiskRequest =
       readonly found?: Uint8Array;
     }
   /** An index that a client or server sent: is it what its own footer says? */
-  | { readonly kind: "check_index"; readonly text: Uint8Array }
+  | { readonly kind: "check_index"; readonly text: Uint8Array; readonly like?: ImageId }
   /** Prints the index of a tree whose digests are all there, and gives it its id. */
-  | { readonly kind: "seal_index"; readonly tree: IndexBody }
+  | { readonly kind: "seal_index"; readonly tree: IndexBody; readonly older?: Printed }
   /** A block of a source, if it is still the one of its hash. */
   | {
       readonly kind: "read_source";
@@ -325,10 +350,11 @@ export type DiskValue =
   | { readonly kind: "marks"; readonly marks: readonly MarkAt[] }
   | { readonly kind: "index"; readonly index: PackedIndex }
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
+  | { readonly kind: "difference"; readonly bytes: Uint8Array }
   /** `wrong`: what is not as the index says. */
   | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
   | { readonly kind: "scrubbed"; readonly wrong: string | null }
-  /** `SUM_BYTES` a block. */
+  /** `SUM_BYTES` a block, or those of the sections of an index. */
   | { readonly kind: "sums"; readonly sums: Uint8Array }
   /** One bit for each block of the file: it was found, and is in the stage. */
   | { readonly kind: "found"; readonly found: Uint8Array }

@@ -35,6 +35,7 @@ function* eachOf(call: ManyCall): StorageProgram<FsValue> {
         sizes: found.map(({ size }) => size),
         modifiedMs: found.map(({ modifiedMs }) => modifiedMs),
         stamps: Uint32Array.from(found.flatMap(stampOf)),
+        ...(names.length === 0 ? { stamp: Uint32Array.from(stampOf(yield* stat(dir))) } : {}),
       };
     }
     case "digest_names":

@@ -2,13 +2,14 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { ImageId, MonoMs, UnixMs, VPath } from "../../kernel/ids.ts";
-import type { FileName, FsCall } from "../../kernel/storage/call.ts";
+import type { FileName, FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import type { Shelf } from "../../kernel/storage/known-digests.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
+import type { ByteString } from "../../kernel/text.ts";
 import { createUploader, step, UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
-import { type Garden, plant, run, type World, worlds } from "./world.ts";
+import { done, type Garden, plant, run, type World, worlds } from "./world.ts";
 
 const FILES = 300;
 const GARDEN: Garden = Object.fromEntries(
@@ -23,6 +24,8 @@ afterAll(() => vi.useRealTimers());
 describe.each(worlds)("$world: known digests", ({ make }) => {
   let world: World;
   let shelf: Shelf;
+  /** Folders that the last scan has listed, with that of the shelf. */
+  let listed = 0;
   beforeEach(async () => {
     world = await make();
     plant(world, world.roots.source, GARDEN);
@@ -36,11 +39,13 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
   /** A client scans the source, up to its image; how many files were digested. */
   function scan(on: Shelf | null = shelf): { readonly image: ImageId; readonly digested: number } {
     let digested = 0;
+    listed = 0;
     const counted: World = {
       ...world,
       fs: {
         perform(call: FsCall) {
           if (call.call === "digest_names") digested += call.names.length;
+          if (call.call === "list") listed += 1;
           if (call.call === "digest_blocks") digested += 1;
           return world.fs.perform(call);
         },
@@ -106,6 +111,68 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     expect(again.digested).toBe(3);
     expect(scan(null)).toEqual({ image: again.image, digested: FILES + 2 });
     expect(scan()).toEqual({ image: again.image, digested: 0 });
+  });
+
+  function inSource(use: (top: Handle) => StorageProgram<void>): void {
+    runProgram(
+      world.fs,
+      (function* () {
+        yield* use(yield* calls.root(world.roots.source));
+      })(),
+    );
+  }
+  /** What a walk finds, beside digests. */
+  function walked(on: Shelf | null): unknown {
+    const root = world.roots.source;
+    const {
+      tree,
+      known: _,
+      ...names
+    } = done(world, "tree", { kind: "walk", root, ...(on === null ? {} : { shelf: on }) });
+    return { ...names, tree: { ...tree, hashes: null } };
+  }
+  const name = (text: string) => text as FileName;
+  const below = (top: Handle, folder: string, use: (dir: Handle) => StorageProgram<void>) =>
+    calls.usingPath(top, [name(folder)], use);
+
+  test("a folder is listed only if its names have changed, and a renamed one is not digested again", () => {
+    scan();
+    expect([scan().digested, listed]).toEqual([0, 0]);
+    inSource((top) => below(top, "1", (dir) => calls.unlink(dir, name("100"))));
+    expect([scan().digested, listed]).toEqual([0, 2]);
+    expect([scan().digested, listed]).toEqual([0, 0]);
+    inSource((top) => calls.rename(top, name("2"), top, name("0.moved"), "keep"));
+    const { image, digested } = scan();
+    expect([digested, listed]).toEqual([0, 3]);
+    expect(scan(null).image).toBe(image);
+  });
+
+  test("after each kind of change the tree and the warnings are those of a walk without a shelf", () => {
+    const chmod = (file: string, mode: number) => (dir: Handle) =>
+      calls.using(calls.openFile(dir, name(file)), (handle) => calls.setMode(handle, mode));
+    const changes: readonly ((dir: Handle) => StorageProgram<void>)[] = [
+      chmod("1", 0o600),
+      chmod("4", 0o4755),
+      (dir) => calls.makeLink(dir, name("link"), "one" as ByteString),
+      (dir) => calls.rename(dir, name("link"), dir, name("10"), "exchange"),
+      (dir) => calls.makeDirectory(dir, name("11")),
+      (dir) => calls.rename(dir, name("11"), dir, name("13"), "exchange"),
+      (dir) => calls.using(calls.openDirectory(dir, name("13")), (inner) => calls.setMode(inner, 0o700)),
+      (dir) =>
+        calls.using(calls.openForWrite(dir, name("16")), (file) =>
+          calls.write(file, 0, Buffer.from("longer than before")),
+        ),
+      (dir) => calls.removeDirectory(dir, name("13")),
+    ];
+    scan();
+    for (const change of changes) {
+      inSource((top) => below(top, "1", change));
+      const fresh = walked(null);
+      expect(walked(shelf)).toEqual(fresh);
+      expect(scan().image).toBe(scan(null).image);
+      expect(walked(shelf)).toEqual(fresh);
+    }
+    expect(walked(shelf)).toMatchObject({ closed: ["/1/1"], privileged: ["/1/4"] });
   });
 
   test("bytes that are another make the whole file of digests count as absent", () => {

@@ -3,7 +3,7 @@
  * save time and nothing else, so that whatever goes wrong here is no trouble.
  */
 import { createHash } from "node:crypto";
-import { mkdirSync, rmSync } from "node:fs";
+import { mkdirSync, rmSync, lutimesSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import type { FileName, RootName } from "../../../kernel/storage/call.ts";
@@ -42,6 +42,15 @@ export function makeFolder({ folder }: Shelf): void {
     } catch {
       // It is there, or nothing is kept.
     }
+  }
+}
+
+/** A shelf that is read and need not be written counts as new: the oldest ones are deleted first. */
+export function renewShelf({ folder, file }: Shelf): void {
+  try {
+    lutimesSync(join(folder, file), new Date(), new Date());
+  } catch {
+    // It is not there yet.
   }
 }
 

@@ -8,7 +8,7 @@ import type { DiskRequest, DiskResult } from "../../../kernel/storage/request.ts
 import { driven, resume } from "../../../kernel/storage/run.ts";
 import { createFileSystem } from "../../disk/file-system.ts";
 import type { Storage } from "../../port.ts";
-import { clearShelf, makeFolder, shelfOf } from "./shelves.ts";
+import { clearShelf, makeFolder, renewShelf, shelfOf } from "./shelves.ts";
 import { beginsNowhere } from "./working-directory.ts";
 
 /**
@@ -115,7 +115,10 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
     if (request.kind !== "walk" && request.kind !== "read_source") return asked;
     const shelf = shelfOf(request.root);
     if (shelf === null) return asked;
-    if (request.kind === "walk") return { request: { ...request, shelf }, done };
+    if (request.kind === "walk") {
+      renewShelf(shelf);
+      return { request: { ...request, shelf }, done };
+    }
     return {
       request,
       done(result) {
