@@ -4,13 +4,16 @@ import { createCrypto } from "../digest/crypto.ts";
 import { PIECE_BYTES } from "../disk/file-bytes.ts";
 import { runModel } from "../model/run.ts";
 import { runSwarm, type Swarm, type SwarmOptions } from "../measure/swarm.ts";
-import { SECOND } from "../world/timeline.ts";
+import { parseTime } from "../script/parse-words.ts";
+import { MEGABYTE_MICROS, MESSAGE_MICROS, type Prices } from "../world/processor.ts";
+import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import { command, EXIT, type Given, Usage } from "./command.ts";
 import { createFastCrypto } from "./fast-crypto.ts";
 import { numbersOf, seedOf } from "./options.ts";
 import { rowOf } from "./table.ts";
 
 const NODES_MAX = 10_000;
+const PRICE_MAX = 100_000;
 const BYTES_MAX = 1e9;
 const UNITS: Readonly<Record<string, number>> = {
   kb: 1e3,
@@ -23,14 +26,16 @@ const UNITS: Readonly<Record<string, number>> = {
 
 export const swarmCommand = command({
   usage: `swarm [--nodes 8,150,1000] [--size 10MB,100MB] [--rate 1gbit] [--seed N] [--by kernel|model|both] [--zones N]
-      [--slow 20%]
+      [--slow 20%] [--message ${MESSAGE_MICROS}us] [--megabyte ${MEGABYTE_MICROS}us]
   A client gives an image to eight servers of a healthy cluster, and all get it. For each size: the least time in which
   lines of this rate allow it, the time from the signature to the last commit, their ratio, and traffic with all headers.
   Large swarms are computed by a model: the start of the servers by the whole kernel, the blocks by its scheduler alone.
   --by both computes a swarm both ways, and shows how much the times differ.
+  Each server has one processor. --message is its time for a message or an answer of the disk, --megabyte for a megabyte that
+  arrives; with 0us for both, only lines and disks take time. "ms / MB" is the processor time of a server for its image.
   --slow: this share of the servers, the first among them, has a tenth of the rate. The last two columns are of the others.
   With zones, servers belong to them in turn, and "crossings" is how often each block has entered a zone from another one.`,
-  values: ["--nodes", "--size", "--rate", "--seed", "--by", "--zones", "--slow"],
+  values: ["--nodes", "--size", "--rate", "--seed", "--by", "--zones", "--slow", "--message", "--megabyte"],
   parse: swarmOf,
   run: swarm,
 });
@@ -44,6 +49,7 @@ type Asked = {
   readonly by: By | null;
   readonly zones: number | null;
   readonly slowPercent: number;
+  readonly prices: Prices;
 };
 type By = "kernel" | "model" | "both";
 const BOTH = ["kernel", "model"] as const;
@@ -68,7 +74,19 @@ function swarmOf({ options }: Given): Asked {
       ? (numbersOf("--zones", options.get("--zones") ?? "", 2, NODES_MAX)[0] ?? null)
       : null,
     slowPercent: numbersOf("--slow", (options.get("--slow") ?? "0").replace(/%$/, ""), 0, 99)[0] ?? 0,
+    prices: {
+      message: priceOf("--message", options.get("--message")) ?? MESSAGE_MICROS,
+      megabyte: priceOf("--megabyte", options.get("--megabyte")) ?? MEGABYTE_MICROS,
+    },
   };
+}
+
+function priceOf(option: string, text: string | undefined): number | null {
+  if (text === undefined) return null;
+  const micros = parseTime(text);
+  if (micros === null || micros > PRICE_MAX)
+    throw new Usage(`${option} ${text} is no time from 0us to 100ms`);
+  return micros;
 }
 
 /** `100MB`, `1gbit`: a whole number and one of the units. */
@@ -80,12 +98,12 @@ export function quantity(option: string, text: string, units: readonly string[],
   return value;
 }
 
-const WIDTHS = [7, 8, 9, 9, 10, 10, 14, 13, 13, 15, 9, 8, 6];
+const WIDTHS = [7, 8, 9, 9, 10, 10, 14, 13, 13, 15, 9, 9, 8, 6];
 const MORE_WIDTH = 9;
 const MB = 1e6;
 
 async function swarm(asked: Asked): Promise<number> {
-  const { nodes, sizes, by, zones, slowPercent, bitsPerSecond, seed } = asked;
+  const { nodes, sizes, by, zones, slowPercent, bitsPerSecond, seed, prices } = asked;
   const crypto = createCrypto(await createFastCrypto());
   const more = [
     ...(zones === null ? [] : ["crossings"]),
@@ -106,6 +124,7 @@ async function swarm(asked: Asked): Promise<number> {
     "most up MB",
     "most down MB",
     "events",
+    "ms / MB",
     "CPU s",
     "by",
     ...more,
@@ -119,6 +138,7 @@ async function swarm(asked: Asked): Promise<number> {
         bytes,
         bitsPerSecond,
         slowPercent,
+        prices: prices.message + prices.megabyte === 0 ? undefined : prices,
         ...(zones === null ? {} : { zones }),
       };
       const isLarge = servers * Math.ceil(bytes / PIECE_BYTES) > KERNEL_BLOCKS_MAX;
@@ -160,6 +180,7 @@ function cellsOf(found: Swarm, { servers, bytes }: SwarmOptions): readonly strin
     (traffic.upMost / MB).toFixed(1),
     (traffic.downMost / MB).toFixed(1),
     String(found.events),
+    (found.work / MILLISECOND / servers / (bytes / MB)).toFixed(1),
   ];
 }
 

@@ -17,6 +17,7 @@ import type { RunOptions } from "../run/run-options.ts";
 import type { UploadVerb } from "../script/script.ts";
 import type { Cast } from "../run/participants.ts";
 import { blocksPerSecond, type Traffic, trafficOf } from "./traffic.ts";
+import { createProcessor, type Prices, type Processor } from "../world/processor.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
 
@@ -31,6 +32,8 @@ export type SwarmOptions = {
   readonly zones?: number;
   /** Of a hundred servers, those whose lines have a tenth of the rate. */
   readonly slowPercent?: number;
+  /** Each server has a processor with these. Without them, servers take no time. */
+  readonly prices?: Prices | undefined;
 };
 
 export type Swarm = {
@@ -47,6 +50,8 @@ export type Swarm = {
   /** How often each block has entered a zone from another one; null without zones, and where only traffic is counted. */
   readonly crossings: number | null;
   readonly events: number;
+  /** Microseconds of the processors of all servers together. */
+  readonly work: number;
 };
 
 const FILE_BYTES = 32 * PIECE_BYTES;
@@ -98,6 +103,7 @@ export type BegunSwarm = {
   readonly world: World;
   readonly names: readonly string[];
   readonly hostOf: (name: string) => Host;
+  readonly processors: readonly Processor[];
 };
 
 export function beginSwarm(
@@ -106,7 +112,7 @@ export function beginSwarm(
   crypto: Crypto,
   { built, marked }: Pick<RunOptions, "built" | "marked">,
 ): BegunSwarm {
-  const { seed, servers, bytes, bitsPerSecond, zones } = options;
+  const { seed, servers, bytes, bitsPerSecond, zones, prices } = options;
   const names = Array.from({ length: servers }, (_, at) => `n${at + 1}`);
   const cluster = createCluster(
     {
@@ -130,6 +136,12 @@ export function beginSwarm(
   world.network.addRule("*", "c1", CLIENT_DELAY);
   for (const name of names) addNode(cluster, cast, name, names).start();
   world.runUntil(UPLOAD_AT);
+  const processors = world.hosts().flatMap((host) => {
+    if (prices === undefined) return [];
+    const processor = createProcessor(world.timeline, prices);
+    host.setProcessor(processor);
+    return [processor];
+  });
 
   const verb: UploadVerb = {
     kind: "upload",
@@ -158,6 +170,7 @@ export function beginSwarm(
   return {
     world,
     names,
+    processors,
     hostOf(name) {
       const host = world.host(name);
       assert(host !== undefined, "all hosts of a swarm stay");
@@ -199,6 +212,7 @@ export function runSwarm(options: SwarmOptions, cast: Cast, crypto: Crypto): Swa
     ),
     crossings: null,
     events: world.trace.steps(),
+    work: swarm.processors.reduce((sum, each) => sum + each.spent(), 0),
   };
 }
 

@@ -137,7 +137,7 @@ export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto):
   return { index, follows, parts, starts: [...starts.values()] };
 }
 
-/** A whole upload of this image to few servers. */
+/** A whole upload of this image to few servers. They have no processors, for which the answers of their disks would wait. */
 function measureDisks(
   options: SwarmOptions,
   cast: Cast,
@@ -173,7 +173,7 @@ function measureDisks(
     client: (spec, start) => timed(cast.client(spec, start), source, spec.address),
   };
   const servers = Math.min(FEW, options.servers);
-  const { world } = beginSwarm({ ...options, servers, slowPercent: 0 }, few, crypto, {
+  const { world } = beginSwarm({ ...options, servers, slowPercent: 0, prices: undefined }, few, crypto, {
     built({ timeline }) {
       now = () => timeline.now();
     },

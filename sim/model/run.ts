@@ -31,5 +31,6 @@ export function runModel(options: SwarmOptions, cast: Cast, crypto: Crypto): Swa
       downMost: Math.max(...servers.map((each) => each.down.bytes)),
     },
     events: run.events,
+    work: servers.reduce((sum, { processor }) => sum + (processor?.spent() ?? 0), 0),
   };
 }

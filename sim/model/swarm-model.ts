@@ -38,6 +38,7 @@ import type { Have, Part } from "../../kernel/wire/message.ts";
 import { MASK_INDEX, MASK_WHOLE } from "../../kernel/wire/packet.ts";
 import { type Lane, createLane, receive, transmit } from "../network/lane.ts";
 import { CLIENT_DELAY, SERVER_DELAY, type SwarmOptions } from "../measure/swarm.ts";
+import { createProcessor, type Processor } from "../world/processor.ts";
 import { MILLISECOND, type Timeline, createTimeline } from "../world/timeline.ts";
 import type { Start } from "./begun.ts";
 import type { Measured, Samples } from "./measured.ts";
@@ -50,7 +51,7 @@ export type BlocksRun = {
   /** Blocks that a server has requested of another zone. */
   readonly across: number;
   readonly client: Lane;
-  readonly servers: readonly { readonly up: Lane; readonly down: Lane; readonly doneAt: number | null }[];
+  readonly servers: readonly Pick<Server, "up" | "down" | "processor" | "doneAt">[];
   readonly events: number;
 };
 
@@ -66,6 +67,7 @@ type Server = {
   part: Part | null;
   readonly up: Lane;
   readonly down: Lane;
+  readonly processor: Processor | null;
   readonly download: Download;
   readonly view: FetchView;
   readonly credit: Credit<Question>;
@@ -83,7 +85,7 @@ const SWEEP = 250 * MILLISECOND;
 
 export function runBlocks(
   measured: Measured,
-  { bitsPerSecond, seed }: SwarmOptions,
+  { bitsPerSecond, seed, prices }: SwarmOptions,
   until: number,
 ): BlocksRun {
   const { index, starts, parts, follows, disk, commits, source } = measured;
@@ -106,6 +108,7 @@ export function runBlocks(
       part: null,
       up: lineOf(start.bitsPerSecond),
       down: lineOf(start.bitsPerSecond),
+      processor: prices === undefined ? null : createProcessor(timeline, prices),
       download,
       view,
       credit: createCredit(),
@@ -118,14 +121,25 @@ export function runBlocks(
     return server;
   });
 
-  function carry(from: Lane, to: Lane, bytes: number, delay: number, arrived: () => void): number {
+  /** `to`: null for the client. */
+  function carry(from: Lane, to: Server | null, bytes: number, delay: number, handle: () => void): number {
+    const arrived = to === null ? handle : () => work(to, bytes, handle);
     const left = transmit(from, timeline.now(), bytes);
     timeline.at(left + delay, () => {
-      const taken = receive(to, from, timeline.now(), bytes);
+      const taken = receive(to?.down ?? client, from, timeline.now(), bytes);
       if (taken === timeline.now()) arrived();
       else timeline.at(taken, arrived);
     });
     return left;
+  }
+
+  function work({ processor }: Server, bytes: number, run: () => void): void {
+    if (processor === null) run();
+    else processor.take(bytes, run);
+  }
+
+  function afterDisk(server: Server, micros: number, run: () => void): void {
+    timeline.after(micros, () => work(server, 0, run));
   }
 
   function begins(server: Server): void {
@@ -168,7 +182,7 @@ export function runBlocks(
     else {
       const known = purpose.kind === "commit" ? commits.get(server.start.address) : undefined;
       const took = known ?? drawn(disk, request.kind, prng);
-      timeline.after(took, () => answer({ ok: true, value: { kind: "done" } }));
+      afterDisk(server, took, () => answer({ ok: true, value: { kind: "done" } }));
     }
   }
 
@@ -185,13 +199,13 @@ export function runBlocks(
     const length = bytesOfRequest(index, PATH, blocks, isNumbered);
     if (other !== undefined && other.start.zone !== server.start.zone) across += blocks.length;
     if (other !== undefined)
-      carry(server.up, other.down, length, delayOf(SERVER_DELAY, prng), () => asked(other, question));
+      carry(server.up, other, length, delayOf(SERVER_DELAY, prng), () => asked(other, question));
     else
-      carry(server.up, client, length, delayOf(CLIENT_DELAY, prng), () => {
+      carry(server.up, null, length, delayOf(CLIENT_DELAY, prng), () => {
         timeline.after(drawn(source, "read_source", prng), () => {
           const bytes = lengthOf(index, blocks);
           const delay = delayOf(CLIENT_DELAY, prng);
-          carry(client, server.down, bytesOfAnswer(bytes), delay, () => answered(bytes));
+          carry(client, server, bytesOfAnswer(bytes), delay, () => answered(bytes));
         });
       });
   }
@@ -206,12 +220,12 @@ export function runBlocks(
   function read(server: Server, question: Question): void {
     const conn = question.from.number as ConnId;
     const bytes = lengthOf(index, question.blocks);
-    timeline.after(drawn(disk, "read_blocks", prng), () => {
+    afterDisk(server, drawn(disk, "read_blocks", prng), () => {
       const length = bytesOfAnswer(bytes);
       given(server.credit, conn, length, server.view.now, bytes);
       const { from, answered } = question;
       const delay = delayOf(SERVER_DELAY, prng);
-      const left = carry(server.up, from.down, length, delay, () => answered(bytes));
+      const left = carry(server.up, from, length, delay, () => answered(bytes));
       timeline.at(left, () => {
         sent(server.credit, conn, server.view.now);
         for (let more = next(server.credit); more !== null; more = next(server.credit)) read(server, more);
@@ -239,7 +253,7 @@ export function runBlocks(
 
   function tell(server: Server, follower: Server, have: Have): void {
     if (follower.doneAt !== null) return;
-    carry(server.up, follower.down, bytesOfHave(have), delayOf(SERVER_DELAY, prng), () => {
+    carry(server.up, follower, bytesOfHave(have), delayOf(SERVER_DELAY, prng), () => {
       if (follower.doneAt === null)
         perform(follower, haveCame(follower.download, server.start.address, have, follower.view));
     });

@@ -11,6 +11,7 @@ import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { HostClock } from "./clock.ts";
 import type { CommandOf } from "./commands.ts";
+import type { Processor } from "./processor.ts";
 import type { Crypto } from "../digest/crypto.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../disk/disk.ts";
 import type { Station } from "../network/network.ts";
@@ -120,6 +121,8 @@ export type Host = {
   resume(): void;
   feed(event: Event): void;
   setTamper(tamper: Tamper): void;
+  /** From here on its process takes time for what comes to it. */
+  setProcessor(processor: Processor): void;
   /** How many times slower than usual the disk is, from here on. */
   setSlowness(factor: number): void;
   /** The next call of this name, or any (`*`), takes so many microseconds more; `met` is called when it comes. */

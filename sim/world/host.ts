@@ -22,6 +22,7 @@ import type { Crypto } from "../digest/crypto.ts";
 import { createSimDisk } from "../disk/disk.ts";
 import type { Draws } from "./draw.ts";
 import { MachineFailure } from "./failure.ts";
+import type { Processor } from "./processor.ts";
 import type { LinkTable } from "../network/links.ts";
 import type { Network } from "../network/network.ts";
 import { Violation } from "../oracle/violation.ts";
@@ -90,6 +91,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
   let ready = false;
   let paused = false;
   let slowness = 1;
+  let processor: Processor | null = null;
   let held: (() => void)[] = [];
   let hangs: { readonly call: FsCall["call"] | "*"; readonly micros: number; readonly met: () => void }[] =
     [];
@@ -135,7 +137,19 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
   });
 
   function hear(event: Event): void {
-    whenRunning(() => life?.driver.feed(event));
+    const bytes = event.kind === "frame" || event.kind === "datagram" ? event.bytes.length : null;
+    whenFree(bytes, () => life?.driver.feed(event));
+  }
+
+  /** When the processor has worked off a message of so many bytes; null: all before it. */
+  function whenFree(bytes: number | null, run: () => void): void {
+    if (processor === null) return whenRunning(run);
+    const mine = lives;
+    const due = (): void => {
+      if (mine === lives) whenRunning(run);
+    };
+    if (bytes === null) processor.follow(due);
+    else processor.take(bytes, due);
   }
 
   /** Now, or when the pause ends; never in another process than the one it is meant for. */
@@ -282,7 +296,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
           storage.run(
             request,
             (result) => {
-              if (mine === lives) whenRunning(() => done(result));
+              if (mine === lives) whenFree(0, () => done(result));
             },
             () => {
               if (mine === lives && moves !== undefined) whenRunning(moves);
@@ -462,6 +476,9 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
       for (const run of held.splice(0)) later(0, run);
     },
     feed: hear,
+    setProcessor(next) {
+      processor = next;
+    },
     setTamper(next) {
       tamper = next;
     },

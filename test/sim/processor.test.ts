@@ -1,0 +1,42 @@
+import { expect, test } from "vitest";
+import { parseArguments } from "../../sim/cli/commands.ts";
+import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
+import { createCrypto } from "../../sim/digest/crypto.ts";
+import { runSwarm } from "../../sim/measure/swarm.ts";
+import { runModel } from "../../sim/model/run.ts";
+import { kernelCast } from "../../sim/run/cast.ts";
+import { createProcessor, MEGABYTE_MICROS } from "../../sim/world/processor.ts";
+import { createTimeline, SECOND } from "../../sim/world/timeline.ts";
+
+test("a processor takes one message after the other, each for its price", () => {
+  const timeline = createTimeline();
+  const processor = createProcessor(timeline, { message: 100, megabyte: 2_000 });
+  const done: string[] = [];
+  const note = (name: string) => (): void => void done.push(`${name} ${timeline.now()}`);
+  processor.take(500_000, note("large"));
+  processor.follow(note("free"));
+  processor.take(0, note("small"));
+  timeline.at(5_000, () => processor.take(0, note("later")));
+  timeline.runUntil(SECOND);
+  expect(done).toEqual(["large 1100", "free 1100", "small 1200", "later 5100"]);
+  expect(processor.spent()).toBe(1_300);
+});
+
+test.each([runSwarm, runModel])(
+  "a swarm is no faster than the processors of its servers: %#",
+  async (run) => {
+    const prices = { message: 100, megabyte: 500_000 };
+    const options = { seed: 1, servers: 3, bytes: 1e6, bitsPerSecond: 1e9, prices };
+    const { seconds, work } = run(options, kernelCast, createCrypto(await createFastCrypto()));
+    expect(work).toBeGreaterThan(3 * 500_000);
+    expect(seconds).toBeGreaterThan(0.5);
+    expect(seconds).toBeLessThan(1.5);
+  },
+);
+
+test("the prices of a swarm are options", () => {
+  const prices = { message: 0, megabyte: MEGABYTE_MICROS };
+  expect(parseArguments(["swarm", "--message", "0us"])).toMatchObject({ asked: { prices } });
+  const what = "--megabyte 3 is no time from 0us to 100ms";
+  expect(parseArguments(["swarm", "--megabyte", "3"])).toMatchObject({ kind: "wrong", what });
+});
