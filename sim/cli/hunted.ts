@@ -5,6 +5,7 @@
 import { readdir, readFile } from "node:fs/promises";
 import { relative } from "node:path";
 import { fileURLToPath } from "node:url";
+import { assert } from "../../kernel/assert.ts";
 import { parseScript } from "../script/parse.ts";
 import { printScript, type Script } from "../script/script.ts";
 import { KEPT } from "./keep.ts";
@@ -39,7 +40,9 @@ export async function keptAndSeeds(seeds: Seeds, shard: Shard): Promise<Hunted> 
   const runAt = (at: number): Kept => {
     const place = shard.at + at * shard.of;
     // Short hunts with other first seeds begin at other scripts.
-    const { file, script } = all[(seeds.from + place) % all.length] as Kept;
+    const found = all[(seeds.from + place) % all.length];
+    assert(found !== undefined, "a kept script has its turn only if there is one");
+    const { file, script } = found;
     const again = place - all.length;
     return { file, script: again < 0 ? script : { ...script, seed: seeds.from + again } };
   };
@@ -58,13 +61,14 @@ function inTurns(planned: Work, kept: Runs | null): Hunted {
   const count = { begun: 0, ended: 0 }; // of kept scripts
 
   function turnAt(at: number): (typeof turns)[number] {
-    while (turns.length <= at) {
+    for (;;) {
+      const known = turns[at];
+      if (known !== undefined) return known;
       const usual = count.ended === 0 ? FIRST_SECONDS : shares.kept / count.ended;
       const isDue = shares.kept + usual * (1 + count.begun - count.ended) <= shares.seeds;
       if (kept !== null && isDue) turns.push({ runs: kept, at: count.begun++ });
       else turns.push({ runs: planned, at: turns.length - count.begun });
     }
-    return turns[at] as (typeof turns)[number];
   }
 
   const isKept = (at: number): boolean => turnAt(at).runs === kept;
