@@ -12,6 +12,7 @@ import {
 import type { VPath } from "../../kernel/ids.ts";
 import { type Result, accepted } from "../../kernel/result.ts";
 import { drive } from "../cli/commands/drive.ts";
+import { keepIndex, lastIndexOf } from "../cli/commands/last-indexes.ts";
 import { type From, reasonOf, withSigner } from "../cli/commands/read.ts";
 import type { Trust } from "../cli/commands/trust.ts";
 import { createSourceStorage } from "../cli/commands/source-storage.ts";
@@ -42,7 +43,10 @@ export async function openVersion(
   options: VersionOptions = {},
 ): Promise<Result<Version, ReadingCode>> {
   const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = from;
+  const keeps = options.text === undefined && (options.cacheBytes ?? 0) > 0;
+  const last = keeps ? lastIndexOf(path) : {};
   const config = {
+    ...last,
     path,
     version,
     wanted: {
@@ -108,6 +112,7 @@ export async function openVersion(
       },
     );
   });
+  if (opened !== null && keeps) keepIndex(path, opened.text, last);
   if (opened !== null) return accepted(opened);
   const reading = readingOf(state);
   const failure = reading?.ok === false ? reading : ({ ok: false, code: "unreachable", detail: "" } as const);

@@ -58,7 +58,7 @@ import { checksBy, signedBy } from "../signature/signers.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { type Rank, type Version, versionOf } from "../catalog/version.ts";
 import { decodeFrame } from "../wire/frame.ts";
-import { isPassing, type Request, type Response } from "../wire/message.ts";
+import { type Hosts, isPassing, type Request, type Response } from "../wire/message.ts";
 import type { Listing, SignedState } from "../wire/signed-state.ts";
 import { operation, takeWaiting } from "../operations.ts";
 
@@ -131,8 +131,7 @@ function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void
     case "conn_open":
       if (state.givers !== null) heardFrom(state.givers, event.conn, now);
       opened(state.links, event, now.mono, out);
-      if (event.conn === state.conn)
-        request(state, event.conn, indexRequest(state.config), "index", now, out);
+      if (event.conn === state.conn) request(state, event.conn, indexRequest(state), "index", now, out);
       return;
     case "conn_closed":
       if (state.givers !== null) return lineClosed(state, state.givers, event.conn, now);
@@ -180,6 +179,7 @@ function wake(state: ReaderState, now: Now, out: Effect[]): void {
   if (!state.started) {
     state.started = true;
     const text = ownText(state.config);
+    if (text === null) sumLast(state, out);
     if (text === null) lookUpGiven(state, out);
     else checkIndex(state, { kind: "check_own", text }, out);
   }
@@ -211,7 +211,7 @@ function endLate(state: ReaderState, now: Now, out: Effect[]): void {
 function plan(state: ReaderState, now: Now, out: Effect[]): void {
   planBlocks(state, now, out);
   if (state.ending !== null || state.finishing || state.givers !== null) return;
-  if (ownText(state.config) !== null) return;
+  if (ownText(state.config) !== null || state.sums === "coming") return;
   while (state.conn === null) {
     const [address] = state.untried;
     if (address === undefined) {
@@ -244,8 +244,44 @@ function checkIndex(
   out.push({ kind: "disk", op: operation(state, waiting), request: { kind: "check_index", text } });
 }
 
-function indexRequest({ path, version = null }: ReaderConfig): Request {
-  return version === null ? { type: "GetIndexAt", path } : { type: "GetIndex", image: version, hint: path };
+function sumLast(state: ReaderState, out: Effect[]): void {
+  const { last: like } = state.config;
+  if (like === undefined) return;
+  state.sums = "coming";
+  out.push({
+    kind: "disk",
+    op: operation(state, { kind: "sum" }),
+    request: { kind: "sum_index", like, bytesMin: 0 },
+  });
+}
+
+function indexRequest({ config: { path, version = null }, sums }: ReaderState): Request {
+  const more = sums instanceof Uint8Array ? { sums } : {};
+  return version === null
+    ? { type: "GetIndexAt", path, ...more }
+    : { type: "GetIndex", image: version, hint: path, ...more };
+}
+
+function indexCame(
+  state: ReaderState,
+  conn: ConnId,
+  data: Uint8Array,
+  isDifference: boolean,
+  hosts: Hosts,
+  out: Effect[],
+): void {
+  if (!isDifference) return checkIndex(state, { kind: "check", conn, text: data, hosts }, out);
+  const { last: like } = state.config;
+  if (like === undefined || state.sums === null)
+    return giveUp(state, "index_invalid", "a difference that was not asked for", out);
+  const op = operation(state, { kind: "join", conn, hosts });
+  out.push({ kind: "disk", op, request: { kind: "join_index", like, difference: data } });
+}
+
+/** A difference has not fitted. Two sections may have one sum, so the same server is asked again. */
+function askForWhole(state: ReaderState, conn: ConnId, now: Now, out: Effect[]): void {
+  state.sums = null;
+  request(state, conn, indexRequest(state), "index", now, out);
 }
 
 function listingRequest({ links, config }: ReaderState, conn: ConnId, base: VPath): Request {
@@ -312,9 +348,9 @@ function answer(state: ReaderState, { conn, what }: Tag, response: Response, now
     const address = state.links.conns.get(conn)?.address;
     if (address !== undefined) named(state, address, response.hosts);
     if (response.data === null) return giveUp(state, "nothing_there", "", out);
-    checkIndex(state, { kind: "check", conn, text: response.data, hosts: response.hosts }, out);
+    indexCame(state, conn, response.data, response.isDifference === true, response.hosts, out);
   } else if (what === "index" && response.type === "GetIndex") {
-    checkIndex(state, { kind: "check", conn, text: response.data, hosts: new Map() }, out);
+    indexCame(state, conn, response.data, response.isDifference === true, new Map(), out);
   } else if (typeof what === "number" && response.type === "GetBlock") {
     received(state, conn, what, response.data, now, out);
   } else {
@@ -343,7 +379,16 @@ function diskDone(state: ReaderState, op: OpId, result: DiskResult, now: Now, ou
     return;
   }
   if (waiting?.kind === "check_own") return checkedOwn(state, waiting.text, result, now, out);
-  if (waiting?.kind !== "check" || waiting.conn !== state.conn) return;
+  if (waiting?.kind === "sum") {
+    state.sums = result.ok && result.value.kind === "sums" ? result.value.sums : null;
+    return;
+  }
+  if ((waiting?.kind !== "join" && waiting?.kind !== "check") || waiting.conn !== state.conn) return;
+  if (waiting.kind === "join") {
+    if (!result.ok || result.value.kind !== "bytes") return askForWhole(state, waiting.conn, now, out);
+    return checkIndex(state, { ...waiting, kind: "check", text: result.value.bytes, isJoined: true }, out);
+  }
+  if (!result.ok && waiting.isJoined === true) return askForWhole(state, waiting.conn, now, out);
   if (!result.ok || result.value.kind !== "index")
     return giveUp(state, "index_invalid", result.ok ? "" : result.detail, out, waiting.text);
   const { text, hosts } = waiting;

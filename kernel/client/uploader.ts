@@ -41,7 +41,7 @@ import {
   signed,
   SOURCE_EMPTY,
 } from "./uploader/scan.ts";
-import { blockRead, blocksRead, serve } from "./uploader/serve.ts";
+import { blockRead, blocksRead, indexCut, serve } from "./uploader/serve.ts";
 import { askShares, shareCame } from "./uploader/shares.ts";
 import { divide } from "./uploader/sharing.ts";
 import {
@@ -138,10 +138,11 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
   };
 }
 
-function newSource({ source: root, base, prepared, known: image }: UploadJob): Source {
+function newSource({ source: root, base, baseText, prepared, known: image }: UploadJob): Source {
   return {
     root,
     base: base ?? null,
+    baseText: baseText ?? null,
     prepared: prepared ?? null,
     phase: image === undefined ? "walking" : "sealed",
     tree: null,
@@ -339,6 +340,7 @@ function dialAhead(state: UploaderState, now: Now, out: Effect[]): void {
 function diskDone(state: UploaderState, op: OpId, result: DiskResult, out: Effect[]): void {
   const waiting = takeWaiting(state, op);
   if (waiting === null) return;
+  if (waiting.kind === "index") return indexCut(state, waiting, result, out);
   if (waiting.kind === "blocks") return blocksRead(state, waiting, result, out);
   if (waiting.kind === "sums") return sumsRead(state, waiting, result, out);
   if (waiting.kind === "block") return blockRead(state, waiting, result, out);

@@ -11,6 +11,7 @@ export const FEATURES = [
   "times", // when the files of a version were changed on a server
   "long-answers", // answers with many blocks may be four times as long
   "short-listings", // a question for one entry of a listing, or for its newest ones
+  "index-differences", // an index travels as its difference to one that the asking side has
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];

@@ -5,7 +5,7 @@
  * Sections end where the bytes say so: a line that is added or removed moves no border elsewhere. The answering side needs no older
  * version. What is put together counts by the digest of the whole, so a wrong sum costs one more question and nothing else.
  *
- * Source: docs/protocol.md, "An index as a difference", has both formats.
+ * Source: docs/compatibility.md, "An index as its difference", has both formats.
  */
 import { INDEX_BYTES_MAX } from "./limits.ts";
 

@@ -33,8 +33,8 @@ type Conn<Tag> = {
   proof: Proof | null;
   /** What both sides speak beyond 0.6.12; nothing before it is open. */
   features: Features;
-  /** Frames for a connection that is being dialled. */
-  readonly waiting: Uint8Array[];
+  /** Frames for a connection that is being dialled; a question for an index gets its form when the features are known. */
+  readonly waiting: (Uint8Array | Message)[];
   readonly calls: Map<RequestId, Call<Tag>>;
   nextRequest: RequestId;
   /** Requests of the other side that have no answer yet. */
@@ -127,7 +127,8 @@ export function opened<Tag>(
   conn.features = features;
   conn.proof = proof ?? null;
   links.failures.delete(conn.address);
-  for (const bytes of conn.waiting.splice(0)) out.push(frameOf(id, bytes));
+  for (const each of conn.waiting.splice(0))
+    out.push(frameOf(id, "kind" in each ? encodeFrame(asSpoken(conn, each)) : each));
 }
 
 /** Bytes of blocks that one answer on this connection may have, in either direction. */
@@ -174,11 +175,21 @@ export function isFull<Tag>({ conns, limits }: Links<Tag>, id: ConnId): boolean 
 export function send<Tag>(links: Links<Tag>, id: ConnId, message: Message, out: Effect[]): number {
   const conn = links.conns.get(id);
   if (conn === undefined) return 0;
-  const bytes = encodeFrame(message);
+  const bytes = encodeFrame(asSpoken(conn, message));
   const asksIndex = message.kind === "request" && message.request.type === "GetIndex";
   if (conn.open) out.push(asksIndex ? { ...frameOf(id, bytes), asksIndex } : frameOf(id, bytes));
-  else conn.waiting.push(bytes);
+  else conn.waiting.push(asksIndex ? message : bytes);
   return isTold(bytes) ? bytes.length : 0;
+}
+
+/** A side without `index-differences` is asked for the whole index. */
+function asSpoken<Tag>(conn: Conn<Tag>, message: Message): Message {
+  if (message.kind !== "request" || speaksFeature(conn, "index-differences")) return message;
+  const { request } = message;
+  if (request.type === "GetIndexAt")
+    return { ...message, request: { type: request.type, path: request.path } };
+  if (request.type !== "GetIndex") return message;
+  return { ...message, request: { type: request.type, image: request.image, hint: request.hint } };
 }
 
 function frameOf(conn: ConnId, bytes: Uint8Array): Extract<Effect, { kind: "send_frame" }> {

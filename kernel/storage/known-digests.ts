@@ -71,12 +71,12 @@ export function findKnown(tree: IndexBody, { shelf, kept, stamps, runs, listed }
 }
 
 /** Of a tree that has all digests. */
-export function* keepDigests(
-  { shelf, stamps, isStale }: Known,
+export function keepDigests(
+  { shelf, stamps }: Known,
   tree: IndexBody,
-  text: Uint8Array = new Uint8Array(),
+  text: Uint8Array,
 ): StorageProgram<void> {
-  if (isStale) yield* writeShelf(shelf, { tree, stamps, text });
+  return writeShelf(shelf, { tree, stamps, text });
 }
 
 function copyDigests(from: IndexBody, first: number, count: number, to: IndexBody, entry: number): void {

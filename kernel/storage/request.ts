@@ -260,7 +260,7 @@ export type DiskRequest =
       readonly kind: "keep_digests";
       readonly known: Known;
       readonly tree: IndexBody;
-      readonly text?: Uint8Array;
+      readonly text: Uint8Array;
     }
   /** Digests of the entries numbered `from` up to before `to` of a walked tree, block after block, without those where `found` has 1. */
   | {

@@ -33,7 +33,7 @@ async function scan(keeps: boolean, ...more: readonly DiskRequest[]): Promise<re
   const walked = await ask({ kind: "walk", root: source });
   if (!walked.ok || walked.value.kind !== "tree") throw new Error("no tree");
   const { known, tree } = walked.value;
-  if (known !== undefined) await ask({ kind: "keep_digests", known, tree });
+  if (known !== undefined) await ask({ kind: "keep_digests", known, tree, text: new Uint8Array() });
   const results = [];
   for (const request of more) results.push(await ask(request));
   return results;

@@ -192,10 +192,10 @@ async function perform(work: Work): Promise<Changed> {
 }
 
 function readBase({ command, view }: Work, trust: Trust): Promise<ForChange> {
-  const { clusters, port, features, path, file, deadlineMs } = command;
+  const { clusters, port, features, path, file, deadlineMs, cache } = command;
   const entryPoints = clusters[0]?.entryPoints ?? [];
   const wanted = { kind: "file", file, mustExist: command.kind === "edit" } as const;
-  const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
+  const from = { port, features, entryPoints, cache, deadlineMs: Math.min(READ_MS, deadlineMs) };
   return readForChange(path, wanted, from, trust, {
     waitMs: deadlineMs,
     tell: (image) => view.note("arriving", awaitedSentence(path, image)),
@@ -273,7 +273,7 @@ async function take(local: string, staged: string): Promise<string | null> {
 /** How the upload ended, and if a server refused it because of another change, which of the two the servers have. */
 async function replace(
   { command, folder, keys, progressMs, view }: Work,
-  { index, origin, entryPoints }: Base,
+  { index, text, origin, entryPoints }: Base,
 ): Promise<{
   readonly ended: Ended;
   readonly seen: Settled;
@@ -287,6 +287,7 @@ async function replace(
     mode: "replace",
     oldImage: index.image,
     base: index,
+    baseText: text,
     newest: newestOf(origin),
   };
   const single = command.clusters.length === 1;

@@ -21,6 +21,7 @@ import {
 } from "../../../kernel/client/survey.ts";
 import { now } from "../../clock.ts";
 import { accessOfRun } from "../access.ts";
+import { keepIndex, lastIndexOf } from "./last-indexes.ts";
 import { newerElsewhere } from "./newer-elsewhere.ts";
 import { type Seen, withDenials } from "./denials.ts";
 import { PAGE_MS, type PagesOptions } from "../../net/pages.ts";
@@ -39,6 +40,8 @@ export type From = Pick<ReadOptions, "port" | "features" | "entryPoints" | "dead
   readonly asksOthers?: boolean;
   /** A version that these servers keep, whose index is wanted; without it the present one. */
   readonly version?: ImageId;
+  /** The index stays on this machine, so that the next command gets only what has changed. */
+  readonly cache?: boolean;
 };
 
 export async function read(
@@ -53,7 +56,8 @@ export async function read(
   const startedAt = performance.now();
   const seed = randomBytes(16).toString("hex");
   const from = { entryPoints, deadlineMs, asksOthers, features };
-  const config = { path, version, wanted, ...trust, ...from };
+  const last = options.cache === true ? lastIndexOf(path) : {};
+  const config = { path, version, wanted, ...trust, ...from, ...last };
   const state = createReader(config, seed, now());
   await drive(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
@@ -67,6 +71,7 @@ export async function read(
     },
   );
   const reading = readingOf(state) ?? { ok: false, code: "unreachable", detail: "" };
+  if (reading.ok && options.cache === true) keepIndex(path, reading.text, last);
   if (reading.ok || stop?.aborted === true) return reading;
   if (reading.code === "not_signed" && asksOthers) return withSigner(reading, path, options, trust);
   const reason = await reasonOf(reading, startedAt);

@@ -35,7 +35,7 @@ export function shelfOf(source: RootName): Shelf | null {
 const NAME_DIGITS = 32;
 
 /** With the folder of all caches, and no home where there is none. */
-export function makeFolder({ folder }: Shelf): void {
+export function makeFolder({ folder }: { readonly folder: string }): void {
   for (const each of [dirname(folder), folder]) {
     try {
       mkdirSync(each, { mode: 0o700 });

@@ -22,6 +22,8 @@ export type ReaderConfig = Signers & {
   /** A version that servers keep there, whose index alone is wanted; null or missing: the present one. */
   readonly version?: ImageId | null;
   readonly wanted: Wanted;
+  /** An index that the path has had, not verified: servers send only what differs from it. */
+  readonly last?: Uint8Array;
   readonly entryPoints: readonly string[];
   readonly deadlineMs: number;
   /** Is an image that none of the keys has signed no answer? */
@@ -116,7 +118,16 @@ export type Tag = {
 export type Waiting =
   /** `isTold`: a name that a server has told, not the user. */
   | { readonly kind: "resolve"; readonly isTold: boolean }
-  | { readonly kind: "check"; readonly conn: ConnId; readonly text: Uint8Array; readonly hosts: Hosts }
+  | { readonly kind: "sum" }
+  | { readonly kind: "join"; readonly conn: ConnId; readonly hosts: Hosts }
+  /** `isJoined`: the text is made of a difference, so a wrong one need not be the server's fault. */
+  | {
+      readonly kind: "check";
+      readonly conn: ConnId;
+      readonly text: Uint8Array;
+      readonly hosts: Hosts;
+      readonly isJoined?: true;
+    }
   /** The index that the user has. */
   | { readonly kind: "check_own"; readonly text: Uint8Array }
   /** `listed`: what the server lists, and does not send. */
@@ -191,6 +202,8 @@ export type ReaderState = {
   resolving: number;
   /** The server that is asked now. */
   conn: ConnId | null;
+  /** Those of `config.last`; null without that, and after a difference that has not fitted. */
+  sums: Uint8Array | "coming" | null;
   candidate: Candidate | null;
   /** The server that sent the index in use; stays when the client leaves that server. */
   found: Found | null;
@@ -238,6 +251,7 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
     patience: { silent: [], until: (now.mono + ANSWER_MS) as MonoMs, isAgain: false },
     resolving: 0,
     conn: null,
+    sums: null,
     candidate: null,
     found: null,
     current: false,

@@ -1,12 +1,13 @@
 /**
- * `--confirm`: the client asks each server for its index of the path until it equals the uploaded one, byte by byte. It
+ * `--confirm`: the client asks each server for its index of the path until it equals the uploaded one, byte by byte;
+ * a server with `index-differences` verifies its index and sends the id alone. It
  * asks the servers that another one names as configured for the path, in an answer to the upload or to such a question;
  * servers that have reported the image, also through another one; servers that were asked to take it; and servers in a peer
  * list that were never heard, since they may be configured for the path.
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, ConnId, MachineId, MonoMs, Now } from "../../ids.ts";
-import { ask, connectionTo, isOpen } from "../../rpc/links.ts";
+import { ask, connectionTo, isOpen, speaks } from "../../rpc/links.ts";
 import { isIndexOf } from "./known-image.ts";
 import { isUndecided } from "../settle.ts";
 import { MAY_NOT_READ } from "../../security.ts";
@@ -44,7 +45,17 @@ export function confirm(state: UploaderState, transfer: Transfer, now: Now, out:
       if (conn === null || !isOpen(state.links, conn)) continue;
       const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
       const tag = { kind: "confirm", at: state.transfers.indexOf(transfer), conn } as const;
-      if (!ask(state.links, conn, { type: "GetIndexAt", path: transfer.job.path }, until, tag, out)) continue;
+      if (
+        !ask(
+          state.links,
+          conn,
+          { type: "GetIndexAt", path: transfer.job.path, idOnly: true },
+          until,
+          tag,
+          out,
+        )
+      )
+        continue;
       questions.set(address, { open: true, until, reported, tries: isNews ? 1 : before.tries + 1 });
       open += 1;
     }
@@ -75,7 +86,8 @@ export function confirmed(
   discoverHosts(transfer, address, message.hosts);
   const { text } = transfer.source;
   if (message.data === null || message.isOwing === true) return;
-  if (text === null ? !isIndexOf(message.data, subject.image) : !equalBytes(message.data, text)) return;
+  const isId = text === null || speaks(state.links, conn, "index-differences");
+  if (isId ? !isIndexOf(message.data, subject.image) : !equalBytes(message.data, text)) return;
   transfer.confirmed.add(address);
   report(out, { type: "confirmed", host: address, servers: serversConfirmed(transfer), ...subject });
 }

@@ -7,12 +7,14 @@ import { assert } from "../../assert.ts";
 import type { Effect } from "../../effect.ts";
 import type { ImageId, Now, VPath } from "../../ids.ts";
 import type { IndexBody } from "../../index/builder.ts";
-import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../index/packed.ts";
-import { overlay } from "../../index/overlay.ts";
+import { KIND_LINK, type PackedIndex } from "../../index/packed.ts";
+import { overlaid } from "../../index/overlay.ts";
+import type { Printed } from "../../index/print.ts";
 import { sliceOf } from "../../index/slice.ts";
-import { fileCount, firstBlockOf, kindOf, sizeOf } from "../../index/view.ts";
+import { fileCount, firstBlockOf, sizeOf } from "../../index/view.ts";
 import { uploadPayload } from "../../signature/payload.ts";
 import { WAY_BACK_MS } from "../../catalog/version.ts";
+import type { Known } from "../../storage/known-digests.ts";
 import type { DiskValue } from "../../storage/request.ts";
 import { type ByteString, textOfByteString } from "../../text.ts";
 import { momentOf } from "./newest.ts";
@@ -38,12 +40,18 @@ export function beginScan(state: UploaderState, source: Source, out: Effect[]): 
   });
 }
 
-function beginSeal(state: UploaderState, source: Source, tree: IndexBody, out: Effect[]): void {
+function beginSeal(
+  state: UploaderState,
+  source: Source,
+  tree: IndexBody,
+  out: Effect[],
+  older?: Printed,
+): void {
   source.phase = "sealing";
   out.push({
     kind: "disk",
     op: operation(state, { kind: "seal", source }),
-    request: { kind: "seal_index", tree },
+    request: { kind: "seal_index", tree, ...(older === undefined ? {} : { older }) },
   });
 }
 
@@ -61,12 +69,14 @@ export function scanned(state: UploaderState, waiting: Scanning, value: DiskValu
     source.privileged = source.base === null ? namesOf(value.privileged ?? []) : [];
     source.phase = "digesting";
     source.dealt = 0;
+    source.digestedBytes +=
+      value.tree.totalBytes - unknownBytes(value.tree, source.known, 0, value.tree.entryCount);
   } else if (waiting.kind === "digest" && value.kind === "digests") {
     const { tree } = source;
     assert(tree !== null, "digests are of a tree");
     putDigests(tree, waiting, source.known?.found ?? null, value.hashes);
     source.running -= 1;
-    source.digestedBytes += bytesBetween(tree, waiting.from, waiting.to);
+    source.digestedBytes += unknownBytes(tree, source.known, waiting.from, waiting.to);
   } else if (waiting.kind === "seal" && value.kind === "sealed") {
     sealed(state, source, value.index, value.text, out);
   }
@@ -77,16 +87,15 @@ export function planScan(state: UploaderState, source: Source, out: Effect[]): v
   const { tree, known } = source;
   if (source.phase !== "digesting" || tree === null) return;
   while (source.dealt < tree.entryCount && source.running < DIGESTS_AT_ONCE) {
-    const from = source.dealt;
+    const from = nextUnknown(tree, known, source.dealt);
     let to = from;
-    let bytes = 0;
-    for (; to < tree.entryCount && bytes < DIGEST_CHUNK_BYTES; to++)
-      if (known?.found[to] !== 1) bytes += sizeOf(tree, to) + 1024;
-    source.dealt = to;
-    if (bytes === 0) {
-      source.digestedBytes += bytesBetween(tree, from, to);
-      continue;
+    for (let at = from, bytes = 0; at < tree.entryCount && bytes < DIGEST_CHUNK_BYTES; ) {
+      bytes += sizeOf(tree, at) + 1024;
+      to = at + 1;
+      at = nextUnknown(tree, known, to);
     }
+    source.dealt = to;
+    if (to === from) break;
     source.running += 1;
     const op = operation(state, { kind: "digest", source, from, to });
     const slice = sliceOf(tree, from, to); // the request travels to another thread, and a tree may be large
@@ -104,14 +113,15 @@ export function planScan(state: UploaderState, source: Source, out: Effect[]): v
     });
   }
   if (source.dealt < tree.entryCount || source.running > 0) return;
-  beginSeal(state, source, source.base === null ? tree : overlay(source.base, tree), out);
-  if (known === null) return;
-  source.known = null;
-  out.push({
-    kind: "disk",
-    op: operation(state, { kind: "keep" }), // however it ends
-    request: { kind: "keep_digests", known, tree },
-  });
+  if (source.base === null) return beginSeal(state, source, tree, out, known?.older);
+  const { tree: all, runs } = overlaid(source.base, tree);
+  beginSeal(state, source, all, out, source.baseText === null ? undefined : { text: source.baseText, runs });
+}
+
+/** The first entry from one on that has to be digested, or the end. */
+function nextUnknown({ entryCount }: IndexBody, known: Known | null, from: number): number {
+  const entry = known?.found.indexOf(0, from) ?? from;
+  return entry < 0 ? entryCount : entry;
 }
 
 /** @param digests  of the files in a range that were not known, one after the other */
@@ -123,8 +133,7 @@ function putDigests(
 ): void {
   if (known === null) return tree.hashes.set(digests, firstBlockOf(tree, from) * 32);
   let start = 0;
-  for (let entry = from; entry < to; entry++) {
-    if (known[entry] === 1) continue;
+  for (let entry = known.indexOf(0, from); entry >= 0 && entry < to; entry = known.indexOf(0, entry + 1)) {
     const end = start + (firstBlockOf(tree, entry + 1) - firstBlockOf(tree, entry)) * 32;
     tree.hashes.set(digests.subarray(start, end), firstBlockOf(tree, entry) * 32);
     start = end;
@@ -143,9 +152,10 @@ export function reportScan(source: Source, out: Effect[]): void {
   });
 }
 
-function bytesBetween(tree: IndexBody, from: number, to: number): number {
+function unknownBytes(tree: IndexBody, known: Known | null, from: number, to: number): number {
   let bytes = 0;
-  for (let entry = from; entry < to; entry++) bytes += sizeOf(tree, entry);
+  for (let entry = nextUnknown(tree, known, from); entry < to; entry = nextUnknown(tree, known, entry + 1))
+    bytes += sizeOf(tree, entry);
   return bytes;
 }
 
@@ -161,14 +171,17 @@ function sealed(
   source.text = text;
   if (source.prepared !== null) source.blocks = blocksOfRuns(index, source.prepared.runs);
   else source.blocks = source.base === null || source.tree === null ? null : blocksIn(index, source.tree);
-  source.tree = null;
-  const counts = { directories: 0, links: 0, files: 0 };
-  for (let entry = 0; entry < index.entryCount; entry++) {
-    const kind = kindOf(index, entry);
-    if (kind === KIND_DIRECTORY) counts.directories += 1;
-    else if (kind === KIND_LINK) counts.links += 1;
-    else counts.files += 1;
+  const { known } = source;
+  if (known?.isStale === true && source.base === null) {
+    const op = operation(state, { kind: "keep" }); // however it ends
+    out.push({ kind: "disk", op, request: { kind: "keep_digests", known, tree: index, text } });
   }
+  source.tree = null;
+  source.known = null;
+  let links = 0;
+  for (let at = index.kinds.indexOf(KIND_LINK); at >= 0; at = index.kinds.indexOf(KIND_LINK, at + 1))
+    links += 1;
+  const counts = { directories: index.entryCount - fileCount(index), links, files: fileCount(index) - links };
   const transfers = state.transfers.filter((transfer) => transfer.source === source);
   for (const path of new Set(transfers.map(({ job }) => job.path))) {
     const { image, totalBytes: bytes } = index;

@@ -5,7 +5,7 @@ import { firstBits, hashesOfBlocks, placesOf, wholeBlocks } from "../../index/so
 import type { BlockHash, ConnId } from "../../ids.ts";
 import type { PackedIndex } from "../../index/packed.ts";
 import { placeOfBlock } from "../../index/view.ts";
-import { send } from "../../rpc/links.ts";
+import { send, speaks } from "../../rpc/links.ts";
 import type { DiskResult } from "../../storage/request.ts";
 import type { Request, Response } from "../../wire/message.ts";
 import { blocksOf, placeInSource } from "./own-blocks.ts";
@@ -18,7 +18,12 @@ export function serve(state: UploaderState, conn: ConnId, id: number, message: R
   if (message.type === "GetIndex") {
     for (const source of state.sources.values()) {
       if (source.index?.image !== message.image || source.text === null) continue;
-      return reply(state, conn, id, { type: "GetIndex", data: source.text }, out);
+      const { text } = source;
+      const { sums } = message;
+      if (sums === undefined || !speaks(state.links, conn, "index-differences"))
+        return reply(state, conn, id, { type: "GetIndex", data: text }, out);
+      const op = operation(state, { kind: "index", conn, request: id, text });
+      return void out.push({ kind: "disk", op, request: { kind: "cut_index", text, sums } });
     }
     return reply(state, conn, id, { type: "Error", text: "IndexNotFound" }, out);
   }
@@ -26,6 +31,18 @@ export function serve(state: UploaderState, conn: ConnId, id: number, message: R
   if (message.type === "GetBlocks") return serveBlocks(state, conn, id, message, out);
   if (message.type === "GetSums") return serveSums(state, conn, id, message, out);
   reply(state, conn, id, { type: "Error", text: "not a server" }, out);
+}
+
+/** The difference to the server's index, or the whole text where there is none. */
+export function indexCut(
+  state: UploaderState,
+  { conn, request, text }: Extract<Waiting, { kind: "index" }>,
+  result: DiskResult,
+  out: Effect[],
+): void {
+  const cut = result.ok && result.value.kind === "difference" ? result.value.bytes : null;
+  const form = cut === null ? { data: text } : ({ data: cut, isDifference: true } as const);
+  reply(state, conn, request, { type: "GetIndex", ...form }, out);
 }
 
 function serveBlock(state: UploaderState, conn: ConnId, id: number, hash: BlockHash, out: Effect[]): void {

@@ -28,6 +28,8 @@ export type UploadJob = {
   readonly mustHaveFiles?: boolean;
   /** What the source is put over; blocks of it alone are not ours to serve. Without it the source is all. */
   readonly base?: IndexBody;
+  /** Its index as text, if that is at hand: unchanged lines are not printed again. */
+  readonly baseText?: Uint8Array;
   /** The tree is known with all its hashes: the source is not read for them, and has some of its blocks under names of its own. */
   readonly prepared?: Prepared;
   /** An image that servers keep at the path: it is signed again, and no source is read. */
@@ -89,6 +91,7 @@ export type UploaderConfig = {
 export type Source = {
   readonly root: RootName;
   readonly base: IndexBody | null;
+  readonly baseText: Uint8Array | null;
   readonly prepared: Prepared | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
   tree: IndexBody | null;
@@ -251,6 +254,7 @@ export type Tag = { readonly kind: "upload" | "confirm"; readonly at: number; re
 export type Waiting =
   | { readonly kind: "walk" | "seal"; readonly source: Source }
   | { readonly kind: "keep" }
+  | { readonly kind: "index"; readonly conn: ConnId; readonly request: number; readonly text: Uint8Array }
   | { readonly kind: "digest"; readonly source: Source; readonly from: number; readonly to: number }
   | { readonly kind: "resolve"; readonly cluster: Cluster; readonly name: string }
   | { readonly kind: "look_up"; readonly cluster: Cluster; readonly name: ToldName }
