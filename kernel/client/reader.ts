@@ -245,13 +245,13 @@ function checkIndex(
 }
 
 function sumLast(state: ReaderState, out: Effect[]): void {
-  const { last: like } = state.config;
-  if (like === undefined) return;
+  const { last: text } = state.config;
+  if (text === undefined) return;
   state.sums = "coming";
   out.push({
     kind: "disk",
     op: operation(state, { kind: "sum" }),
-    request: { kind: "sum_index", like, bytesMin: 0 },
+    request: { kind: "sum_index", text },
   });
 }
 

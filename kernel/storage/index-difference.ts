@@ -2,22 +2,24 @@
 import type { ImageId } from "../ids.ts";
 import { applyDifference, differenceOf, sumsOfSections } from "../index/sections.ts";
 import type { RootName, StorageProgram } from "./call.ts";
-import { readUnverified } from "./index-file.ts";
-import { refuse } from "./refusal.ts";
-import type { DiskValue } from "./request.ts";
+import { loadIndex, readUnverified } from "./index-file.ts";
+import { ownIndex } from "./parsed-indexes.ts";
+import { refuse, StorageRefusal } from "./refusal.ts";
+import type { DiskRequest, DiskValue } from "./request.ts";
 
-/** A damaged text does no harm here: what is made of it counts by its own digest. */
-function* textOf(db: RootName, like: ImageId | Uint8Array): StorageProgram<Uint8Array | null> {
-  return typeof like === "string" ? yield* readUnverified(db, like) : like;
-}
-
-export function* sumIndex(
+/** A damaged older text does no harm here: what is made of it counts by its own digest. */
+export function* loadOrSum(
   db: RootName,
-  like: ImageId | Uint8Array,
-  bytesMin: number,
-): StorageProgram<Uint8Array> {
-  const text = yield* textOf(db, like);
-  return text === null || text.length < bytesMin ? new Uint8Array() : sumsOfSections(text);
+  { image, orSumsOf }: Extract<DiskRequest, { kind: "load_index" }>,
+): StorageProgram<DiskValue> {
+  try {
+    return { kind: "index", index: ownIndex(yield* loadIndex(db, image)) };
+  } catch (failure) {
+    if (!(failure instanceof StorageRefusal) || orSumsOf === undefined) throw failure;
+    const text = yield* readUnverified(db, orSumsOf.like);
+    if (text === null || text.length < orSumsOf.bytesMin) throw failure;
+    return { kind: "sums", sums: sumsOfSections(text) };
+  }
 }
 
 /** The text for a side that has sent these sums, or none. */
@@ -32,7 +34,7 @@ export function* joinIndex(
   like: ImageId | Uint8Array,
   difference: Uint8Array,
 ): StorageProgram<Uint8Array> {
-  const before = yield* textOf(db, like);
+  const before = typeof like === "string" ? yield* readUnverified(db, like) : like;
   const text = before === null ? null : applyDifference(before, difference);
   return text ?? refuse("index_invalid", "the difference does not fit the older index");
 }

@@ -62,7 +62,12 @@ export type DiskRequest =
       readonly text: Uint8Array;
       readonly like?: ImageId;
     }
-  | { readonly kind: "load_index"; readonly image: ImageId }
+  /** `orSumsOf`: where it is missing, answers with the `sums` of the sections of another one, if that has so many bytes. */
+  | {
+      readonly kind: "load_index";
+      readonly image: ImageId;
+      readonly orSumsOf?: { readonly like: ImageId; readonly bytesMin: number };
+    }
   /**
    * `textOnly`: refuses an image with a file whose path is not UTF-8, as in `prepare_stage`. `sums`: answers with a `difference` to the
    * text that has them, if that is shorter.
@@ -75,9 +80,9 @@ export type DiskRequest =
     }
   /** The same of a text in memory. */
   | { readonly kind: "cut_index"; readonly text: Uint8Array; readonly sums: Uint8Array }
-  /** Sums of the sections of a stored index or of a text; no bytes if it is shorter than `bytesMin`, or cannot be read. */
-  | { readonly kind: "sum_index"; readonly like: ImageId | Uint8Array; readonly bytesMin: number }
-  /** The text that a difference makes of it, not verified yet. */
+  /** Sums of the sections of a text. */
+  | { readonly kind: "sum_index"; readonly text: Uint8Array }
+  /** The text that a difference makes of a stored index or of a text, not verified yet. */
   | { readonly kind: "join_index"; readonly like: ImageId | Uint8Array; readonly difference: Uint8Array }
   /** Folders of the indexes that there are, `00` to `ff`. */
   | { readonly kind: "list_index_folders" }
