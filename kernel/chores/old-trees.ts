@@ -1,12 +1,13 @@
 /**
  * Trees that a new version or a removal has taken from their names. Readers that have them open go on with one whole
  * version for as long as is set. Where there are many the oldest go sooner, and all of them when room gets short. A stop
- * leaves them to the next start.
+ * leaves them to the next start. Of a large image the next version is made of what is left then (`spares.ts`).
  */
 import type { Effect } from "../effect.ts";
 import type { MonoMs, Now } from "../ids.ts";
 import { cleanUp } from "./cleaning.ts";
 import type { NodeState } from "../node/state.ts";
+import { becomesSpare, expireSpares } from "./spares.ts";
 import type { OldTree } from "./state.ts";
 
 /** Of one path: a version a second leaves a reader eight seconds. */
@@ -32,11 +33,13 @@ export function endGrace(node: NodeState, now: Now, isMeant: (tree: OldTree) => 
 }
 
 export function deleteOldTrees(node: NodeState, now: Now, out: Effect[]): void {
+  expireSpares(node, now);
   for (const old of node.chores.oldTrees.splice(0)) {
     if (old.at > now.mono) {
       node.chores.oldTrees.push(old);
       continue;
     }
+    if (becomesSpare(node, old, now, out)) continue;
     const place = { path: old.path, root: old.directory.root };
     cleanUp(node, "delete_old", { kind: "delete_old", place, stage: old.stage }, out);
   }

@@ -6,10 +6,14 @@ import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
 import { type CollectState, createCollect } from "../retention/indexes.ts";
 import type { Removal } from "../retention/retention.ts";
 import type { RootName } from "../storage/call.ts";
+import type { Descent, Inherited, Spare } from "../storage/descent.ts";
 import type { DiskRequest, Transfer } from "../storage/request.ts";
 
 export type ChoresState = {
   readonly oldTrees: OldTree[];
+  /** Of large images: `spares.ts`. The path that was updated longest ago comes first. */
+  readonly lineages: Map<VPath, Lineage>;
+  readonly heirs: Map<VPath, Heir>;
   readonly uncleaned: Uncleaned[];
   /** Removals that are decided and have failed on their way, and when each is tried again. */
   readonly unremoved: { readonly waiting: Removing; readonly at: MonoMs }[];
@@ -35,6 +39,26 @@ export type OldTree = {
   readonly directory: DirectoryConfig;
   readonly stage: string;
   readonly at: MonoMs;
+};
+
+/** The present version of a path, as this process has committed it, and the trees that it has displaced there. */
+export type Lineage = {
+  readonly image: ImageId;
+  readonly directory: DirectoryConfig;
+  readonly descent: Descent;
+  /** Old trees and kept versions, by their stages. */
+  readonly replaced: Map<string, Spare>;
+  /** The next one to be taken comes first. It is deleted at `until`. */
+  readonly spares: { spare: Spare; until: MonoMs | null }[];
+};
+
+/** The download of a large image. */
+export type Heir = {
+  readonly stage: string;
+  /** From the answer to its first preparation until the request that completes it. */
+  readonly inherited: Inherited | "awaited" | null;
+  /** Of its complete tree. */
+  readonly ready: Descent | null;
 };
 
 /** What is to go from a disk. */
@@ -65,6 +89,7 @@ export type ChoresWaiting =
       /** How often it has failed. */
       readonly tries: number;
     }
+  | { readonly kind: "trim_spare"; readonly path: VPath; readonly stage: string }
   | { readonly kind: "list_index_folders" }
   | { readonly kind: "list_indexes" }
   | { readonly kind: "drop_index"; readonly image: ImageId }
@@ -98,6 +123,8 @@ const NOTHING_MOVED: Transfer = {
 export function createChores(now: Now, { indexCollectMs }: Limits): ChoresState {
   return {
     oldTrees: [],
+    lineages: new Map(),
+    heirs: new Map(),
     uncleaned: [],
     unremoved: [],
     fullRoots: new Set(),

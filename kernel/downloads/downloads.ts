@@ -57,6 +57,7 @@ import type { DiskResult } from "../storage/request.ts";
 import type { Request } from "../wire/message.ts";
 import { type GossipMessage, MASK_INDEX, MASK_WHOLE } from "../wire/packet.ts";
 import { withRoom } from "../chores/grants.ts";
+import { withSpare } from "../chores/spares.ts";
 import { countMoved } from "../chores/transfer.ts";
 import { happened } from "../node/facts.ts";
 import { shareLines } from "./lines.ts";
@@ -262,7 +263,8 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[], now: Now, 
     switch (each.kind) {
       case "disk": {
         const { path, promised } = each.download;
-        const request = withRoom(node, each.download, withKept(node, path, each.request));
+        const sourced = withSpare(node, each.download, withKept(node, path, each.request), now);
+        const request = withRoom(node, each.download, sourced);
         keepWritten(node.downloads.recent, each.download, request);
         disk(node, { kind: "fetch", path, stage: promised.stage, purpose: each.purpose }, request, out);
         if (each.purpose.kind === "commit") setWork(node.catalog, path, "committing");

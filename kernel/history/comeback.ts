@@ -2,6 +2,7 @@
 import { keptAt } from "./state.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import type { Version } from "../catalog/version.ts";
+import { sparesAt } from "../chores/spares.ts";
 import type { ImageId, VPath } from "../ids.ts";
 import { BLOCK_BYTES } from "../index/packed.ts";
 import type { NodeState } from "../node/state.ts";
@@ -24,7 +25,8 @@ export function withKept(node: NodeState, path: VPath, request: DiskRequest): Di
   if (request.kind === "prepare_stage")
     return { ...request, kept, ...(isLarge(node, path) ? { isKeptTrusted: true } : {}) };
   const old = node.chores.oldTrees.filter((each) => each.path === path);
-  return { ...request, comeback: { kept, hidden: [...all, ...old].map(({ stage }) => stage) } };
+  const hidden = [...[...all, ...old].map(({ stage }) => stage), ...sparesAt(node, path)];
+  return { ...request, comeback: { kept, hidden } };
 }
 
 /** The image that comes to a path has more than a server reads while an uploader waits. */

@@ -21,6 +21,7 @@ import {
   versionOf,
 } from "../catalog/version.ts";
 import { endGrace, keepOldTree } from "../chores/old-trees.ts";
+import { forgetLineages } from "../chores/spares.ts";
 import { type DirectoryConfig, settingsOf } from "../config.ts";
 import type { Effect } from "../effect.ts";
 import type { Download } from "../fetch/state.ts";
@@ -169,12 +170,14 @@ export function forgetVersions(node: NodeState, key: string): void {
 }
 
 /**
- * Deletes trees that are kept for their readers alone, or else the oldest half of the kept versions. False when there is neither.
+ * Deletes the spares, or else trees that are kept for their readers alone, or else the oldest half of the kept versions. False when there
+ * is none of these.
  * @param root  null for the database, which may be on the disk of any directory
  */
 export function makeRoom(node: NodeState, root: RootName | null, now: Now, out: Effect[]): boolean {
   const isThere = ({ directory }: Pick<KeptVersion, "directory">): boolean =>
     root === null || directory.root === root;
+  if (forgetLineages(node, now, (directory) => isThere({ directory }))) return true;
   if (endGrace(node, now, isThere)) return true;
   const kept = placedIn(node, isThere);
   dropFirst(node, kept, Math.ceil(kept.length / 2), now, out);

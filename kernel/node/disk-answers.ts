@@ -22,6 +22,7 @@ import { hostsFor, perform, publishView } from "../uploads/uploads.ts";
 import { commitEnded, stored } from "../publish/publish.ts";
 import { grant } from "../chores/grants.ts";
 import { cleaned } from "../chores/cleaning.ts";
+import { heirAnswered, spareTrimmed } from "../chores/spares.ts";
 import { recheckAnswered, scrubAnswered } from "../repairs/repairs.ts";
 import type { DiskRequest, DiskResult } from "../storage/request.ts";
 import { wordsOfDisk } from "../storage/words.ts";
@@ -52,6 +53,7 @@ export function diskAnswer(node: NodeState, op: OpId, result: DiskResult, now: N
     case "fetch": {
       const download = downloadInto(node.downloads, waiting.path, waiting.stage);
       if (download === undefined) return;
+      heirAnswered(node, download, result);
       const granted =
         result.ok && result.value.kind === "stage" ? grant(node, download, result.value, now, out) : "now";
       if (granted === "never")
@@ -122,6 +124,8 @@ export function diskAnswer(node: NodeState, op: OpId, result: DiskResult, now: N
       return removed(node, waiting, result, now, out);
     case "cleanup":
       return cleaned(node, waiting, result, now, out);
+    case "trim_spare":
+      return spareTrimmed(node, waiting, result, now);
     case "keep_version":
       versionKept(node, waiting, result, now, out);
       return endWhenSaved(node, out);

@@ -18,6 +18,7 @@ import { putRare, rareAt } from "../catalog/rare.ts";
 import { type Rank, takesBack, type Version } from "../catalog/version.ts";
 import { cleanUp } from "../chores/cleaning.ts";
 import { endGrace, keepOldTree } from "../chores/old-trees.ts";
+import { forgetLineage, forgetLineages, heirCommitted, heirEnded } from "../chores/spares.ts";
 import { indexUnused, leaveIndexes, perhapsHere } from "../chores/state.ts";
 import type { DirectoryConfig } from "../config.ts";
 import { avoid, forgetAvoided } from "../downloads/avoided.ts";
@@ -42,7 +43,7 @@ import { directoryMended, keyForgotten, missingOver, startMended } from "../prob
 import { sendReceipts, tellAborted } from "../receipts/receipts.ts";
 import { forgetBasesOf, forgetContained } from "../reconcile/reconcile.ts";
 import { isListed, type Removal, rulesChanged } from "../retention/retention.ts";
-import { scrubForget } from "../scrub/scrub.ts";
+import { scrubFirst, scrubForget } from "../scrub/scrub.ts";
 import { forgetLack } from "../standstill/paths.ts";
 import { type NodeState, trace } from "./state.ts";
 
@@ -135,7 +136,7 @@ function downloads(
   if (fact.kind === "directory_gone") {
     const isOfKey = (path: VPath): boolean => keyOf(path) === fact.directory.key;
     for (const download of node.downloads.running.values())
-      if (isOfKey(download.path)) dropDownload(node, download, out);
+      if (isOfKey(download.path)) dropDownload(node, download, now, out);
     return forgetAvoided(node.downloads, isOfKey);
   }
   const { download, kind } = fact;
@@ -149,9 +150,10 @@ function downloads(
 /** What an upload to a path that is not configured is refused with. */
 const GONE = "no_config";
 
-function dropDownload(node: NodeState, download: Download, out: Effect[]): void {
+function dropDownload(node: NodeState, download: Download, now: Now, out: Effect[]): void {
   const { path, promised } = download;
   endDownload(node.downloads, download);
+  heirEnded(node, download, false, now);
   problem(node, `download ${path}`, null);
   // A commit that runs or has failed may have got to any step: a recovery finds out, when there is one.
   const request = { kind: "abort", place: placeOf(download), stage: promised.stage } as const;
@@ -263,6 +265,8 @@ function problems(
     case "committed":
     case "removed": {
       const { path, directory } = fact.kind === "committed" ? fact.download : fact.removal;
+      // A suspicion that has come during the commit of a large image may be about a file that the commit has not read.
+      if (node.scrub.damaged.has(path) && node.chores.lineages.has(path)) scrubFirst(node.scrub, [path]);
       scrubForget(node.scrub, path);
       forgetLack(node, path);
       problem(node, `damage of ${path}`, null);
@@ -287,8 +291,12 @@ function chores(
   now: Now,
   out: Effect[],
 ): void {
-  if (fact.kind === "removed") return indexUnused(node.chores);
+  if (fact.kind === "removed") {
+    forgetLineage(node, fact.removal.path, now);
+    return indexUnused(node.chores);
+  }
   if (fact.kind === "directory_gone") {
+    forgetLineages(node, now, ({ key }) => key === fact.directory.key);
     // The directory is looked at anew once they are gone.
     endGrace(node, now, ({ path }) => keyOf(path) === fact.directory.key);
     return;
@@ -298,6 +306,8 @@ function chores(
   const isUnsure = fact.kind !== "committed" && commitOf(fact.download) === "failed";
   perhapsHere(node.chores, path, isUnsure ? promised.image : null, fact.kind === "committed");
   const isStaying = isKept(node.history, path, stage);
+  if (fact.kind === "committed") heirCommitted(node, fact.download, now);
+  else if (heirEnded(node, fact.download, fact.kind === "superseded" && !isStaying, now)) return;
   const place = placeOf(fact.download);
   const kept = isStaying ? ({ isKept: true } as const) : {};
   if (fact.kind === "given_up") return cleanUp(node, "abort", { kind: "abort", place, stage, ...kept }, out);

@@ -3,8 +3,10 @@ import type { About } from "../about.ts";
 import { assert } from "../assert.ts";
 import { planOf } from "../canary/plans.ts";
 import { basesOf, entriesOf, getEntry, type Promised, putPromise, resting } from "../catalog/catalog.ts";
+import { isInheriting } from "../chores/spares.ts";
 import type { Effect } from "../effect.ts";
 import { type ImageId, joinVPath, keyOf, type MonoMs, type Now, type VPath } from "../ids.ts";
+import { cachedIndex } from "../index/cache.ts";
 import { piecesOf } from "../index/pieces.ts";
 import { next } from "../prng.ts";
 import { directoryFor } from "../publish/publish.ts";
@@ -60,6 +62,9 @@ function scrubView(node: NodeState, now: Now): ScrubView {
     bases: () => basesOf(node.catalog),
     imagesOf: (base) => entriesOf(node.catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []),
     restingAt: (path) => restingAt(node, path),
+    isInheriting: (path) => isInheriting(node, path),
+    hasImage: (path) => getEntry(node.catalog, path).committed !== null,
+    indexOf: (image) => cachedIndex(node.serving.indexes, image),
   };
 }
 

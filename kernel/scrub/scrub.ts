@@ -10,11 +10,14 @@
  * base directory may share files: where one is found wrong, all of them are read once more. After a run that did not end
  * in order the first turn begins at once.
  *
- * Source: reliability notes, section 2.6. The rate is bounded by one request a round; what is on its way is left out,
- * since a commit reads it anyway.
+ * A path with a version on its way is left out: the commit of a small image reads it anyway. That of a large image reads only what
+ * has changed. So its reading is postponed, and goes on in the next version at the same file.
+ *
+ * Source: reliability notes, section 2.6. The rate is bounded by one request a round.
  */
 import { type ImageId, type MonoMs, parentOf, type VPath } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
+import { type Bookmark, blockAt, bookmarkAt } from "./bookmark.ts";
 import type { Recheck } from "./rechecks.ts";
 
 export type ScrubState = {
@@ -25,6 +28,8 @@ export type ScrubState = {
   /** The last base directory that this turn reads twice. */
   twice: VPath | null;
   current: Reading | null;
+  /** Readings that go on when their paths rest again; null: from the beginning. */
+  readonly postponed: Map<VPath, Bookmark | null>;
   /** A request is on its way. */
   open: boolean;
   /** The next turn over all images. */
@@ -46,6 +51,8 @@ type Reading = {
   readonly image: ImageId;
   readonly index: PackedIndex | null;
   readonly from: number;
+  /** Where it goes on once the index is here. */
+  readonly bookmark?: Bookmark;
 };
 
 /** `at`: when it is looked at again. */
@@ -65,6 +72,11 @@ export type ScrubView = {
   imagesOf(base: VPath): readonly VPath[];
   /** The image that is visible at a path and not about to change; null when there is none. */
   restingAt(path: VPath): ImageId | null;
+  hasImage(path: VPath): boolean;
+  /** Whether a commit at a path may leave files unread. */
+  isInheriting(path: VPath): boolean;
+  /** An index that is in memory. */
+  indexOf(image: ImageId): PackedIndex | null;
 };
 
 export type ScrubAsk =
@@ -103,6 +115,7 @@ export function createScrub(now: MonoMs, afterMs: number): ScrubState {
     images: [],
     twice: null,
     current: null,
+    postponed: new Map(),
     open: false,
     nextAt: (now + afterMs) as MonoMs,
     damaged: new Map(),
@@ -133,8 +146,10 @@ export function scrubBases(state: ScrubState, bases: readonly VPath[]): void {
 /** Once a round: what is to be read now, or null. */
 export function scrubNext(state: ScrubState, view: ScrubView): ScrubAsk | null {
   if (state.open) return null;
-  if (state.current !== null && view.restingAt(state.current.path) !== state.current.image)
+  if (state.current !== null && view.restingAt(state.current.path) !== state.current.image) {
+    postpone(state, state.current, view);
     state.current = null;
+  }
   state.current ??= begin(state, view);
   if (state.current === null) return null;
   state.open = true;
@@ -163,6 +178,8 @@ function nextSuspect(state: ScrubState, view: ScrubView): Reading | null {
 }
 
 function nextOfTurn(state: ScrubState, view: ScrubView): Reading | null {
+  const resumed = nextPostponed(state, view);
+  if (resumed !== null) return resumed;
   if (state.images.length === 0 && state.bases.length === 0 && view.now >= state.nextAt) {
     state.nextAt = (view.now + view.everyMs) as MonoMs;
     state.twice = null;
@@ -176,9 +193,31 @@ function nextOfTurn(state: ScrubState, view: ScrubView): Reading | null {
       state.images = view.imagesOf(base).toReversed();
       continue;
     }
-    const reading = state.damaged.has(path) ? null : readingOf(path, view); // they have times of their own
+    if (state.damaged.has(path)) continue; // they have times of their own
+    const reading = readingOf(path, view);
     if (reading !== null) return reading;
+    if (view.isInheriting(path) && !state.postponed.has(path)) state.postponed.set(path, null);
   }
+}
+
+function postpone(state: ScrubState, { path, index, from, bookmark }: Reading, view: ScrubView): void {
+  if (!view.isInheriting(path) || state.damaged.has(path)) return;
+  state.postponed.set(path, index === null ? (bookmark ?? null) : bookmarkAt(index, from));
+}
+
+/** Names are compared once in a reading, unless the index has to be loaded again. */
+function nextPostponed(state: ScrubState, view: ScrubView): Reading | null {
+  for (const [path, bookmark] of state.postponed) {
+    const reading = readingOf(path, view);
+    if (reading !== null || !view.hasImage(path)) state.postponed.delete(path);
+    if (reading === null) continue;
+    if (bookmark === null) return reading;
+    const index = view.indexOf(reading.image);
+    if (index === null) return { ...reading, bookmark };
+    const from = blockAt(index, bookmark);
+    if (from < index.blockCount) return { ...reading, index, from };
+  }
+  return null;
 }
 
 function readingOf(path: VPath, view: ScrubView): Reading | null {
@@ -195,22 +234,37 @@ export function scrubbed(state: ScrubState, answer: ScrubAnswer, view: ScrubView
   const { current } = state;
   state.open = false;
   state.current = null;
-  if (current === null || view.restingAt(current.path) !== current.image) return null;
+  if (current === null) return null;
   const { path, image } = current;
+  if (view.restingAt(path) !== image) {
+    // What was right counts. What was wrong may be of the next version, and is read again.
+    const isRight = answer.kind !== "failed" && wrongIn(answer) === null;
+    const rest = isRight ? restOf(current, answer, view) : current;
+    if (rest !== null) postpone(state, rest, view);
+    return null;
+  }
   if (answer.kind === "failed") {
     suspect(state, path, state.damaged.get(path)?.isWrong ?? false, view);
     return { path, image, is: { kind: "unread" } };
   }
   const what = wrongIn(answer);
   if (what !== null) return { path, image, is: foundWrong(state, path, what, view) };
-  const index = answer.kind === "shape" ? answer.index : current.index;
-  const from = answer.kind === "shape" ? 0 : current.from + view.blocks;
-  if (index !== null && from < index.blockCount) {
-    state.current = { path, image, index, from };
-    return null;
-  }
+  state.current = restOf(current, answer, view);
+  if (state.current !== null) return null;
   state.damaged.delete(path);
   return { path, image, is: { kind: "whole" } };
+}
+
+/** What is still to be read after a right answer; null at the end. */
+function restOf(current: Reading, answer: ScrubAnswer, view: ScrubView): Reading | null {
+  const { path, image, bookmark } = current;
+  const index = answer.kind === "shape" ? answer.index : current.index;
+  const first = index === null || bookmark === undefined ? 0 : blockAt(index, bookmark);
+  const from = answer.kind === "shape" ? first : current.from + view.blocks;
+  if (index !== null && from < index.blockCount) {
+    return { path, image, index, from };
+  }
+  return null;
 }
 
 export function wrongIn(answer: Exclude<ScrubAnswer, { kind: "failed" }>): string | null {
@@ -227,6 +281,7 @@ export function foundWrong(state: ScrubState, path: VPath, what: string, view: S
 
 function suspect(state: ScrubState, path: VPath, isWrong: boolean, view: ScrubView): void {
   if (!state.damaged.has(path) && state.damaged.size >= SUSPECTS_MAX) return;
+  state.postponed.delete(path); // a suspect is read from its beginning
   state.damaged.set(path, { at: (view.now + view.againMs) as MonoMs, isWrong });
 }
 
