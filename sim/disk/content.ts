@@ -42,7 +42,12 @@ const BLOCK_BYTES = 32_768;
 /** Trees from this number on have names that some file systems take for one. */
 export const ALIKE_FROM = 900;
 
+/** Trees with numbers from here on are versions of one: each bit of the rest of the number changes one thing. */
+export const SMALL_CHANGES = { from: 600, bits: 8 } as const;
+
 export function contentOf(number: number, files: number, bytesMax: number): Content {
+  const bits = number - SMALL_CHANGES.from;
+  if (bits >= 0 && bits < 2 ** SMALL_CHANGES.bits) return withChanges(bits, files, bytesMax);
   const content = new Map<string, ContentEntry>();
   const draw = keyed("tree", String(number));
   if (chance(draw, 1, 3)) content.set("empty", { kind: "directory" });
@@ -77,6 +82,36 @@ export function contentOf(number: number, files: number, bytesMax: number): Cont
     bytes: bytesOf(byteStringOfText(String(number))),
     executable: false,
   });
+  return content;
+}
+
+function withChanges(bits: number, files: number, bytesMax: number): Content {
+  const content = new Map<string, ContentEntry>();
+  const has = (bit: number): boolean => (bits & (1 << bit)) !== 0;
+  function put(path: string, entry: ContentEntry): void {
+    for (let end = path.indexOf("/"); end >= 0; end = path.indexOf("/", end + 1))
+      content.set(path.slice(0, end), { kind: "directory" });
+    content.set(path, entry);
+  }
+  function putFile(path: string, isOther = false, executable = false): void {
+    const stream = keyed("small change", path, String(isOther));
+    put(path, { kind: "file", bytes: someBytes(stream, 8 + below(stream, bytesMax + 1)), executable });
+  }
+  putFile("top", has(0));
+  putFile("a/changed", has(1));
+  putFile("a/deep/er/changed", has(2));
+  if (has(3)) putFile("b/added");
+  if (has(4)) putFile("a/deep/added/file");
+  putFile("b/tool", false, has(5));
+  put("c/link", { kind: "link", target: (has(6) ? "../a" : "missing") as ByteString });
+  putFile(has(7) ? "c/either/file" : "c/either");
+  for (const path of ["same", "a/same", "a/deep/same", "b/same", "still/same", "still/inner/same"])
+    putFile(path);
+  for (const path of ["b/empty", "still/empty"])
+    put(path, { kind: "file", bytes: new Uint8Array(0), executable: false });
+  put("still/link", { kind: "link", target: "same" as ByteString });
+  put("still/nothing", { kind: "directory" });
+  for (let file = 0; file < files; file++) putFile(byteStringOfText(fileNameOf(file)));
   return content;
 }
 

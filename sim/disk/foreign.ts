@@ -1,8 +1,11 @@
-/** Directories that others have put where an image may come. Each has one file, whose name no other server or path has. */
+/**
+ * Directories that others have put where an image may come. Each has one file, whose name no other server or path has. And files that
+ * others have left in replaced trees.
+ */
 import type { FileName, RootName, StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
-import { byteStringOfText, bytesOf } from "../../kernel/text.ts";
+import { byteString, byteStringOfText, bytesOf } from "../../kernel/text.ts";
 import type { SimDisk } from "./disk.ts";
 import type { Subtree } from "./trees.ts";
 
@@ -26,6 +29,26 @@ function* put(root: RootName, names: readonly FileName[], file: FileName): Stora
   // The first sync may be told of what the disk has lost of others, as `sync -f` is.
   yield* calls.orElse(undefined, calls.syncFileSystem(top));
   yield* calls.syncFileSystem(top);
+}
+
+export const LITTER = "left by a program" as FileName;
+
+/** Into the `nth` folder of the hidden trees that are neither stages nor kept versions. False when there is none. */
+export function putLitter(disk: SimDisk, root: RootName, db: RootName, nth: number): boolean {
+  const records = [...disk.tree(db)]
+    .filter(([name]) => name.startsWith("history/") || name.endsWith(".new.state"))
+    .map(([, entry]) => (entry.kind === "file" ? byteString(entry.bytes) : ""));
+  const folders = [...disk.tree(root)].filter(([path, { kind }]) => {
+    const tag = /(?:^|\/)\.tmp\.(?!old\.|foreign\.|probe\.)[^/]+\.([0-9a-z]+)(?:\/|$)/.exec(path)?.[1];
+    return kind === "directory" && tag !== undefined && !records.some((record) => record.includes(tag));
+  });
+  const [folder] = folders[nth % Math.max(1, folders.length)] ?? [];
+  if (folder === undefined) return false;
+  const top = runProgram(disk, calls.root(root));
+  const made = calls.usingPath(top, folder.split("/") as FileName[], (dir) =>
+    calls.using(calls.createFile(dir, LITTER), (file) => calls.write(file, 0, BYTES)),
+  );
+  return runProgram(disk, calls.orElse(null, made)) !== null;
 }
 
 /** Whether that is what stands at a path. */

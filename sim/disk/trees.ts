@@ -14,6 +14,8 @@ export type Subtree = {
   readonly kind: Node["kind"];
   /** By path below it; empty but for a directory. */
   readonly entries: ReadonlyMap<string, TreeEntry>;
+  /** The inodes of its directories, and at "" its own. */
+  readonly folders: ReadonlyMap<string, number>;
 };
 
 type Look = {
@@ -60,12 +62,14 @@ export function nodeAt(root: DirectoryNode, path: string): Node | null {
 function lookAt(top: Node): Look {
   const entries = new Map<string, TreeEntry>();
   const files: { readonly file: FileNode; readonly entry: TreeEntry }[] = [];
+  const folders = new Map([["", top.id]]);
   for (const { path, node } of top.kind === "directory" ? descendants(top) : []) {
     const entry = entryOf(node);
     entries.set(path, entry);
     if (node.kind === "file") files.push({ file: node, entry });
+    if (node.kind === "directory") folders.set(path, node.id);
   }
-  return { top, version: versionOf(top), subtree: { kind: top.kind, entries }, files };
+  return { top, version: versionOf(top), subtree: { kind: top.kind, entries, folders }, files };
 }
 
 function isFresh({ top, version, files }: Look, now: Node): boolean {

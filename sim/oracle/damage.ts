@@ -2,8 +2,9 @@
  * Damaged images have to be found: by the next turn of reading, and before a client that uploads the same image again
  * hears that the server has it.
  */
-import { DEFAULT_LIMITS } from "../../kernel/config.ts";
+import { DEFAULT_LIMITS, type Limits } from "../../kernel/config.ts";
 import { byteString, fromHex } from "../../kernel/text.ts";
+import { MILLISECOND } from "../world/timeline.ts";
 import { blocksOf } from "./blocks.ts";
 import { memberOf, readFrame } from "./frames.ts";
 import type { Judge } from "./judge.ts";
@@ -29,11 +30,16 @@ const CHANGES: readonly string[] = [
   "download_superseded",
 ];
 
-/** @param atOnceBlocks  images of more blocks may be reported before they are read again */
+/** After these a version may be on the disk that no commit of this process has made. */
+const BREAKS: readonly string[] = ["download_aborted", "directory_added", "disk_failed"];
+/** A first turn that begins later is not waited for. */
+const FIRST_TURN_MS_MAX = 12_000;
+
+/** Images of more than `readAtOnceBlocks` may be reported before they are read again. */
 export function createDamage(
   ledger: Ledger,
   trees: Pick<Trees, "shownAt">,
-  atOnceBlocks: number = DEFAULT_LIMITS.readAtOnceBlocks,
+  { readAtOnceBlocks: atOnceBlocks, scrubAfterMs, spareEntriesMin }: Limits = DEFAULT_LIMITS,
 ): Damage {
   /** By server: when a fault changed a file last, and when it learnt that its last run was cut. */
   const changedAt = new Map<string, number>();
@@ -43,6 +49,20 @@ export function createDamage(
   const busyAt = new Map<string, number>();
   /** By place: the first upload that has had no answer yet. */
   const acceptedAt = new Map<string, number>();
+
+  /** By server: before this time its first turn has not begun, also if its clock runs fast. By place: the first commit since its start. */
+  const turnAt = new Map<string, number>();
+  const committedAt = new Map<string, number>();
+
+  /**
+   * The commit of an image with a spare does not read all of it, so a turn must not pass over it, whatever versions come meanwhile. Judged
+   * where all images are such, for damage that is older than the first turn.
+   */
+  function isOwed({ host, append }: Site, place: string): boolean {
+    if (spareEntriesMin > 1 || scrubAfterMs > FIRST_TURN_MS_MAX || append) return false;
+    const changed = changedAt.get(host) ?? 0;
+    return (committedAt.get(place) ?? Infinity) < changed && changed < (turnAt.get(host) ?? 0);
+  }
 
   function blocksAt(path: string, ids: readonly number[]): number {
     const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
@@ -55,12 +75,19 @@ export function createDamage(
     return all.reduce((sum, blocks) => sum + blocks, 0) <= atOnceBlocks;
   }
 
-  function received(host: string, path: string, image: string): void {
+  /** A new version that is made of a spare has the unchanged files of the one before, unread, unless damage was found there. */
+  function mayInherit(place: string, path: string, ids: readonly number[]): boolean {
+    const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
+    return !found.has(place) && (upload?.content.size ?? 0) + 1 >= spareEntriesMin;
+  }
+
+  function received(host: string, path: string, image: string, isCommit: boolean): void {
     const place = placeOf(host, path);
     const since = acceptedAt.get(place);
     acceptedAt.delete(place);
     const { ids, spoilt } = trees.shownAt(host, path);
     if (!spoilt || since === undefined || since <= (changedAt.get(host) ?? 0) || !areFew()) return;
+    if (isCommit && mayInherit(place, path, ids)) return;
     const isShown = ids.some((id) => {
       const signed = ledger.signed.get(id);
       return signed !== undefined && byteString(fromHex(signed.image)) === image;
@@ -69,9 +96,10 @@ export function createDamage(
   }
 
   return {
-    started(host) {
+    started(host, time) {
+      turnAt.set(host, time + 0.9 * scrubAfterMs * MILLISECOND);
       cutAt.delete(host);
-      for (const map of [found, acceptedAt])
+      for (const map of [found, acceptedAt, committedAt])
         for (const place of map.keys()) if (place.startsWith(`${host} `)) map.delete(place);
     },
     happened: (host, time) => void changedAt.set(host, time),
@@ -80,17 +108,23 @@ export function createDamage(
       const place = placeOf(host, path);
       if (mark === "image_damaged") found.add(place);
       if (mark === "download_done") for (const map of [found, acceptedAt]) map.delete(place);
+      if (mark === "download_done" && !committedAt.has(place)) committedAt.set(place, time);
+      if (BREAKS.includes(mark)) turnAt.delete(host);
       if (mark === "upload_accepted" && !acceptedAt.has(place)) acceptedAt.set(place, time);
       if (CHANGES.includes(mark)) busyAt.set(place, time);
     },
-    stepped({ host, effects, isHostile }) {
+    stepped({ host, event, effects, isHostile }) {
+      const answer = event.kind === "disk_done" && event.result.ok ? event.result.value : null;
+      if (answer?.kind === "recovered" && !answer.wasClean) turnAt.delete(host); // its first turn begins at once
       if (isHostile) return;
       for (const effect of effects) {
         const frame =
           effect.kind === "send_frame" && isReceipt(effect.bytes) ? readFrame(effect.bytes) : null;
         if (frame?.type !== "ReceivedImage" || memberOf(frame.body, "forwarded") === true) continue;
         const [path, image] = [memberOf(frame.body, "path"), memberOf(frame.body, "id")];
-        if (typeof path === "string" && image instanceof Uint8Array) received(host, path, byteString(image));
+        const isCommit = effects.some((each) => each.kind === "trace" && each.mark === "download_done");
+        if (typeof path === "string" && image instanceof Uint8Array)
+          received(host, path, byteString(image), isCommit);
       }
     },
     unfound(site, isRegular) {
@@ -100,7 +134,7 @@ export function createDamage(
         const place = placeOf(host, path);
         if (!trees.shownAt(host, path).spoilt || found.has(place)) continue;
         const wasRead = cut > (changedAt.get(host) ?? 0) && cut > (busyAt.get(place) ?? 0);
-        if (isRegular || wasRead) return path;
+        if (isRegular || wasRead || isOwed(site, place)) return path;
       }
       return null;
     },

@@ -2,6 +2,7 @@
  * What must hold, judged by code of its own that shares nothing with what it judges. Each promise has a file below
  * `oracle/`, and its name in `violation.ts`. A new judge is a line of `judges` below; `judge.ts` says what it can be told.
  */
+import type { Limits } from "../../kernel/config.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Event } from "../../kernel/event.ts";
@@ -34,6 +35,7 @@ import { createQuestions } from "./questions.ts";
 import { createReadings, type Readings } from "./readings.ts";
 import { createRest, type RestEnd } from "./rest.ts";
 import { createRetention } from "./retention.ts";
+import { createSpares } from "./spares.ts";
 import { createSilence } from "./silence.ts";
 import { createTraffic } from "./traffic.ts";
 import { createTrees, type Site } from "./trees.ts";
@@ -65,8 +67,8 @@ export type OracleOptions = {
   readonly places: PlaceLimits;
   /** The bounds of bandwidth of a server. */
   readonly ratesOf: (host: string) => Rates | undefined;
-  /** Blocks of images that are read while their uploaders wait. */
-  readonly readAtOnceBlocks: number;
+  /** Of all servers. */
+  readonly limits: Limits;
   /** Replaced versions of a path that a server keeps; without it, none. */
   readonly versionsOf?: (host: string) => number;
 };
@@ -185,7 +187,9 @@ export function createOracle(options: OracleOptions): Oracle {
     (...asked) => (options.isUnharmed ? traffic.fedAnywhere(...asked) : null),
   );
   const questions = createQuestions();
+  const spares = createSpares(ledger, trees, options.limits.spareEntriesMin);
   const rest = createRest({
+    spares,
     ledger,
     traffic,
     questions,
@@ -193,7 +197,7 @@ export function createOracle(options: OracleOptions): Oracle {
     db,
     versionsOf: options.versionsOf ?? (() => 0),
   });
-  const damage = createDamage(ledger, trees, options.readAtOnceBlocks);
+  const damage = createDamage(ledger, trees, options.limits);
   const calm = createCalm(ledger, questions);
   const calls = createCalls(ledger, trees, shared);
   const problems = createProblems();
@@ -246,6 +250,7 @@ export function createOracle(options: OracleOptions): Oracle {
       disturbed: (host) => void disturbed.add(host),
     },
     canaries,
+    spares,
     calls,
     speaks ? database : { forget: database.forget, copied: database.copied },
   ];

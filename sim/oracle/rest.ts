@@ -8,6 +8,7 @@ import { SECOND } from "../world/timeline.ts";
 import type { Judge } from "./judge.ts";
 import { type Ledger, placeOf } from "./ledger.ts";
 import type { Questions } from "./questions.ts";
+import type { Spares } from "./spares.ts";
 import type { Traffic } from "./traffic.ts";
 import type { Site, Trees } from "./trees.ts";
 import { keptTrees } from "./versions.ts";
@@ -48,12 +49,13 @@ export type RestOptions = {
   readonly traffic: Traffic;
   readonly questions: Questions;
   readonly trees: Pick<Trees, "hasLost" | "isDamaged" | "isReadable" | "shownAt">;
+  readonly spares: Pick<Spares, "staying">;
   readonly db: RootName;
   /** Replaced versions of a path that a server keeps. */
   readonly versionsOf: (host: string) => number;
 };
 
-export function createRest({ ledger, traffic, questions, trees, db, versionsOf }: RestOptions): Rest {
+export function createRest({ ledger, traffic, questions, trees, spares, db, versionsOf }: RestOptions): Rest {
   const untidy = new Set<string>();
   /** Where a call of the disk has ever failed: what a commit has left without its state is kept like a directory of others. */
   const everFailed = new Set<string>();
@@ -75,6 +77,7 @@ export function createRest({ ledger, traffic, questions, trees, db, versionsOf }
     const presentAt = (each: string, path: string): readonly string[] =>
       trees.shownAt(each, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
     const kept = keptTrees(site, { ledger, db, most: versionsOf(host), presentAt, isDamaged });
+    const spared = spares.staying(site, kept);
     for (const each of [root, db]) {
       const tree = disk.tree(each);
       for (const name of tree.keys()) {
@@ -82,7 +85,7 @@ export function createRest({ ledger, traffic, questions, trees, db, versionsOf }
         const isKept =
           own.startsWith(".tmp.foreign.") &&
           (hasLost || everFailed.has(host) || holdsForeign(tree.keys(), name));
-        if (own.startsWith(".tmp.") && !isKept && !kept.has(own))
+        if (own.startsWith(".tmp.") && !isKept && !kept.has(own) && !spared.has(name))
           throw new Violation("not_at_rest", `${host} keeps ${name} in ${each}`);
       }
     }

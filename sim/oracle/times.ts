@@ -23,8 +23,8 @@ export type Times = {
   forget(host: string, path: string): void;
 };
 
-/** The content of a file when it was last there, and the latest time that it ever had. */
-type Seen = { readonly content: FileBytes; readonly latest: number };
+/** The content of a file when it was last there, the latest time that it ever had, and the latest before it had that content. */
+type Seen = { readonly content: FileBytes; readonly latest: number; readonly other: number };
 type Place = { subtree: Subtree | null; readonly files: Map<string, Seen> };
 
 export function createTimes(): Times {
@@ -60,7 +60,10 @@ export function createTimes(): Times {
         const before = place.files.get(file);
         const isSame = before !== undefined && equalFileBytes(before.content, content);
         if (!isSame && !anew) judge(site, `${path}/${file}`, before, modified);
-        place.files.set(file, { content, latest: Math.max(before?.latest ?? 0, modified) });
+        // From A to B and back: the first A must not return with its time.
+        const other = (isSame ? before.other : before?.latest) ?? -1;
+        if (isSame && modified <= other) judge(site, `${path}/${file}`, before, modified);
+        place.files.set(file, { content, latest: Math.max(before?.latest ?? 0, modified), other });
       }
     },
     clockSet(host, step) {

@@ -328,8 +328,10 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
     differenceAt(site, inside, content) {
       const subtree = site.disk.subtree(site.root, inside);
       if (subtree === null) return "nothing is there";
+      // A stage that is made of a spare has files of the visible image, as they are.
+      const folders = [`${inside}/`, `${inside}/`.replace(IN_STAGE, "$1$2/")];
       return differenceOf(subtree, content, (name, inode) =>
-        damages.has(`${site.host} ${inode} ${inside}/${name}`),
+        folders.some((folder) => damages.has(`${site.host} ${inode} ${folder}${name}`)),
       );
     },
     wasWhole: (upload) => everShown.has(upload),

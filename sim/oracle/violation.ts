@@ -5,6 +5,7 @@ export const PROMISES = {
   mixed_tree: "what is visible at a path is one uploaded image, whole",
   wrong_bytes: "only bytes of uploaded files are written into an image",
   image_changed: "a file of an image that is or was visible is never written, nor are its mode and times set",
+  folder_changed: "a folder that a path has shown never shows other content",
   time_not_later: "other content of a file has a later time, and none is far ahead of the clock",
   stray_entry: "nothing but images lies in a base directory",
   foreign_deleted: "a directory that others have put where an image comes is never deleted",

@@ -5,6 +5,7 @@
 import { assert } from "../../kernel/assert.ts";
 import { below, chance, keyed, type Prng } from "../../kernel/prng.ts";
 import { type Draw, releaseStory } from "./releases.ts";
+import { updateStory } from "./updates.ts";
 import { parseScript } from "../script/parse.ts";
 import type { Script } from "../script/script.ts";
 
@@ -14,14 +15,17 @@ const TURN = 4;
 /** One in so many is a release. */
 const RELEASE_EACH = 12;
 const RELEASE_TURN = 8;
+/** As many are small updates of one image. */
+const UPDATE_TURN = 11;
 
 type Story = (draw: Draw) => string;
 
 /** Null: this seed is none. */
 export function storyOf(seed: number): Script | null {
-  const isRelease = seed % RELEASE_EACH === RELEASE_TURN;
-  if (!isRelease && seed % EACH !== TURN) return null;
-  const story = isRelease ? releaseStory : STORIES[Math.floor(seed / EACH) % STORIES.length];
+  const turn = seed % RELEASE_EACH;
+  const drawn = turn === RELEASE_TURN ? releaseStory : turn === UPDATE_TURN ? updateStory : null;
+  if (drawn === null && seed % EACH !== TURN) return null;
+  const story = drawn ?? STORIES[Math.floor(seed / EACH) % STORIES.length];
   assert(story !== undefined, "each of these seeds has a story");
   const stream = keyed(seed, "story");
   const network = chance(stream, 1, 2) ? "" : "\nat 1s link *>* loss=3/100 dup=5/100 late=500ms";

@@ -125,7 +125,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
     isUnharmed: isUnharmed(script),
     ratesOf: (host) => nodes.get(host)?.settings,
     versionsOf: (host) => nodes.get(host)?.settings?.everywhere.keepVersions ?? 0,
-    readAtOnceBlocks: script.cluster.limits?.readAtOnceBlocks ?? DEFAULT_LIMITS.readAtOnceBlocks,
+    limits: { ...DEFAULT_LIMITS, ...script.cluster.limits },
     places: {
       ofBaseMax: script.cluster.limits?.downloadsPerBaseMax ?? DEFAULT_LIMITS.downloadsPerBaseMax,
       idleMs: script.cluster.limits?.requestMs ?? DEFAULT_LIMITS.requestMs,

@@ -2,6 +2,7 @@
 import { unreachable } from "../../kernel/assert.ts";
 import { featuresWithout } from "../../kernel/features/feature.ts";
 import { below, keyed } from "../../kernel/prng.ts";
+import { putLitter } from "../disk/foreign.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
 import { DB, IMAGES, KEY } from "../network/addresses.ts";
@@ -160,6 +161,8 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     case "rot":
     case "edit":
       return damage(cluster, host, verb);
+    case "litter":
+      return litter(host, verb.nth);
     case "remove":
       return remove(cluster, host, verb.path);
     case "betray":
@@ -331,6 +334,13 @@ function damage(cluster: Cluster, host: Host, verb: Extract<Deed, { kind: "rot" 
   if (verb.place === "images") cluster.oracle.damaged(site, path);
   else cluster.oracle.indexDamaged(site);
   return true;
+}
+
+/** Not while its folders move: a name that comes between the look at a folder and its rename is one in the new version. */
+function litter(host: Host, nth: number): boolean {
+  const requests = host.requests();
+  if (requests.has("prepare_stage") || requests.has("commit") || requests.has("keep_version")) return false;
+  return putLitter(host.disk, IMAGES, DB, nth);
 }
 
 function remove(cluster: Cluster, host: Host, path: string): boolean {

@@ -8,10 +8,10 @@
  *   reconciling   a peer was asked for the listing of a base directory
  *   promising     a promise, or new signatures, become durable (U3)
  *   indexing      an index is stored or loaded (U4)
- *   preparing     a stage is made, and what is here already is linked into it (U5, U6)
+ *   preparing     a stage is made, and what is here already is moved or linked into it (U5, U6)
  *   fetching      a download runs (U7)
  *   committing    a stage becomes the image (U8 to U14)
- *   cleaning      the displaced tree, or what was given up, is deleted (U15)
+ *   cleaning      the displaced tree, or what was given up, is deleted, or trimmed as a spare (U15)
  *   removing      an image that is not kept any more goes (RM1 to RM4)
  *   collecting    indexes that nothing needs are looked for, and go
  *   serving       blocks and indexes are read for others
@@ -71,6 +71,7 @@ export function phaseOfRequest(kind: DiskRequest["kind"]): Phase | null {
       return "committing";
     case "abort":
     case "delete_old":
+    case "trim_spare":
       return "cleaning";
     case "remove":
       return "removing";

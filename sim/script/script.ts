@@ -392,6 +392,7 @@ const DEEDS = {
   ),
   rot: form("one bit of a file changes on the disk", host, place, nthFile),
   edit: form("another process changes one bit of a file", host, place, nthFile),
+  litter: form("a program that has a replaced tree open adds a file to one of its folders", host, nthFile),
   remove: form("another process deletes an image", host, path),
   betray: form("the server lies from now on", host, needed("how", listOf(oneOf(LIES)))),
   keep: form(

@@ -46,6 +46,7 @@ const AT_ONCE: Readonly<Record<string, string>> = {
   hang: "disks",
   rot: "disks",
   edit: "disks",
+  litter: "disks",
   remove: "disks",
   save: "disks",
   config: "members",

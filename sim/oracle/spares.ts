@@ -1,0 +1,94 @@
+/**
+ * Versions that are made of replaced trees. A folder that a program holds open never shows a second version. At rest a path has one
+ * spare at most, without bytes of its own. A file that comes back from an older tree, whole or damaged, has an old time: `times.ts`.
+ */
+import { equalBytes } from "../../kernel/text.ts";
+import type { Content, ContentEntry } from "../disk/content.ts";
+import { LITTER } from "../disk/foreign.ts";
+import type { Subtree } from "../disk/trees.ts";
+import type { Judge } from "./judge.ts";
+import { type Ledger, placeOf } from "./ledger.ts";
+import { insideOf, type Site, type Trees } from "./trees.ts";
+import { Violation } from "./violation.ts";
+
+export type Spares = Judge<"shows" | "forget"> & {
+  /** Of the hidden trees that are no kept versions, those that may stay as spares; each by its path on the disk. */
+  staying(site: Site, kept: ReadonlySet<string>): ReadonlySet<string>;
+};
+
+/** By inode, the folder of an upload that it was, since the power was cut last. */
+type Past = Map<number, { readonly content: Content; readonly prefix: string }>;
+
+/** @param entriesMin  of an image that has a spare */
+export function createSpares(ledger: Ledger, trees: Pick<Trees, "shownAt">, entriesMin: number): Spares {
+  const pasts = new Map<string, Past>();
+  const contentOf = (path: string, ids: readonly number[]): Content | undefined =>
+    ledger.uploadsAt(path).find(({ id }) => ids.includes(id))?.content;
+
+  return {
+    shows(site, path, ids, isCut) {
+      const place = placeOf(site.host, path);
+      if (isCut) pasts.delete(place);
+      const content = contentOf(path, ids);
+      const subtree = site.disk.subtree(site.root, insideOf(site, path));
+      if (content === undefined || subtree === null) return;
+      // A tree with a damaged file may be either of two versions.
+      if (ids.some((id) => !isEqualBelow(contentOf(path, [id]) ?? content, content, ""))) return;
+      const past: Past = pasts.get(place) ?? new Map();
+      pasts.set(place, past);
+      judgeFolders(place, past, subtree, content);
+    },
+    forget(host) {
+      for (const place of pasts.keys()) if (place.startsWith(`${host} `)) pasts.delete(place);
+    },
+    staying(site, kept) {
+      const found = new Set<string>();
+      for (const path of site.append ? [] : ledger.pathsBelow(site.key)) {
+        const content = contentOf(path, trees.shownAt(site.host, path).ids);
+        // Where a fault has taken the image, its server may not know yet. The root is an entry, too.
+        if (content !== undefined && content.size + 1 < entriesMin) continue;
+        if (ledger.uploadsAt(path).every((each) => each.content.size + 1 < entriesMin)) continue;
+        const spare = spareOf(site, insideOf(site, path), kept);
+        if (spare !== null) found.add(spare);
+      }
+      return found;
+    },
+  };
+}
+
+function judgeFolders(place: string, folders: Past, subtree: Subtree, content: Content): void {
+  for (const [name, inode] of subtree.folders) {
+    const prefix = name === "" ? "" : `${name}/`;
+    const before = folders.get(inode);
+    folders.set(inode, { content, prefix });
+    if (before === undefined || before.content === content) continue;
+    if (before.prefix !== prefix || !isEqualBelow(before.content, content, prefix))
+      throw new Violation("folder_changed", `${place} has ${JSON.stringify(prefix)} of another version`);
+  }
+}
+
+function isEqualBelow(one: Content, other: Content, prefix: string): boolean {
+  const names = new Set([...one.keys(), ...other.keys()].filter((name) => name.startsWith(prefix)));
+  return [...names].every((name) => isEqual(one.get(name), other.get(name)));
+}
+
+function isEqual(a: ContentEntry | undefined, b: ContentEntry | undefined): boolean {
+  if (a?.kind === "file" && b?.kind === "file")
+    return a.executable === b.executable && equalBytes(a.bytes, b.bytes);
+  if (a?.kind === "link" && b?.kind === "link") return a.target === b.target;
+  return a?.kind === b?.kind;
+}
+
+/** The first hidden tree of a path whose files all have other names, too. */
+function spareOf({ disk, root }: Site, inside: string, kept: ReadonlySet<string>): string | null {
+  const slash = inside.lastIndexOf("/");
+  const beginning = `.tmp.${inside.slice(slash + 1)}.`;
+  for (const name of disk.names(root, inside.slice(0, Math.max(0, slash)))) {
+    if (!name.startsWith(beginning) || name.slice(beginning.length).includes(".") || kept.has(name)) continue;
+    const tree = `${inside.slice(0, slash + 1)}${name}`;
+    const entries = [...(disk.subtree(root, tree)?.entries ?? [])];
+    if (entries.every(([file, entry]) => entry.kind !== "file" || entry.links > 1 || file.endsWith(LITTER)))
+      return tree;
+  }
+  return null;
+}
