@@ -86,6 +86,8 @@ export const PROMISES = {
   removed_key_opens: "a connection ends when the key that has proved it is removed",
   read_by_stranger: "a closed cluster gives a client only what a key of its user may read",
   recording_differs: "what is recorded of a server repeats all that it did",
+  own_promise: "`check` of the protocol holds after each step",
+  own_end: "`atEnd` of the protocol holds a minute after the last fault",
   machine_failed: "no input makes a machine fail",
 } as const;
 

@@ -19,6 +19,7 @@ import { createSecrecy, type Said } from "../oracle/secrecy.ts";
 import { isUnharmed } from "./unharmed.ts";
 import { historyBegins, historyEnds } from "./histories.ts";
 import { gaveUp, gaveWay } from "./client-ends.ts";
+import { createOwnJudge, type OwnJudge } from "./own-promises.ts";
 import { createReaders, type Readers } from "./readers.ts";
 import type { RunOptions } from "./run-options.ts";
 import { deedOf, type Script } from "../script/script.ts";
@@ -40,6 +41,8 @@ export type Cluster = {
   readonly script: Script;
   readonly world: World;
   readonly oracle: Oracle;
+  /** The promises of another protocol. */
+  readonly own: OwnJudge | null;
   readonly tally: Tally;
   readonly deliveries: Deliveries;
   /** What waits for a server to come to a phase. */
@@ -159,6 +162,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
   const deliveries = createDeliveries();
   const witness = createWitness(cast, nodes);
   const disturbedAt = new Map<string, number>();
+  const own = cast.own === undefined ? null : createOwnJudge(cast.own, () => world, nodes);
 
   const world = createWorld({
     seed: String(script.seed),
@@ -184,6 +188,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       stepped(host, told, wanted) {
         const { event, effects } = inPlain(host, { event: told, effects: wanted });
         oracle.stepped(host.name, sites.get(host.name), event, effects);
+        if (nodes.has(host.name)) own?.stepped();
         if (event.kind !== "datagram" || effects.length > 0) readers.stepped(cluster, host, event);
       },
       ending(host) {
@@ -202,10 +207,10 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         if (site !== undefined) oracle.crashed(site);
       },
       replaced(host, disk) {
-        const [own, from] = [sites.get(host.name), sites.get(disk)];
-        if (own === undefined) return;
+        const [before, from] = [sites.get(host.name), sites.get(disk)];
+        if (before === undefined) return;
         // What the other server has taken under an earlier configuration is on this disk now.
-        const site = from?.isChanged === true ? { ...own, isChanged: true } : own;
+        const site = from?.isChanged === true ? { ...before, isChanged: true } : before;
         sites.set(host.name, site);
         oracle.replaced(site, from === undefined ? null : disk);
       },
@@ -279,6 +284,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
     script,
     world,
     oracle,
+    own,
     tally,
     triggers,
     nodes,

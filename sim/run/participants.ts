@@ -12,6 +12,7 @@ import type { Security } from "../../kernel/security.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { Surveyed } from "../../kernel/client/survey.ts";
 import type { Process, Start } from "../world/host-types.ts";
+import type { OwnPromises } from "./own-promises.ts";
 import type { Part } from "../disk/part.ts";
 import type { Observation } from "../oracle/oracle.ts";
 import type { CleanRules } from "../script/retention-rules.ts";
@@ -129,6 +130,8 @@ export type Cast = {
   readonly reader?: (spec: ReaderSpec, start: Start, tell: (told: Told) => void) => Process;
   /** What a process is told when its configuration or its keys are others. Without it, no line changes these. */
   told?(spec: NodeSpec): readonly Event[];
+  /** Of a file that `--cast` names. */
+  readonly own?: OwnPromises;
   /** What a server's or a client's word says about an upload, if anything. */
   observe(host: NodeSpec | ClientSpec, seen: Seen, lookup: Lookup): readonly Observation[];
 };
