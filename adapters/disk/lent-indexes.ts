@@ -67,6 +67,7 @@ function imagesIn(request: DiskRequest): readonly ImageId[] {
   const images = [
     ...("sources" in request ? request.sources.map(({ image }) => image) : []),
     request.kind === "find_moved" ? request.older.image : null,
+    request.kind === "trim_spare" ? request.present.image : null,
     "before" in request ? request.before : null,
     request.kind === "store_index" || request.kind === "check_index" ? request.like : null,
     "image" in request ? request.image : null,

@@ -107,7 +107,8 @@ export function rmdirat(dir: number, name: string): void {
   checked(unlinkatC(dir, cString(name), AT_REMOVEDIR));
 }
 export function renameat2(fromDir: number, from: string, toDir: number, to: string, flags: number): void {
-  checked(renameat2C(fromDir, cString(from), toDir, cString(to), flags));
+  const name = nameOf(from);
+  checked(renameat2C(fromDir, name, toDir, to === from ? name : cString(to), flags));
 }
 const AT_SYMLINK_NOFOLLOW = 0x100;
 const STATX_BASIC_STATS = 0x7ff;

@@ -9,10 +9,10 @@
  */
 import type { ImageId } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
-import { equalRuns } from "../index/runs.ts";
 import type { FileStat, Handle, StorageProgram } from "./call.ts";
 import { apart, openDirectory, stat, statName, using } from "./calls.ts";
 import { type Folder, foldersOf, isSettled } from "./layout.ts";
+import { runsBetween } from "./parsed-indexes.ts";
 
 /** Of a complete tree: an age for each entry, and the stamps of its folders in any order. */
 export type Descent = { readonly ages: Uint8Array; readonly stamps: Float64Array };
@@ -43,11 +43,12 @@ export const AGE_MAX = 255;
 /** The ages of a new version, one more than in the present version where both have equal entries. */
 export function agesAfter(present: PackedIndex, presentAges: Uint8Array, index: PackedIndex): Uint8Array {
   const ages = new Uint8Array(index.entryCount);
-  for (const { before, after, count } of equalRuns(present, index))
+  for (const { before, after, count } of runsBetween(present, index))
     for (let nth = 0; nth < count; nth++)
       ages[after + nth] = Math.min(AGE_MAX, (presentAges[before + nth] ?? 0) + 1);
-  noteRemoved(foldersOf(present), foldersOf(index), ages);
-  ageFolders(foldersOf(index), ages);
+  const top = foldersOf(index);
+  noteRemoved(foldersOf(present), top, ages);
+  ageFolders(top, ages);
   return ages;
 }
 

@@ -13,7 +13,7 @@ import { byteString, compareText, toHex } from "../text.ts";
 import { readOwn, replaceFile, setAside } from "./own-file.ts";
 import type { Handle, RootName, StorageProgram } from "./call.ts";
 import { digest, list, orElse, root, unless, unlink, usingMadePath, usingPath } from "./calls.ts";
-import { keepParsed, takeParsed } from "./parsed-indexes.ts";
+import { keepParsed, lentIndex, takeParsed } from "./parsed-indexes.ts";
 import { INDEX_FOLDERS, INDEX_SUFFIX, indexFile, indexFolder, indexFolders } from "./names.ts";
 import { refuse } from "./refusal.ts";
 
@@ -82,6 +82,11 @@ export function* storeIndex(
 
 export function* loadIndex(db: RootName, image: ImageId): StorageProgram<PackedIndex> {
   return (yield* readVerified(db, image)).index;
+}
+
+/** For a step that needs the entries, and promises nothing about the index file. A commit and a scrub read the file. */
+export function* knownIndex(db: RootName, image: ImageId): StorageProgram<PackedIndex> {
+  return lentIndex(image) ?? (yield* loadIndex(db, image));
 }
 
 /**

@@ -22,7 +22,9 @@ export function foldersOf(index: PackedIndex): Folder {
     const last = way.at(-1);
     assert(last !== undefined, "an index begins with its root");
     if (kindOf(index, at) !== KIND_DIRECTORY) {
-      last.end = at + 1;
+      const next = index.kinds.indexOf(KIND_DIRECTORY, at);
+      last.end = next < 0 ? index.entryCount : Math.min(next, index.entryCount);
+      at = last.end - 1;
       continue;
     }
     const path = pathOf(index, at);

@@ -38,11 +38,10 @@ export function isWhole(index: PackedIndex, stored: Uint8Array, entry: number): 
   return true;
 }
 
-/** The file was linked. */
-export function setLinked(index: PackedIndex, entry: number, prepared: Prepared): void {
-  for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
-    setStored(prepared.stored, block);
-  }
-  prepared.linkedBlocks += firstBlockOf(index, entry + 1) - firstBlockOf(index, entry);
-  prepared.linkedBytes += sizeOf(index, entry);
+/** The file was linked, or all entries from it up to before `end`. */
+export function setLinked(index: PackedIndex, entry: number, prepared: Prepared, end = entry + 1): void {
+  const [from, to] = [firstBlockOf(index, entry), firstBlockOf(index, end)];
+  for (let block = from; block < to; block++) setStored(prepared.stored, block);
+  prepared.linkedBlocks += to - from;
+  for (let at = entry; at < end; at++) prepared.linkedBytes += sizeOf(index, at);
 }

@@ -23,7 +23,7 @@ import { inFolder, writeInto } from "./block.ts";
 import { type FileName, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
 import { checkpoint, close, digest, openFile, orElse, read, using, usingPath } from "./calls.ts";
 import { sameHash } from "./digest-range.ts";
-import { loadIndex } from "./index-file.ts";
+import { knownIndex } from "./index-file.ts";
 import { linkAlike } from "./link-alike.ts";
 import { isLinkable, linkAt } from "./link-file.ts";
 import { imageName, partsOfPath } from "./names.ts";
@@ -47,7 +47,7 @@ export function* loadSources(
   const found: Source[] = [];
   for (const { path, image } of sources) {
     try {
-      const own = yield* loadIndex(db, image);
+      const own = yield* knownIndex(db, image);
       if (own.hashName === index.hashName && own.blockBytes === index.blockBytes) {
         found.push({ name: imageName(nameOf(path)), path, index: own });
       }

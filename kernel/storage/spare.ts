@@ -30,7 +30,7 @@ import {
 } from "./calls.ts";
 import { type Inherited, type Spare, stampBelow, stampOf } from "./descent.ts";
 import { folderBefore } from "./file-times.ts";
-import { loadIndex } from "./index-file.ts";
+import { knownIndex } from "./index-file.ts";
 import { dropRecord } from "./kept.ts";
 import { endBelow, entryName, type Folder, foldersOf } from "./layout.ts";
 import { imageFolders, stageName } from "./names.ts";
@@ -57,7 +57,7 @@ export function* trimSpare(
   db: RootName,
   { place, spare, present }: Extract<DiskRequest, { kind: "trim_spare" }>,
 ): StorageProgram<Float64Array> {
-  const index = yield* loadIndex(db, present.image);
+  const index = yield* knownIndex(db, present.image);
   const stamps = new Set(spare.stamps);
   const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, noted: [] };
   const top = foldersOf(index);
@@ -167,7 +167,7 @@ function* isMoved(from: Handle, to: Handle, name: FileName): StorageProgram<bool
 
 function settle({ index, prepared, settled }: Taking, first: number, end: number): void {
   settled.fill(1, first, end);
-  for (let at = first; at < end; at++) setLinked(index, at, prepared);
+  setLinked(index, first, prepared, end);
 }
 
 function isShared({ ages, ageMin }: Shared, entry: number): boolean {

@@ -12,7 +12,7 @@ import type { ByteString } from "../text.ts";
 import type { FileName, FileStat, Handle, RootName, StorageProgram } from "./call.ts";
 import { checkpoint, close, imagesRoot, list, statName, usingPath } from "./calls.ts";
 import { folderBefore } from "./file-times.ts";
-import { loadIndex } from "./index-file.ts";
+import { knownIndex } from "./index-file.ts";
 import { type Folder, entryName, foldersOf, modeOf } from "./layout.ts";
 import { imageFolders, imageName, stageName } from "./names.ts";
 import type { DiskRequest, Written } from "./request.ts";
@@ -28,7 +28,7 @@ export function* findWritten(
   db: RootName,
   { place, image, stage, since }: Extract<DiskRequest, { kind: "find_written" }>,
 ): StorageProgram<Written> {
-  const index = yield* loadIndex(db, image);
+  const index = yield* knownIndex(db, image);
   const own = nameOf(place.path);
   const name = stage === null ? imageName(own) : stageName(own, stage);
   const found: Found = { files: [], others: [] };
