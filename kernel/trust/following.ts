@@ -15,6 +15,7 @@ import type { Address, MonoMs, Now } from "../ids.ts";
 import { type NodeState, trace } from "../node/state.ts";
 import { isOwnPlace } from "../peers/silence.ts";
 import type { KeyedMode } from "../security.ts";
+import { compareText } from "../text.ts";
 import { ASK_AGAIN_MS, askMode, modeRead } from "./modes.ts";
 
 const QUIET_MS = 3_000; // servers that are down must not keep this one from starting
@@ -82,7 +83,8 @@ export function endQuiet(node: NodeState, now: Now, out: Effect[]): void {
   if (trust.quiet === null || out.some(({ kind }) => kind === "settle_mode")) return;
   trust.quiet.until ??= (now.mono + QUIET_MS) as MonoMs;
   if (config.security.follows === true && now.mono < trust.quiet.until) {
-    for (const address of gossip.view.listed.keys()) askMode(node, address, ASK_AGAIN_MS, now, out);
+    for (const address of [...gossip.view.listed.keys()].toSorted(compareText))
+      askMode(node, address, ASK_AGAIN_MS, now, out);
     if (trust.modeAsks > 0 || !trust.isListWhole) return;
   }
   trust.quiet = null;
