@@ -1,7 +1,7 @@
 /** Between the downloads and the rest of the node: which servers and clients they may ask, what becomes of their outs. */
 import { type Feature, speaksFeature } from "../features/feature.ts";
 import { assert, unreachable } from "../assert.ts";
-import { getEntry, setWork } from "../catalog/catalog.ts";
+import { getEntry, newestIn, setWork } from "../catalog/catalog.ts";
 import type { Rank } from "../catalog/version.ts";
 import type { DirectoryConfig, Limits } from "../config.ts";
 import type { Effect } from "../effect.ts";
@@ -212,18 +212,17 @@ export function startFetch(
  */
 export function reuseFor(node: NodeState, path: VPath, image: ImageId): Download["reuse"] {
   const base = parentOf(path);
-  const entries = base === null ? [] : [...(node.catalog.bases.get(base)?.entries ?? [])];
-  const committed = entries
-    .flatMap(([name, { committed: version }]) =>
-      version === null ? [] : [{ path: `${base}/${name}` as VPath, version }],
-    )
-    .toSorted((a, b) => {
-      const own = Number(b.path === path) - Number(a.path === path);
-      return own || b.version.timestamp - a.version.timestamp || (a.path < b.path ? -1 : 1);
-    });
-  const known = committed
-    .slice(0, REUSE_IMAGES_MAX)
-    .map(({ path: from, version }) => ({ path: from, image: version.image }));
+  const { committed: own } = getEntry(node.catalog, path);
+  const newest =
+    base === null ? [] : newestIn(node.catalog, base, REUSE_IMAGES_MAX, ({ committed }) => committed);
+  const others = newest.map(([name, version]) => ({
+    path: `${base}/${name}` as VPath,
+    image: version.image,
+  }));
+  const known = [
+    ...(own === null ? [] : [{ path, image: own.image }]),
+    ...others.filter((each) => each.path !== path),
+  ].slice(0, REUSE_IMAGES_MAX);
   const isHidden = known[0]?.path !== path && node.directories.partlyRead.has(keyOf(path));
   return isHidden ? [{ path, image }, ...known] : known;
 }

@@ -1,7 +1,9 @@
 /** Between reconciliation and the rest of the node: digests of our own, listings of others, and what is taken from them. */
 import { unreachable } from "../assert.ts";
-import { listingOf, revisionOf, takeDirty, takeReceded } from "../catalog/catalog.ts";
+import { revisionOf, takeDirty, takeReceded } from "../catalog/catalog.ts";
+import { listingBytes } from "../catalog/listings.ts";
 import type { Effect } from "../effect.ts";
+import { speaksFeature } from "../features/feature.ts";
 import { agree } from "../gossip/state.ts";
 import { sendTo, sendWave, watchesWithin } from "../gossip/rounds.ts";
 import { peersOf, strangersOf } from "../gossip/view.ts";
@@ -35,7 +37,7 @@ import {
 import { isListed, keptIn } from "../retention/retention.ts";
 import { ask, connectionTo } from "../rpc/links.ts";
 import { type Download, isIdle } from "../fetch/state.ts";
-import { digestOfListing, encodeListing } from "../wire/state-file.ts";
+import { digestOf, digestOfListing } from "../wire/state-file.ts";
 import { endedBy, hasWaited, offeredPlan, refusedOffered } from "../canary/plans.ts";
 import { isRefused } from "../hooks/owed.ts";
 import { isAvoided, takeUnavoided } from "../downloads/avoided.ts";
@@ -95,11 +97,14 @@ export function parseBaseDirsPage(body: Uint8Array): readonly (readonly [VPath, 
 export function refreshDigests(node: NodeState, now: Now, out: Effect[]): void {
   for (const base of takeDirty(node.catalog)) {
     if (!node.directories.paths.has(`/${keyOf(base)}` as VPath)) continue; // of a directory that has gone
-    const listing = listingOf(node.catalog, base);
     const revision = revisionOf(node.catalog, base);
-    const bytes = encodeListing(listing);
-    if (bytes.length <= DIGEST_INLINE_BYTES)
-      setOwnDigest(node, base, digestOfListing(listing), revision, now, out);
+    const { bytes, sameSince } = listingBytes(node.catalog, base, node.config.limits.longListingEntries);
+    const known = node.reconcile.digests.get(base);
+    // A commit leaves the listing as it was.
+    if (known?.revision === sameSince) setOwnDigest(node, base, known.digest, revision, now, out);
+    else if (bytes.length <= DIGEST_INLINE_BYTES)
+      setOwnDigest(node, base, digestOf(bytes), revision, now, out);
+    // These bytes change only with the revision, and the digest of an old revision is dropped.
     else
       out.push({
         kind: "digest",
@@ -149,9 +154,18 @@ export function reconcileView(node: NodeState, now: Now): ReconcileView {
     isAlone: (path) => (node.downloads.running.get(path)?.aloneSince ?? null) !== null,
     isListed: (path) => isListed(node.retention, path),
     hasWaited: (base) => hasWaited(node, base, now.mono),
+    givesNewest: (address) => givesNewest(node, address),
     keptWith: (base, directory, offered) =>
       keptIn(node.retention, base, directory, { catalog: node.catalog, now }, offered),
   };
+}
+
+/** Before a connection is open its packets tell: a server without the feature would answer with the whole listing. */
+function givesNewest({ links, gossip, config }: NodeState, address: Address): boolean {
+  const conn = links.dialled.get(address);
+  const line = conn === undefined ? undefined : links.conns.get(conn);
+  const side = line?.open === true ? line : (gossip.view.listed.get(address)?.occupant ?? undefined);
+  return speaksFeature(config, "short-listings") && speaksFeature(side, "short-listings");
 }
 
 export function reconcileOuts(node: NodeState, outs: readonly ReconcileOut[], now: Now, out: Effect[]): void {
@@ -161,9 +175,10 @@ export function reconcileOuts(node: NodeState, outs: readonly ReconcileOut[], no
         const conn = connectionTo(node.links, each.address, now.mono, out);
         const until = (now.mono + node.config.limits.requestMs) as MonoMs;
         const tag: Tag = { kind: "listing", key: each.key };
+        const part = each.newest === null ? {} : { part: { newest: each.newest } };
         if (
           conn === null ||
-          !ask(node.links, conn, { type: "GetBaseDir", path: each.base }, until, tag, out)
+          !ask(node.links, conn, { type: "GetBaseDir", path: each.base, ...part }, until, tag, out)
         ) {
           reconcileOuts(node, listingFailed(node.reconcile, each.key), now, out);
         } else trace(out, "listing_asked", { base: each.base, address: each.address });

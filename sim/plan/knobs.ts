@@ -27,6 +27,7 @@ const VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
   identityAsksMax: [1],
   configSyncIntervalMs: [100, 5_000],
   containedMs: [5_000],
+  longListingEntries: [1, 2],
   listingIntervalMs: [30_000],
   silenceMs: [3_000],
   downloadsInflightMax: [4, 200],

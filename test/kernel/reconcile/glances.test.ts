@@ -1,0 +1,110 @@
+/** How many entries of a long listing a server asks for, beside an upload and while another server joins. */
+import { expect, test } from "vitest";
+import { FEATURES, type Features } from "../../../kernel/features/feature.ts";
+import { printOffer } from "../../../kernel/features/offer.ts";
+import type { VPath } from "../../../kernel/ids.ts";
+import { encodePacket } from "../../../kernel/wire/packet.ts";
+import type { Listing } from "../../../kernel/wire/signed-state.ts";
+import { digestOfListing } from "../../../kernel/wire/state-file.ts";
+import {
+  addressOf,
+  createRig,
+  found,
+  imageOf,
+  machineOf,
+  NOTHING,
+  pathOf,
+  type Rig,
+  sentFrames,
+  stateOf,
+  WALL,
+} from "../rig.ts";
+
+const SITE = "/site" as VPath;
+const entry = (name: string, timestamp: number): Listing[number] => [name, stateOf(imageOf(1), timestamp)];
+/** The oldest first. */
+const OURS = Array.from({ length: 200 }, (_, at) => entry(String(1_000 + at), WALL - 1_000 + at));
+
+function running(): Rig {
+  const rig = createRig({ limits: { longListingEntries: 16 } });
+  rig.start(OURS.map(([name, state]) => found(pathOf(name), state)));
+  return rig;
+}
+
+/** A peer says that it has this listing, and answers what it is asked. Null: it is not asked. */
+function hear(rig: Rig, all: Listing, features: Features = FEATURES): "whole" | "newest" | null {
+  const digest = digestOfListing(all);
+  const before = rig.all.length;
+  const message = { ...NOTHING, baseDirs: new Map([[SITE, digest]]) };
+  const bytes = encodePacket({ machine: machineOf(1), yourConfig: null, message, features });
+  const told = rig.feed({ kind: "datagram", from: addressOf(1), bytes });
+  for (const each of told)
+    if (each.kind === "dial")
+      rig.feed({ ...each, kind: "conn_open", side: "dialled", offer: printOffer(features) });
+  for (const effect of rig.all.slice(before)) {
+    const [frame] = sentFrames([effect]);
+    if (effect.kind !== "send_frame" || frame?.kind !== "request" || frame.request.type !== "GetBaseDir")
+      continue;
+    const { part } = frame.request;
+    const listing = part !== undefined && "newest" in part ? all.slice(-part.newest) : all;
+    rig.respond(effect.conn, frame.id, {
+      type: "GetBaseDir",
+      configHash: digest,
+      keepListHash: digest,
+      listing,
+    });
+    return part === undefined ? "whole" : "newest";
+  }
+  return null;
+}
+
+function known(features: Features = FEATURES): Rig {
+  const rig = running();
+  hear(rig, OURS, features);
+  return rig;
+}
+
+test("an upload to a peer is learnt from its newest entries, also an hour after the last one", () => {
+  const rig = known();
+  let all = OURS;
+  for (const name of ["a", "b"]) {
+    all = [...all, entry(name, WALL)];
+    expect(hear(rig, all)).toBe("newest");
+    rig.verify();
+    rig.commit(imageOf(1));
+    rig.wait(3_600_000);
+  }
+  expect(hear(rig, all)).toBeNull();
+});
+
+test("an older entry is learnt from the whole listing, when the digest still differs after two rounds", () => {
+  const rig = known();
+  const all = [entry("0", 1), ...OURS];
+  expect([hear(rig, all), hear(rig, all), rig.verifies.length]).toEqual(["newest", null, 0]);
+  rig.wait(2_000);
+  expect([hear(rig, all), rig.verifies.length]).toEqual(["whole", 1]);
+});
+
+test("a peer whose digest changes all the time is asked for its whole listing after a minute", () => {
+  const rig = known();
+  const asked = Array.from({ length: 7 }, (_, at) => {
+    rig.wait(10_000);
+    return hear(rig, [entry("0", 1), ...OURS.slice(at + 1)]);
+  });
+  expect([asked.indexOf("whole"), rig.verifies.length]).toEqual([6, 1]);
+});
+
+test.each([
+  ["this release", FEATURES, 0],
+  ["an older release", [], 8],
+] as const)("a joining server of %s is seldom asked for its whole listing", (_, features, wholes) => {
+  const rig = known(features);
+  const asked = Array.from({ length: 150 }, (__, at) => {
+    rig.wait(10);
+    return hear(rig, OURS.slice(-5 - at), features);
+  });
+  expect(asked.filter((each) => each === "whole")).toHaveLength(wholes);
+  rig.wait(200);
+  hear(rig, [...OURS.slice(-160), entry("a", WALL)], features);
+  expect(rig.verifies).toHaveLength(1);
+});
