@@ -71,9 +71,9 @@ export function updateStory(draw: Draw): string {
     one("", "", " versions=1", " versions=2"),
     one("", "", "", " check=yes", ` check=${refused}`, " after=yes"),
   ];
-  // After an orderly stop the first reading of all images begins among the updates, and some damage is older.
+  // After an orderly stop of two seconds the first reading of all images begins among the updates, and some damage is older.
   const scrubbed = [
-    ` scrubAfterMs=${timeOf(5) - 1_000} scrubBlocks=1`,
+    ` scrubAfterMs=${timeOf(5) - 3_000} scrubBlocks=1`,
     "at 1s restart n1",
     `${at(timeOf(3) + 600)} rot n1 images nth=${below(40)}`,
   ];

@@ -102,7 +102,9 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
     const index = perform(disk, { kind: "load_index", image: each.index.image });
     if (!index.ok) return `an index is lost: ${index.code}`;
   }
-  const left = leftOver(disk, own);
+  const kept = first.kept.map(({ stage }) => `group/.tmp.app.${stage}`);
+  if (!kept.every((tree) => shows(disk, `/key/${tree}`, plot.kept))) return "a kept version is not whole";
+  const left = leftOver(disk, own, kept);
   if (left !== null) return `left over: ${left}`;
   const seen = printed(disk);
   disk.kill();
@@ -114,7 +116,8 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
   const sealed = SEALED.find(({ index }) => index.image === promised?.state.image);
   if (promised == null || sealed === undefined || isOlder(promised.state, own?.committed)) return null;
   const { stage, mode } = promised;
-  runAll(disk, upload({ path: PATH, sealed, stage, mode, sources: [] }));
+  const timestamp = promised.state.signatures[0]?.timestamp ?? 0;
+  runAll(disk, upload({ path: PATH, sealed, stage, mode, timestamp, sources: [] }));
   return shows(disk, PATH, sealed) ? null : "what was promised does not come";
 }
 
@@ -177,16 +180,17 @@ function isTree(subtree: Subtree, { content }: Sealed): boolean {
 type Entry = ReturnType<SimDisk["tree"]> extends ReadonlyMap<string, infer T> ? T : never;
 
 function isEqual(entry: Entry, wanted: ReturnType<Content["get"]>): boolean {
+  if (entry.kind === "directory") return wanted?.kind === "directory";
   if (entry.kind !== "file" || wanted?.kind !== "file") return false;
   const executable = (entry.mode & 0o111) !== 0;
   return executable === wanted.executable && equalBytes(entry.bytes, wanted.bytes);
 }
 
-function leftOver(disk: SimDisk, own: FoundImage | undefined): string | null {
-  const live = own?.promised == null ? null : `group/.tmp.app.${own.promised.stage}`;
+function leftOver(disk: SimDisk, own: FoundImage | undefined, kept: readonly string[]): string | null {
+  const live = own?.promised == null ? kept : [...kept, `group/.tmp.app.${own.promised.stage}`];
   for (const root of [IMAGES, DB]) {
     for (const name of disk.tree(root).keys()) {
-      const isLive = live !== null && (name === live || name.startsWith(`${live}/`));
+      const isLive = live.some((tree) => name === tree || name.startsWith(`${tree}/`));
       if (name.includes(".tmp.") && !isLive) return name;
     }
   }

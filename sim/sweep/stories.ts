@@ -7,6 +7,13 @@ import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
+import {
+  type Descent,
+  type Heritage,
+  NOTHING_INHERITED,
+  type Present,
+  type Spare,
+} from "../../kernel/storage/descent.ts";
 import { programOf, type StorageContext } from "../../kernel/storage/program.ts";
 import type { DiskRequest, DiskResult, DiskValue, Place, Mode } from "../../kernel/storage/request.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
@@ -14,6 +21,7 @@ import { NO_TRANSFER } from "../../kernel/storage/transfer.ts";
 import { isStored } from "../../kernel/storage/prepared.ts";
 import { type ByteString, byteString, bytesOf } from "../../kernel/text.ts";
 import { type Content, type ContentEntry, plantTree } from "../disk/content.ts";
+import { putLitter } from "../disk/foreign.ts";
 import { createCrypto } from "../digest/crypto.ts";
 import { type CrashModel, createSimDisk, type SimDisk } from "../disk/disk.ts";
 
@@ -47,6 +55,8 @@ export type Plot = {
   readonly signed: number;
   /** What a client brings home, to `HOME`. */
   readonly copied: Sealed | null;
+  /** A version that was kept: a start that finds its record finds all of it. */
+  readonly kept: Sealed | null;
 };
 
 export type Story = {
@@ -85,6 +95,7 @@ export function valueOf<K extends DiskValue["kind"]>(
 function treeOf(entries: Readonly<Record<string, string>>): Content {
   const content = new Map<string, ContentEntry>();
   for (const [name, text] of Object.entries(entries)) {
+    if (name.includes("/")) content.set(name.slice(0, name.indexOf("/")), { kind: "directory" });
     const executable = text.startsWith("#!");
     content.set(name, { kind: "file", bytes: bytesOf(text as ByteString), executable });
   }
@@ -113,8 +124,12 @@ const CROWD = seal(
   treeOf(Object.fromEntries(Array.from({ length: 65 }, (_, at) => [`file${at}`, `text ${at}`]))),
 );
 const EQUAL = seal(treeOf({ one: "same ".repeat(60), three: "#!equal", two: "#!equal" }));
+/** Three versions of an image with a spare: one folder changes, and one does not. */
+const [A, B, C] = ["a", "bb", "ccc"].map((text) =>
+  seal(treeOf({ "moved/whole": "whole", "new/file": text, "new/same": "same" })),
+) as [Sealed, Sealed, Sealed];
 /** All that the stories speak of. */
-export const SEALED: readonly Sealed[] = [OLD, NEW, MANY, CROWD, OTHER, EQUAL];
+export const SEALED: readonly Sealed[] = [OLD, NEW, MANY, CROWD, OTHER, EQUAL, A, B, C];
 
 export const placeOf = (path: VPath): Place => ({ path, root: IMAGES });
 
@@ -124,6 +139,13 @@ export type Upload = {
   readonly stage: string;
   readonly mode: Mode;
   readonly sources: readonly { readonly path: VPath; readonly image: ImageId }[];
+  /** Without it, the one of its mode. */
+  readonly timestamp?: number;
+  readonly heritage?: Heritage;
+  /** The stage of a kept version that is this image. */
+  readonly kept?: string;
+  /** Hears what the commit of a large image answers. */
+  readonly descended?: (descent: Descent) => void;
 };
 
 const WALL = 1_700_000_000_000 as UnixMs;
@@ -135,24 +157,39 @@ export function* upload({
   stage,
   mode,
   sources,
+  timestamp = TIMESTAMPS[mode],
+  heritage,
+  kept,
+  descended,
 }: Upload): Generator<DiskRequest, void, DiskResult> {
   const { index, text } = sealed;
   const { image } = index;
   const place = placeOf(path);
-  const signature = { timestamp: TIMESTAMPS[mode], bytes: new Uint8Array(64).fill(1) };
+  const signature = { timestamp, bytes: new Uint8Array(64).fill(1) };
   yield { kind: "put_promise", place, stage, mode, state: { image, signatures: [signature] } };
   yield { kind: "store_index", image, text };
-  const { stored, rings } = valueOf(
-    "stage",
-    yield { kind: "prepare_stage", place, image, stage, sources, afresh: false },
-  );
+  const [back, comeback] = kept === undefined ? [{}, {}] : [{ kept }, { comeback: { kept, hidden: [kept] } }];
+  const request = { kind: "prepare_stage", place, image, stage, sources, afresh: false, ...back } as const;
+  const prepared = valueOf("stage", yield heritage === undefined ? request : { ...request, heritage });
+  const { stored, rings, inherited = NOTHING_INHERITED } = prepared;
   for (let block = 0; block < index.blockCount; block++) {
     if (isStored(stored, block)) continue;
     const before = rings?.indexOf(block) ?? block; // an equal block, or a later one or none
     if (before >= 0 && before < block) yield repeatOf(sealed, before, block, { place, stage });
     else yield { kind: "write_block", place, image, stage, ...blockOf(sealed, block) };
   }
-  yield { kind: "commit", place, image, stage, mode, again: false, wall: WALL };
+  const commit = {
+    kind: "commit",
+    place,
+    image,
+    stage,
+    mode,
+    again: false,
+    wall: WALL,
+    ...comeback,
+  } as const;
+  if (descended === undefined) yield commit;
+  else descended(valueOf("committed", yield { ...commit, inherited }).descent);
 }
 
 function repeatOf(
@@ -337,6 +374,7 @@ const AT_REST = {
   isDamaged: false,
   signed: 0,
   copied: null,
+  kept: null,
 } as const;
 const STOPPED_AT = 1_700_000_000_000 as UnixMs;
 
@@ -359,6 +397,129 @@ function halfRemoved(how: CrashModel): { readonly disk: SimDisk; readonly plot: 
   killed(disk, removal(), (kind, renames) => kind === "remove" && renames === 2);
   return { disk, plot: { ...AT_REST, beside: OTHER, before: OLD, after: null } };
 }
+
+/** B has replaced A, whose tree is to be the spare. */
+function withSpare(how: CrashModel): {
+  readonly disk: SimDisk;
+  readonly present: Present;
+  readonly spare: Spare;
+} {
+  const descents: Descent[] = [];
+  const descended = (descent: Descent): void => void descents.push(descent);
+  const presentOf = ({ index }: Sealed): Present => ({
+    image: index.image,
+    ages: descents.at(-1)?.ages ?? new Uint8Array(0),
+  });
+  const disk = diskWith(how, { ...FIRST, sealed: A, descended });
+  const heritage = { present: presentOf(A), spare: null };
+  runAll(
+    disk,
+    upload({ ...NEXT, sealed: B, sources: [{ path: PATH, image: A.index.image }], heritage, descended }),
+  );
+  disk.restore(disk.snapshot());
+  const spare = { stage: NEXT.stage, behind: 1, stamps: descents[0]?.stamps ?? new Float64Array(0) };
+  return { disk, present: presentOf(B), spare };
+}
+
+function keepA(disk: SimDisk): void {
+  const state = {
+    image: A.index.image,
+    signatures: [{ timestamp: TIMESTAMPS.append, bytes: new Uint8Array(64) }],
+  };
+  valueOf(
+    "done",
+    perform(disk, {
+      kind: "keep_version",
+      place: placeOf(PATH),
+      state,
+      stage: NEXT.stage,
+      isTakenBack: false,
+    }),
+  );
+  disk.restore(disk.snapshot());
+}
+
+function* trimming(present: Present, spare: Spare): Generator<DiskRequest, void, DiskResult> {
+  yield { kind: "trim_spare", place: placeOf(PATH), spare, present };
+}
+
+function* ofSpare(
+  sealed: Sealed,
+  heritage: Heritage,
+  more: Pick<Upload, "kept"> = {},
+): Generator<DiskRequest, void, DiskResult> {
+  const sources = [{ path: PATH, image: B.index.image }];
+  yield* upload({
+    ...NEXT,
+    sealed,
+    stage: "s3",
+    timestamp: 9,
+    sources,
+    heritage,
+    descended: () => undefined,
+    ...more,
+  });
+  yield { kind: "delete_old", place: placeOf(PATH), stage: NEXT.stage };
+}
+
+const SPARE_STORIES: readonly Story[] = [
+  {
+    name: "kept version trimmed",
+    isLarge: true,
+    begin(how) {
+      const { disk, present, spare } = withSpare(how);
+      keepA(disk);
+      const plot = { ...AT_REST, kept: A, beside: null, before: B, after: B };
+      return { disk, plot, requests: () => trimming(present, spare) };
+    },
+  },
+  {
+    name: "made of a spare",
+    isLarge: true,
+    begin(how) {
+      const { disk, present, spare } = withSpare(how);
+      const trim = { kind: "trim_spare", place: placeOf(PATH), spare, present } as const;
+      const { stamps } = valueOf("trimmed", perform(disk, trim));
+      disk.restore(disk.snapshot());
+      const plot = { ...AT_REST, beside: null, before: B, after: C };
+      return { disk, plot, requests: () => ofSpare(C, { present, spare: { ...spare, stamps } }) };
+    },
+  },
+  {
+    // A program has added a name in the unchanged folder of the old tree, and the changed file is damaged there.
+    name: "made of a spoilt spare",
+    isLarge: true,
+    begin(how) {
+      const { disk, present, spare } = withSpare(how);
+      putLitter(disk, IMAGES, DB, 1);
+      disk.damage(IMAGES, 0, () => 0, "rot", `group/.tmp.app.${spare.stage}/new/file`);
+      disk.restore(disk.snapshot());
+      const plot = { ...AT_REST, beside: null, before: B, after: C };
+      return { disk, plot, requests: () => ofSpare(C, { present, spare }) };
+    },
+  },
+  {
+    name: "rollback",
+    isLarge: true,
+    begin(how) {
+      const { disk, present } = withSpare(how);
+      keepA(disk);
+      const plot = { ...AT_REST, kept: A, beside: null, before: B, after: A };
+      return { disk, plot, requests: () => ofSpare(A, { present, spare: null }, { kept: NEXT.stage }) };
+    },
+  },
+  {
+    // The tree has not been trimmed, and its record is still there.
+    name: "from A to B to A",
+    isLarge: true,
+    begin(how) {
+      const { disk, present, spare } = withSpare(how);
+      keepA(disk);
+      const plot = { ...AT_REST, kept: A, beside: null, before: B, after: A };
+      return { disk, plot, requests: () => ofSpare(A, { present, spare }) };
+    },
+  },
+];
 
 export const STORIES: readonly Story[] = [
   {
@@ -510,4 +671,5 @@ export const STORIES: readonly Story[] = [
       },
     }));
   }),
+  ...SPARE_STORIES,
 ];

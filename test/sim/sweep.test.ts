@@ -82,6 +82,15 @@ describe("every point of", () => {
   );
 });
 
+// With a fault, also one that changes nothing, starts are not cut again.
+test("a version that is made of a spare survives each cut", { timeout: 120_000 }, () => {
+  const { points, covered, wrong } = sweepStory(storyOf("made of a spare"), "ordered", {
+    fault: (disk) => disk,
+  });
+  expect(wrong).toEqual([]);
+  expect(covered).toBe(points);
+});
+
 test("each sync left out, and each two steps of an order swapped, is found in some story", {
   timeout: 240_000,
 }, () => {
