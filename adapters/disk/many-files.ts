@@ -11,6 +11,7 @@ import {
   type ManyCall,
   type NamesFound,
   STAMP_WORDS,
+  type Stamped,
 } from "../../kernel/storage/call.ts";
 import type { Blake2b } from "../blake2b.ts";
 import { ErrnoError, openat } from "./libc.ts";
@@ -108,7 +109,7 @@ export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCa
   return (call) => {
     switch (call.call) {
       case "stat_names":
-        return statNames(call);
+        return call.stamped === undefined ? statNames(call) : compareStamps(call.dir, call.stamped);
       case "digest_names":
         return digestNames(call);
       case "read_names":
@@ -146,6 +147,30 @@ function statNames({ dir, names }: Asked<"stat_names">): NamesFound {
     if (isLocal && isSettled && last.device() === device) last.putStamp(stamps, at * STAMP_WORDS);
   }
   return { kinds, modes, sizes, modifiedMs, stamps };
+}
+
+const stampNow = new Uint32Array(STAMP_WORDS);
+
+function compareStamps(dir: number, { starts, bytes, stamps, plain: { set, clear } }: Stamped): Uint8Array {
+  const same = new Uint8Array(starts.length - 1);
+  const first = starts[0] ?? 0;
+  const names = Buffer.from(bytes.buffer, bytes.byteOffset).toString("latin1", first, starts.at(-1));
+  for (let nth = 0; nth < same.length; nth++) {
+    const name = names.slice((starts[nth] as number) - first, (starts[nth + 1] as number) - first);
+    try {
+      if (name === "") lookOpen(dir);
+      else lookAt(dir, name);
+    } catch (error) {
+      if (error instanceof ErrnoError) continue;
+      throw error;
+    }
+    if (name !== "" && (last.mode() & (set | clear)) !== set) continue;
+    last.putStamp(stampNow, 0);
+    let word = 0;
+    while (word < STAMP_WORDS && stampNow[word] === stamps[nth * STAMP_WORDS + word]) word++;
+    if (word === STAMP_WORDS && stampNow[0] !== 0) same[nth] = 1;
+  }
+  return same;
 }
 
 /** A directory or a pipe opens too: a look or the first read tells it. */

@@ -12,10 +12,9 @@ import {
 import type { VPath } from "../../kernel/ids.ts";
 import { type Result, accepted } from "../../kernel/result.ts";
 import { drive } from "../cli/commands/drive.ts";
-import { keepIndex, lastIndexOf } from "../cli/commands/last-indexes.ts";
+import { remembering } from "../cli/commands/last-indexes.ts";
 import { type From, reasonOf, withSigner } from "../cli/commands/read.ts";
 import type { Trust } from "../cli/commands/trust.ts";
-import { createSourceStorage } from "../cli/commands/source-storage.ts";
 import { refusalAt } from "../cli/output/unreachable.ts";
 import { now } from "../clock.ts";
 import { shareBlockCache } from "./block-cache.ts";
@@ -44,7 +43,7 @@ export async function openVersion(
 ): Promise<Result<Version, ReadingCode>> {
   const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = from;
   const keeps = options.text === undefined && (options.cacheBytes ?? 0) > 0;
-  const last = keeps ? lastIndexOf(path) : {};
+  const { last, storage } = await remembering(path, keeps);
   const config = {
     ...last,
     path,
@@ -64,7 +63,6 @@ export async function openVersion(
   } as const;
   const startedAt = performance.now();
   const state = createReader(config, randomBytes(16).toString("hex"), now());
-  const storage = await createSourceStorage(1);
   const stop = new AbortController();
   const cache = await shareBlockCache(options.cacheBytes ?? 0);
   let store: BlockStore | null = null;
@@ -112,7 +110,6 @@ export async function openVersion(
       },
     );
   });
-  if (opened !== null && keeps) keepIndex(path, opened.text, last);
   if (opened !== null) return accepted(opened);
   const reading = readingOf(state);
   const failure = reading?.ok === false ? reading : ({ ok: false, code: "unreachable", detail: "" } as const);

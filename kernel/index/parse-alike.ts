@@ -14,8 +14,9 @@ import { type Cursor, type DigestBytes, openIndex, parseLine, parseRoot, type Wa
 import { compareEntries, type Run } from "./runs.ts";
 import { directoryPathOf, findDirectory, findLeaf, pathOf } from "./view.ts";
 
-/** A text whose digest is the id of the index. */
-export type Verified = { readonly text: Uint8Array; readonly index: PackedIndex };
+/** An index and the very text that it was parsed from. */
+export type Older = { readonly text: Uint8Array; readonly index: IndexBody };
+export type Verified = Older & { readonly index: PackedIndex };
 
 /** `runs`: as `equalRuns` finds them. */
 export type Alike = { readonly index: PackedIndex; readonly runs: readonly Run[] };
@@ -26,12 +27,7 @@ const FOOTER_BYTES = 65;
 const NEW_NAMES_FEW = 64;
 
 /** Null where the text is wrong, and where the two have little in common: then the strict parser has the answer. */
-export function parseAlike(
-  text: Uint8Array,
-  want: Wanted,
-  digest: DigestBytes,
-  before: Verified,
-): Alike | null {
+export function parseAlike(text: Uint8Array, want: Wanted, digest: DigestBytes, before: Older): Alike | null {
   const opened = openIndex(text, want, digest);
   if (!opened.ok) return null;
   const { body, builder, image } = opened.value;
@@ -46,7 +42,7 @@ export function parseAlike(
 /** `added`: entries whose paths the older index lacks. */
 type Lines = { readonly runs: readonly Run[]; readonly added: readonly number[] };
 
-function parseLines(body: Uint8Array, builder: IndexBuilder, { text, index: old }: Verified): Lines | null {
+function parseLines(body: Uint8Array, builder: IndexBuilder, { text, index: old }: Older): Lines | null {
   const root = parseRoot(body, builder);
   if (!root.ok) return null;
   const oldBody = text.subarray(text.indexOf(LF) + 1, -FOOTER_BYTES);

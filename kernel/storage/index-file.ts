@@ -4,7 +4,7 @@ import { escapeBytes } from "../index/escape.ts";
 import { INDEX_BYTES_MAX } from "../index/limits.ts";
 import type { HashName, PackedIndex } from "../index/packed.ts";
 import { type IndexRefusal, parseIndex } from "../index/parse.ts";
-import { parseAlike, type Verified } from "../index/parse-alike.ts";
+import { type Older, parseAlike, type Verified } from "../index/parse-alike.ts";
 import { type Printed, printUnsealed, seal } from "../index/print.ts";
 import { fileWithoutText } from "../index/text-names.ts";
 import type { IndexBody } from "../index/builder.ts";
@@ -26,7 +26,7 @@ const FOOTER_BYTES = 65;
 function* parseText(
   text: Uint8Array,
   image: ImageId,
-  before: Verified | null = null,
+  before: Older | Verified | null = null,
 ): StorageProgram<Result<PackedIndex, IndexRefusal>> {
   const found = bodyOf(text);
   // The parser takes its digest at once, and refuses a text without a body before it asks for one.
@@ -35,8 +35,8 @@ function* parseText(
   const around = byteString(text.subarray(0, found?.start ?? 0)) + byteString(text.subarray(-FOOTER_BYTES));
   const alike = before === null ? null : parseAlike(text, { image }, () => made, before);
   if (before !== null && alike !== null) {
-    const since = { image: before.index.image, runs: alike.runs };
-    return accepted(keepParsed({ index: alike.index, around, since }));
+    const since = "image" in before.index ? { since: { image: before.index.image, runs: alike.runs } } : {};
+    return accepted(keepParsed({ index: alike.index, around, ...since }));
   }
   const known = toHex(made) === image ? takeParsed(image, around) : null;
   if (known !== null) return accepted(known);
@@ -58,10 +58,14 @@ function bodyOf(text: Uint8Array): Body | null {
 }
 
 /** The index of a text that came without an id: its footer has one, which is verified. */
-export function* checkIndex(db: RootName, text: Uint8Array, like?: ImageId): StorageProgram<PackedIndex> {
+export function* checkIndex(
+  db: RootName,
+  text: Uint8Array,
+  like?: ImageId | Older,
+): StorageProgram<PackedIndex> {
   const image = parseImageId(byteString(text.subarray(-FOOTER_BYTES, -1)));
   if (image === null) return refuse("index_invalid", "no footer");
-  const parsed = yield* parseText(text, image, yield* readLike(db, like));
+  const parsed = yield* parseText(text, image, typeof like === "object" ? like : yield* readLike(db, like));
   return parsed.ok ? parsed.value : refuse("index_invalid", `${parsed.code} ${parsed.detail}`);
 }
 

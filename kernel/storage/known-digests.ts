@@ -99,10 +99,14 @@ function match(
   const places = placesByInode(kept.stamps, gapsOf(runs, "before", kept.tree.entryCount));
   for (const entry of entries) {
     const nth = (places[slotOf(places, kept.stamps, stamps, entry)] ?? 0) - 1;
-    if (nth < 0 || sizeOf(kept.tree, nth) !== sizeOf(tree, entry)) continue;
+    if (nth < 0 || blocksAt(kept.tree, nth) !== blocksAt(tree, entry)) continue;
     copyDigests(kept.tree, nth, 1, tree, entry);
     found[entry] = 1;
   }
+}
+
+function blocksAt(tree: IndexBody, entry: number): number {
+  return firstBlockOf(tree, entry + 1) - firstBlockOf(tree, entry);
 }
 
 /** Where the slot of an inode is taken, it has one of the next. 0: free; else the number of an entry, and 1. */
@@ -134,7 +138,7 @@ const SPREAD = 0x9e3779b1;
 export function hasStamp(stamps: Uint32Array, at: number): boolean {
   return stamps[at * STAMP_WORDS] !== 0;
 }
-export function isSameStamp(one: Uint32Array, nth: number, other: Uint32Array, at: number): boolean {
+function isSameStamp(one: Uint32Array, nth: number, other: Uint32Array, at: number): boolean {
   for (let word = 0; word < STAMP_WORDS; word++)
     if (one[nth * STAMP_WORDS + word] !== other[at * STAMP_WORDS + word]) return false;
   return true;

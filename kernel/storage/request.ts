@@ -5,6 +5,7 @@
 import type { BlockHash, ImageId, UnixMs, VPath } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import type { PackedIndex } from "../index/packed.ts";
+import type { Older } from "../index/parse-alike.ts";
 import type { Pieces } from "../index/pieces.ts";
 import type { Printed } from "../index/print.ts";
 import type { ByteString } from "../text.ts";
@@ -277,7 +278,7 @@ export type DiskRequest =
       readonly found?: Uint8Array;
     }
   /** An index that a client or server sent: is it what its own footer says? */
-  | { readonly kind: "check_index"; readonly text: Uint8Array; readonly like?: ImageId }
+  | { readonly kind: "check_index"; readonly text: Uint8Array; readonly like?: ImageId | Older }
   /** Prints the index of a tree whose digests are all there, and gives it its id. */
   | { readonly kind: "seal_index"; readonly tree: IndexBody; readonly older?: Printed }
   /** A block of a source, if it is still the one of its hash. */

@@ -1,5 +1,5 @@
 /**
- * The file in which a client keeps a source for its next upload: the arrays of its tree, the stamp of each entry and the text of its
+ * The file in which a client keeps an index that it has read, or a source for its next upload: the arrays of its tree, the stamp of each entry and the text of its
  * index, one after the other, behind a head with the length and the digest of each. Where one of these is wrong, or the format is another one, all count as absent.
  */
 import type { IndexBody } from "../index/builder.ts";
@@ -130,6 +130,7 @@ function* replace({ folder, file }: Shelf, parts: readonly Uint8Array[]): Storag
   yield* unless("missing", unlink(dir, aside)); // of a client that was killed
   try {
     yield* using(createFile(dir, aside), (made) => fill(made, parts));
+    yield* unless("missing", unlink(dir, file)); // ext4 writes a file out at once when it takes the place of another one
     yield* rename(dir, aside, dir, file, "replace");
   } catch (failure) {
     if (failure instanceof FsFailure) yield* unless("missing", unlink(dir, aside));

@@ -4,7 +4,6 @@
  *
  * Source: specification of the index format, sections 4 and 6.
  */
-import type { ImageId } from "../ids.ts";
 import {
   type IndexBody,
   type IndexBuilder,
@@ -13,17 +12,14 @@ import {
   addLink,
   blocksOf,
   build,
-  copyEntries,
   createBuilder,
   grown,
 } from "../index/builder.ts";
 import { BLOCKS_MAX, DEPTH_MAX, ENTRIES_MAX, PATH_BYTES_MAX } from "../index/limits.ts";
 import { BLOCK_BYTES, type Entry } from "../index/packed.ts";
-import type { Run } from "../index/runs.ts";
 import { entryOf, pathOf } from "../index/view.ts";
-import { type ByteString, byteString, compareText } from "../text.ts";
+import type { ByteString } from "../text.ts";
 import {
-  type FileKind,
   type FileName,
   FILES_AT_ONCE,
   FsFailure,
@@ -35,14 +31,26 @@ import {
 } from "./call.ts";
 import { checkpoint, list, openDirectory, read, readLink, root, stat, statName, using } from "./calls.ts";
 import { digestFile } from "./digest-range.ts";
-import { findKnown, hasStamp, isSameStamp, isWorthKeeping, type Known } from "./known-digests.ts";
-import { type Folder, foldersOf } from "./layout.ts";
+import { findKnown, hasStamp, isWorthKeeping, type Known } from "./known-digests.ts";
+import {
+  addStamps,
+  type Copying,
+  copyTaken,
+  createCopying,
+  lookAgain,
+  type Looked,
+  LOOKS_AT_ONCE,
+  othersAmong,
+  othersOf,
+  take,
+  takeBefore,
+} from "./kept-source.ts";
 import { digestSmall, findNames, joined, nthOf, smallFiles } from "./many-files.ts";
 import { partsOfPath } from "./names.ts";
 import { isBlock, usingFileAt } from "./block.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
-import { type Kept, readShelf, type Shelf } from "./shelf-file.ts";
+import { readShelf, type Shelf } from "./shelf-file.ts";
 
 const EXECUTABLE_BIT = 0o100;
 /** With one of them a program runs as the owner or the group of its file. */
@@ -69,122 +77,144 @@ export type Walked = {
 export function* walk(rootName: RootName, shelf?: Shelf): StorageProgram<Walked> {
   const top = yield* root(rootName);
   const kept = shelf === undefined ? null : yield* readShelf(shelf);
-  const entries = (kept?.tree.entryCount ?? 0) + FILES_AT_ONCE;
+  const entries = kept?.tree.entryCount ?? FILES_AT_ONCE;
   const builder = createBuilder("blake2b/256", BLOCK_BYTES, true, { entries, directories: 64, blocks: 0 });
   const names = { skipped: [], closed: [], privileged: [] };
-  const stamps = shelf === undefined ? null : new Uint32Array(entries * STAMP_WORDS);
-  const walking: Walking = {
-    ...names,
-    builder,
-    kept,
-    stamps,
-    runs: [],
-    same: 0,
-    sameEnd: 0,
-    listed: 0,
-    looks: 0,
-  };
-  addDirectory(builder, "/" as ByteString);
+  const copying = shelf === undefined ? null : createCopying(builder, kept);
+  const walking: Walking = { ...names, builder, copying, listed: 0, looks: 0 };
   if (((yield* stat(top)).mode & OPEN_DIRECTORY) !== OPEN_DIRECTORY) walking.closed.push("/" as ByteString);
-  const before = kept === null ? null : foldersOf({ ...kept.tree, image: "" as ImageId, textBytes: 0 });
-  yield* walkFolder(top, { prefix: "/" as ByteString, depth: 0, isClosed: false, before }, walking);
+  yield* walkFolder(top, { prefix: "/" as ByteString, depth: 0, isClosed: false }, walking);
+  if (copying !== null) copyTaken(copying);
+  // Entries that were copied count too.
+  checkEntries(builder.entryCount);
+  checkSize(builder, pathOf(builder, builder.entryCount - 1), 0);
   const tree = build(builder);
-  if (shelf === undefined || walking.stamps === null || !isWorthKeeping(tree)) return { tree, ...names };
-  const { runs, listed } = walking;
+  if (shelf === undefined || copying === null || !isWorthKeeping(tree)) return { tree, ...names };
+  const stamps = grown(copying.stamps, tree.entryCount * STAMP_WORDS);
   return {
     tree,
     ...names,
-    known: findKnown(tree, {
-      shelf,
-      kept,
-      stamps: grown(walking.stamps, tree.entryCount * STAMP_WORDS),
-      runs,
-      listed,
-    }),
+    known: findKnown(tree, { shelf, kept, stamps, runs: copying.runs, listed: walking.listed }),
   };
 }
-
-/** Names between two places where others may run: a millisecond or two. */
-const LOOKS_AT_ONCE = 512;
 
 type Walking = {
   readonly builder: IndexBuilder;
   readonly skipped: ByteString[];
   readonly closed: ByteString[];
   readonly privileged: ByteString[];
-  readonly kept: Kept | null;
-  /** Of each entry so far, with room for more; null when they are not needed. */
-  stamps: Uint32Array<ArrayBuffer> | null;
-  /** Entries that were copied from `kept`. */
-  readonly runs: Run[];
-  /** Entries of `kept`, from one up to before another, that were found unchanged and are not copied yet. */
-  same: number;
-  sameEnd: number;
+  /** Null without a shelf. */
+  readonly copying: Copying | null;
   /** As in `Recalled`. */
   listed: number;
   /** Since others could run. */
   looks: number;
 };
 
-/** `before`: the folder with this path in the kept tree. `isClosed`: it, or one above it, is named in `closed`. */
-type Visit = {
-  readonly prefix: ByteString;
-  readonly depth: number;
-  readonly isClosed: boolean;
-  readonly before: Folder | null;
-};
-
-/** Of one folder, so far. */
-type Seen = {
-  readonly folders: FileName[];
-  readonly closed: Set<FileName>;
-  /** Its files and links in the kept tree, and how many of them stand before the present name. */
-  readonly leaves: readonly FileName[];
-  passed: number;
-};
+/** `isClosed`: the folder, or one above it, is named in `closed`. */
+type Visit = { readonly prefix: ByteString; readonly depth: number; readonly isClosed: boolean };
 
 /** Files and links first, then the directories: the order of an index. */
 function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgram<void> {
-  const { prefix, depth, before } = visit;
-  const { builder, kept } = walking;
-  const [entry, skipped] = [builder.entryCount - 1, walking.skipped.length];
-  const leaves = kept === null || before === null ? [] : leavesOf(kept.tree, before);
-  const seen: Seen = { folders: [], closed: new Set(), leaves, passed: 0 };
-  // A folder with the same stamp has the same names. The stamp is taken first: what changes it later is listed next time.
-  const stamp = walking.stamps === null ? null : ((yield* findNames(dir, []))?.stamp ?? null);
-  const isSame = stamp !== null && before !== null && isKept(kept, before.first - 1, stamp, 0);
-  const names = isSame ? withFolders(leaves, before) : yield* naming(prefix, list(dir));
-  for (let at = 0; at < names.length; at += FILES_AT_ONCE) {
-    const some = names.slice(at, at + FILES_AT_ONCE);
-    const many = yield* findNames(dir, some);
-    for (let nth = 0; nth < some.length; nth++) {
-      if (many !== null) nth = passSame(some, many, nth, visit, seen, walking);
-      if (nth < some.length) yield* addName(dir, some, many, nth, visit, seen, walking);
+  const { prefix, depth } = visit;
+  const { builder, copying } = walking;
+  const looked = yield* lookAt(dir, visit, walking);
+  const entry = builder.entryCount + (copying === null ? 0 : copying.nextEnd - copying.next);
+  const skipped = walking.skipped.length;
+  let folders: readonly Visit[];
+  if (copying !== null && looked?.same[0] === 1) {
+    // A folder with the same stamp has the same names.
+    take(copying, looked.entry, looked.entry + 1);
+    folders = yield* addNames(dir, othersOf(looked), looked, visit, walking);
+  } else {
+    if (copying !== null) copyTaken(copying);
+    addDirectory(builder, (depth === 0 ? prefix : prefix.slice(0, -1)) as ByteString);
+    // The stamp is taken first: what changes it later is listed next time.
+    const stamp = copying === null ? undefined : (yield* findNames(dir, []))?.stamp;
+    const names = yield* naming(prefix, list(dir));
+    folders = yield* addNames(
+      dir,
+      looked === null ? names : othersAmong(names, looked),
+      looked,
+      visit,
+      walking,
+    );
+    if (copying !== null && stamp !== undefined && hasStamp(stamp, 0)) {
+      addStamps(copying, entry, stamp);
+      if (walking.skipped.length === skipped) walking.listed += 1 + names.length;
     }
-    walking.looks += some.length;
-    if (walking.looks >= LOOKS_AT_ONCE) yield* pause(walking);
   }
-  copySame(walking);
-  // The tree lacks names that are skipped, so their folder is listed each time.
-  if (stamp !== null && hasStamp(stamp, 0) && walking.skipped.length === skipped) {
-    addStamps(walking, entry, stamp);
-    if (!isSame) walking.listed += 1 + names.length;
+  if (copying !== null && walking.skipped.length > skipped) {
+    // The tree lacks these names, so their folder is listed each time.
+    copyTaken(copying);
+    addStamps(copying, entry, new Uint32Array(STAMP_WORDS));
   }
-  if (seen.folders.length > 0 && depth >= DEPTH_MAX) throw new FsFailure("name_too_long", "list", prefix);
-  const inner = new Map(before?.folders.map((each) => [each.name, each]));
-  for (const name of seen.folders) {
-    const path = (prefix + name) as ByteString;
-    const isClosed = visit.isClosed || seen.closed.has(name);
-    const next = {
-      prefix: `${path}/` as ByteString,
-      depth: depth + 1,
-      isClosed,
-      before: inner.get(name) ?? null,
-    };
-    addDirectory(builder, path);
+  if (folders.length > 0 && depth >= DEPTH_MAX) throw new FsFailure("name_too_long", "list", prefix);
+  for (const inner of folders) {
+    const [path, name] = [
+      inner.prefix.slice(0, -1) as ByteString,
+      inner.prefix.slice(prefix.length, -1) as FileName,
+    ];
     if (++walking.looks >= LOOKS_AT_ONCE) yield* pause(walking);
-    yield* using(naming(path, openDirectory(dir, name)), (handle) => walkFolder(handle, next, walking));
+    yield* using(naming(path, openDirectory(dir, name)), (handle) => walkFolder(handle, inner, walking));
   }
+}
+
+/** Null for a folder that the shelf lacks. Files that the user is warned of count as changed, so that they are named again. */
+function* lookAt(dir: Handle, { prefix, isClosed }: Visit, walking: Walking): StorageProgram<Looked | null> {
+  const kept = walking.copying?.kept ?? null;
+  const folder = walking.copying?.folders.get(prefix);
+  if (kept === null || folder === undefined) return null;
+  walking.looks += folder.end - folder.entry;
+  return yield* lookAgain(dir, kept, folder, { set: isClosed ? 0 : OPEN_FILE, clear: PRIVILEGE_BITS });
+}
+
+/** Adds the files and links among some names, with the unchanged ones between them. Returns the directories. */
+function* addNames(
+  dir: Handle,
+  names: readonly FileName[],
+  looked: Looked | null,
+  { prefix, depth, isClosed }: Visit,
+  walking: Walking,
+): StorageProgram<readonly Visit[]> {
+  const { builder, copying } = walking;
+  const folders: Visit[] = [];
+  let many: NamesFound | null = null;
+  for (const [at, name] of names.entries()) {
+    const path = (prefix + name) as ByteString;
+    if (path.length > PATH_BYTES_MAX) throw new FsFailure("name_too_long", "list", path);
+    checkEntries(builder.entryCount + 1);
+    if (++walking.looks >= LOOKS_AT_ONCE) yield* pause(walking);
+    const nth = at % FILES_AT_ONCE;
+    if (nth === 0) many = yield* findNames(dir, names.slice(at, at + FILES_AT_ONCE));
+    const { kind, mode, size } = many === null ? yield* naming(path, statName(dir, name)) : nthOf(many, nth);
+    const needed = kind === "directory" ? OPEN_DIRECTORY : kind === "file" ? OPEN_FILE : 0;
+    const closes = !isClosed && (mode & needed) !== needed;
+    if (closes) walking.closed.push(path);
+    if (kind === "other") walking.skipped.push(path);
+    if (kind === "directory")
+      folders.push({ prefix: `${path}/` as ByteString, depth: depth + 1, isClosed: isClosed || closes });
+    if (kind !== "file" && kind !== "link") continue;
+    if (copying !== null) {
+      if (looked !== null) takeBefore(copying, looked, name);
+      copyTaken(copying);
+      if (many !== null)
+        addStamps(
+          copying,
+          builder.entryCount,
+          many.stamps.subarray(nth * STAMP_WORDS, (nth + 1) * STAMP_WORDS),
+        );
+    }
+    if (kind === "link") addLink(builder, name, yield* naming(path, readLink(dir, name)));
+    else {
+      checkSize(builder, path, size);
+      const executable = (mode & EXECUTABLE_BIT) !== 0;
+      if (executable && (mode & PRIVILEGE_BITS) !== 0) walking.privileged.push(path);
+      addFile(builder, name, executable, size);
+    }
+  }
+  if (copying !== null && looked !== null) takeBefore(copying, looked, null);
+  return folders;
 }
 
 function pause(walking: Walking): StorageProgram<void> {
@@ -192,123 +222,8 @@ function pause(walking: Walking): StorageProgram<void> {
   return checkpoint();
 }
 
-function leavesOf({ names, nameStarts }: IndexBody, { first, end }: Folder): readonly FileName[] {
-  const start = nameStarts[first] ?? 0;
-  const all = byteString(names.subarray(start, nameStarts[end]));
-  const leaves: FileName[] = [];
-  for (let entry = first; entry < end; entry++)
-    leaves.push(
-      all.slice((nameStarts[entry] ?? 0) - start, (nameStarts[entry + 1] ?? 0) - start) as FileName,
-    );
-  return leaves;
-}
-
-/** In the order of a listing. */
-function withFolders(leaves: readonly FileName[], { folders }: Folder): readonly FileName[] {
-  return folders.length === 0
-    ? leaves
-    : [...leaves, ...folders.flatMap(({ name }) => name ?? [])].toSorted(compareText);
-}
-
-function isKept(kept: Kept | null, entry: number, stamps: Uint32Array, nth: number): boolean {
-  return kept !== null && hasStamp(stamps, nth) && isSameStamp(kept.stamps, entry, stamps, nth);
-}
-
-/** Passes over names, from one on, whose files and links are unchanged. Returns the first other one. */
-function passSame(
-  names: readonly FileName[],
-  { kinds, modes, stamps }: NamesFound,
-  from: number,
-  visit: Visit,
-  seen: Seen,
-  walking: Walking,
-): number {
-  const { leaves } = seen;
-  let nth = from;
-  for (; nth < names.length; nth++) {
-    const name = names[nth] as FileName;
-    while (
-      seen.passed < leaves.length &&
-      leaves[seen.passed] !== name &&
-      (leaves[seen.passed] ?? name) < name
-    )
-      seen.passed += 1;
-    const entry = (visit.before?.first ?? 0) + seen.passed;
-    if (leaves[seen.passed] !== name || !isKept(walking.kept, entry, stamps, nth)) break;
-    const mode = modes[nth] ?? 0;
-    if ((mode & (OPEN_FILE | PRIVILEGE_BITS)) !== OPEN_FILE)
-      noteMode(name, kinds[nth] ?? "other", mode, visit, seen, walking);
-    if (walking.sameEnd !== entry) {
-      copySame(walking);
-      walking.same = entry;
-    }
-    walking.sameEnd = entry + 1;
-    seen.passed += 1;
-  }
-  return nth;
-}
-
-function copySame(walking: Walking): void {
-  const { builder, kept, same, sameEnd } = walking;
-  if (kept === null || same === sameEnd) return;
-  walking.runs.push({ before: same, after: builder.entryCount, count: sameEnd - same });
-  addStamps(walking, builder.entryCount, kept.stamps.subarray(same * STAMP_WORDS, sameEnd * STAMP_WORDS));
-  copyEntries(builder, kept.tree, same, sameEnd);
-  walking.same = sameEnd;
-  if (builder.entryCount > ENTRIES_MAX) throw new FsFailure("unsupported", "list", "too many entries");
-  checkSize(builder, pathOf(builder, builder.entryCount - 1), 0);
-}
-
-/** @param many  null: the name is looked at alone */
-function* addName(
-  dir: Handle,
-  names: readonly FileName[],
-  many: NamesFound | null,
-  nth: number,
-  visit: Visit,
-  seen: Seen,
-  walking: Walking,
-): StorageProgram<void> {
-  const { builder } = walking;
-  const name = names[nth] as FileName;
-  const path = (visit.prefix + name) as ByteString;
-  if (path.length > PATH_BYTES_MAX) throw new FsFailure("name_too_long", "list", path);
-  if (builder.entryCount >= ENTRIES_MAX) throw new FsFailure("unsupported", "list", "too many entries");
-  const { kind, mode, size } = many === null ? yield* naming(path, statName(dir, name)) : nthOf(many, nth);
-  noteMode(name, kind, mode, visit, seen, walking);
-  if (kind === "directory") return void seen.folders.push(name);
-  if (kind === "other") return void walking.skipped.push(path);
-  copySame(walking);
-  if (many !== null)
-    addStamps(walking, builder.entryCount, many.stamps.subarray(nth * STAMP_WORDS, (nth + 1) * STAMP_WORDS));
-  if (kind === "link") return addLink(builder, name, yield* naming(path, readLink(dir, name)));
-  checkSize(builder, path, size);
-  addFile(builder, name, (mode & EXECUTABLE_BIT) !== 0, size);
-}
-
-/** Names what the user is warned of. */
-function noteMode(
-  name: FileName,
-  kind: FileKind,
-  mode: number,
-  visit: Visit,
-  seen: Seen,
-  walking: Walking,
-): void {
-  const needed = kind === "directory" ? OPEN_DIRECTORY : kind === "file" ? OPEN_FILE : 0;
-  if (!visit.isClosed && (mode & needed) !== needed) {
-    walking.closed.push((visit.prefix + name) as ByteString);
-    seen.closed.add(name);
-  }
-  if (kind === "file" && (mode & EXECUTABLE_BIT) !== 0 && (mode & PRIVILEGE_BITS) !== 0)
-    walking.privileged.push((visit.prefix + name) as ByteString);
-}
-
-/** Of entries from this one on. */
-function addStamps(walking: Walking, entry: number, stamps: Uint32Array): void {
-  if (walking.stamps === null) return;
-  walking.stamps = grown(walking.stamps, entry * STAMP_WORDS + stamps.length);
-  walking.stamps.set(stamps, entry * STAMP_WORDS);
+function checkEntries(count: number): void {
+  if (count > ENTRIES_MAX) throw new FsFailure("unsupported", "list", "too many entries");
 }
 
 /** Before there is room made for its digests: a sparse file may tell any size. */

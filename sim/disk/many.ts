@@ -1,6 +1,7 @@
 /** A call for many small files is the calls for each of them, one after the other: here what is slow is nothing. */
 import { unreachable } from "../../kernel/assert.ts";
 import {
+  type FileName,
   type FileStat,
   type FsCall,
   FsFailure,
@@ -8,12 +9,22 @@ import {
   type Handle,
   type ManyCall,
   STAMP_WORDS,
+  type Stamped,
   type StorageProgram,
 } from "../../kernel/storage/call.ts";
-import { digest, digestBlocks, openFile, read, stat, statName, using } from "../../kernel/storage/calls.ts";
+import {
+  digest,
+  digestBlocks,
+  openFile,
+  orElse,
+  read,
+  stat,
+  statName,
+  using,
+} from "../../kernel/storage/calls.ts";
 import { joined } from "../../kernel/storage/many-files.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
-import { equalBytes } from "../../kernel/text.ts";
+import { byteString, equalBytes } from "../../kernel/text.ts";
 
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
@@ -27,6 +38,7 @@ function* eachOf(call: ManyCall): StorageProgram<FsValue> {
   const parts: Uint8Array[] = [];
   switch (call.call) {
     case "stat_names": {
+      if (call.stamped !== undefined) return yield* compareStamps(dir, call.stamped);
       const found: FileStat[] = [];
       for (const name of names) found.push(yield* statName(dir, name));
       return {
@@ -57,6 +69,18 @@ function* eachOf(call: ManyCall): StorageProgram<FsValue> {
     default:
       return unreachable(call);
   }
+}
+
+function* compareStamps(dir: Handle, { starts, bytes, stamps, plain }: Stamped): StorageProgram<FsValue> {
+  const same = new Uint8Array(starts.length - 1);
+  for (let nth = 0; nth < same.length; nth++) {
+    const name = byteString(bytes.subarray(starts[nth], starts[nth + 1])) as FileName;
+    const found = yield* orElse(null, name === "" ? stat(dir) : statName(dir, name));
+    if (found === null || (name !== "" && (found.mode & (plain.set | plain.clear)) !== plain.set)) continue;
+    const stamp = Uint32Array.from(stampOf(found));
+    if (stamp[0] !== 0 && stamp.every((word, at) => word === stamps[nth * STAMP_WORDS + at])) same[nth] = 1;
+  }
+  return same;
 }
 
 /** This disk counts changes, so that none is missed. */

@@ -192,10 +192,10 @@ async function perform(work: Work): Promise<Changed> {
 }
 
 function readBase({ command, view }: Work, trust: Trust): Promise<ForChange> {
-  const { clusters, port, features, path, file, deadlineMs, cache } = command;
+  const { clusters, port, features, path, file, deadlineMs } = command;
   const entryPoints = clusters[0]?.entryPoints ?? [];
   const wanted = { kind: "file", file, mustExist: command.kind === "edit" } as const;
-  const from = { port, features, entryPoints, cache, deadlineMs: Math.min(READ_MS, deadlineMs) };
+  const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
   return readForChange(path, wanted, from, trust, {
     waitMs: deadlineMs,
     tell: (image) => view.note("arriving", awaitedSentence(path, image)),

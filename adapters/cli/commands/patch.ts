@@ -67,10 +67,10 @@ export async function patch(
   if (!expanded.ok) return fail("source", expanded.detail, SYSEXIT.noInput);
   const trust = await trustOf(command, command.path, keys);
   if (!trust.ok) return fail("keys", trust.detail, SYSEXIT.config);
-  const { path, port, features, clusters, cache } = command;
+  const { path, port, features, clusters } = command;
   const entryPoints = clusters[0]?.entryPoints ?? [];
   for (let left = command.redo; ; left--) {
-    const from = { port, features, entryPoints, cache, deadlineMs: Math.min(READ_MS, command.deadlineMs) };
+    const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, command.deadlineMs) };
     const reading = await readForChange(path, { kind: "index" }, from, trust.value, {
       waitMs: command.dryRun ? 0 : command.deadlineMs,
       tell: (image) => view.note("arriving", awaitedSentence(path, image)),

@@ -21,7 +21,7 @@ import {
 } from "../../../kernel/client/survey.ts";
 import { now } from "../../clock.ts";
 import { accessOfRun } from "../access.ts";
-import { keepIndex, lastIndexOf } from "./last-indexes.ts";
+import { remembering } from "./last-indexes.ts";
 import { newerElsewhere } from "./newer-elsewhere.ts";
 import { type Seen, withDenials } from "./denials.ts";
 import { PAGE_MS, type PagesOptions } from "../../net/pages.ts";
@@ -41,7 +41,7 @@ export type From = Pick<ReadOptions, "port" | "features" | "entryPoints" | "dead
   /** A version that these servers keep, whose index is wanted; without it the present one. */
   readonly version?: ImageId;
   /** The index stays on this machine, so that the next command gets only what has changed. */
-  readonly cache?: boolean;
+  readonly keepsIndex?: true;
 };
 
 export async function read(
@@ -56,7 +56,7 @@ export async function read(
   const startedAt = performance.now();
   const seed = randomBytes(16).toString("hex");
   const from = { entryPoints, deadlineMs, asksOthers, features };
-  const last = options.cache === true ? lastIndexOf(path) : {};
+  const { last, storage } = await remembering(path, options.keepsIndex === true);
   const config = { path, version, wanted, ...trust, ...from, ...last };
   const state = createReader(config, seed, now());
   await drive(
@@ -64,14 +64,13 @@ export async function read(
     {
       port,
       features,
-      storage: await createSourceStorage(1),
+      storage,
       keys: [],
       report,
       ...(stop === undefined ? {} : { stop }),
     },
   );
   const reading = readingOf(state) ?? { ok: false, code: "unreachable", detail: "" };
-  if (reading.ok && options.cache === true) keepIndex(path, reading.text, last);
   if (reading.ok || stop?.aborted === true) return reading;
   if (reading.code === "not_signed" && asksOthers) return withSigner(reading, path, options, trust);
   const reason = await reasonOf(reading, startedAt);
@@ -129,7 +128,7 @@ export async function readForChange(
   let isTold = false;
   let from = options;
   for (let againMs = AGAIN_MS; ; againMs = Math.min(againMs * 1.5, AGAIN_MS_MAX)) {
-    const reading = await read(path, wanted, from, trust);
+    const reading = await read(path, wanted, { ...from, keepsIndex: true }, trust);
     const { entryPoints } = from;
     if (!reading.ok) return { ...reading, entryPoints };
     const { index, origin } = reading;

@@ -6,6 +6,7 @@ import { createHash } from "node:crypto";
 import { mkdirSync, rmSync, lutimesSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, isAbsolute, join, resolve } from "node:path";
+import type { VPath } from "../../../kernel/ids.ts";
 import type { FileName, RootName } from "../../../kernel/storage/call.ts";
 import { type Shelf, SHELF_SUFFIX } from "../../../kernel/storage/known-digests.ts";
 
@@ -23,19 +24,27 @@ export function cacheFolder(): string | null {
 
 /** Null where the user has no such folder. */
 export function shelfOf(source: RootName): Shelf | null {
-  const folder = cacheFolder();
-  if (folder === null) return null;
   try {
-    const name = createHash("sha256").update(resolve(source)).digest("hex").slice(0, NAME_DIGITS);
-    return { folder: folder as RootName, file: `${name}${SHELF_SUFFIX}` as FileName };
+    return shelfNamed(resolve(source));
   } catch {
     return null; // no working directory
   }
 }
+
+/** For the last index of a virtual path, in whichever cluster: another one's is only of less use. */
+export function shelfOfPath(path: VPath): Shelf | null {
+  return shelfNamed(`index of ${path}`);
+}
+
+function shelfNamed(what: string): Shelf | null {
+  const folder = cacheFolder();
+  const name = createHash("sha256").update(what).digest("hex").slice(0, NAME_DIGITS);
+  return folder === null ? null : { folder: folder as RootName, file: `${name}${SHELF_SUFFIX}` as FileName };
+}
 const NAME_DIGITS = 32;
 
 /** With the folder of all caches, and no home where there is none. */
-export function makeFolder({ folder }: { readonly folder: string }): void {
+export function makeFolder({ folder }: Shelf): void {
   for (const each of [dirname(folder), folder]) {
     try {
       mkdirSync(each, { mode: 0o700 });
