@@ -21,6 +21,7 @@ import {
   begin,
   digestedBlock,
   openForBlocks,
+  partAnswered,
   planBlocks,
   received,
   renewed,
@@ -318,7 +319,14 @@ function frame(state: ReaderState, conn: ConnId, bytes: Uint8Array, now: Now, ou
   answerOf(state, state.givers, tag, response, now, out);
 }
 
-function answer(state: ReaderState, { conn, what }: Tag, response: Response, now: Now, out: Effect[]): void {
+function answer(
+  state: ReaderState,
+  { conn, what, blocks }: Tag,
+  response: Response,
+  now: Now,
+  out: Effect[],
+): void {
+  if (blocks !== undefined) return partAnswered(state, conn, blocks, response, now, out);
   if (what === "listing") {
     // A server without a listing may send the index all the same.
     if (response.type === "GetBaseDir") return listing(state, conn, response.listing, now, out);

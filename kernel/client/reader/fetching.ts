@@ -18,11 +18,12 @@ import {
   placeOfBlock,
   sizeOf,
 } from "../../index/view.ts";
-import { ask, hasCalls, isFull } from "../../rpc/links.ts";
+import { answerBytesMax, ask, hasCalls, isFull, speaks } from "../../rpc/links.ts";
 import { MAY_NOT_READ } from "../../security.ts";
 import { accepted } from "../../result.ts";
 import type { DiskResult } from "../../storage/request.ts";
 import { ownBytes, textOfByteString } from "../../text.ts";
+import { CREDIT_UNIT_BYTES } from "../../wire/limits.ts";
 import { isPassing, NO_SUCH_BLOCK, type Request, type Response } from "../../wire/message.ts";
 import {
   answerWanted,
@@ -35,9 +36,11 @@ import {
   wakeGivers,
   wayTo,
 } from "./givers.ts";
+import { fillParts, nextPart, partCame, WINDOW } from "./parts.ts";
 import {
   askAgain,
   createFetching,
+  type Fetching,
   fill,
   nextToAsk,
   notGiven,
@@ -62,7 +65,6 @@ import { operation } from "../../operations.ts";
 export const TICK_MS = 250;
 const KEPT_PARTS = 5; // a question for four whole blocks, and the head of its answer
 const IDLE_MS = 60_000;
-const WINDOW = 32; // blocks that are asked for at once: 1 MiB
 
 /** The index is known: what follows from it alone, and which blocks are to come. */
 export function begin(state: ReaderState, found: Found, now: Now, out: Effect[]): void {
@@ -139,7 +141,8 @@ export function tellProgress({ config, found, fetching, ending }: ReaderState, o
 export function planBlocks(state: ReaderState, now: Now, out: Effect[]): void {
   const { found, fetching } = state;
   if (found === null || fetching === null || state.ending !== null) return;
-  fill(fetching, WINDOW);
+  if (speaksNumbers(state, fetching)) fillParts(fetching, found.index);
+  else fill(fetching, WINDOW);
   if (fetching.slots.size === 0 && state.givers === null) return finish(state, found, out);
   for (let slot = nextToAsk(fetching); slot !== null; slot = nextToAsk(fetching)) {
     const giver = giverFor(state, slot, now, out);
@@ -153,7 +156,13 @@ export function planBlocks(state: ReaderState, now: Now, out: Effect[]): void {
 /** A file or tree comes from the server that has sent the index last, and no other version since. */
 function giverFor(state: ReaderState, slot: Slot, now: Now, out: Effect[]): Giving {
   if (state.givers !== null) return giverOf(state, state.givers, slot, now, out);
-  return state.current && state.conn !== null ? state.conn : "busy";
+  const { current, conn, links } = state;
+  return current && conn !== null && (links.conns.get(conn)?.calls.size ?? 0) < WINDOW ? conn : "busy";
+}
+
+/** Whether the server of a file or tree is asked for many blocks at once. */
+function speaksNumbers({ conn, links }: ReaderState, { byHash: refusing }: Fetching): boolean {
+  return conn !== null && conn !== refusing && speaks(links, conn, "many-blocks");
 }
 
 /** Asks a server for a block, and with the same question for those that follow, where it knows such questions. */
@@ -166,15 +175,20 @@ function askFor(
   out: Effect[],
 ): boolean {
   const { links, limits, givers, fetching } = state;
-  if (isFull(links, conn)) return false;
+  if (fetching === null || isFull(links, conn)) return false;
   const until = (now.mono + limits.requestMs) as MonoMs;
-  const way = givers === null ? "hash" : wayTo(state, givers, slot, conn);
-  if (givers === null || fetching === null || way === "hash") {
+  const way =
+    givers !== null ? wayTo(state, givers, slot, conn) : speaksNumbers(state, fetching) ? "number" : "hash";
+  if (way === "hash") {
     slot.asked = [...slot.asked, conn];
     const tag = { conn, what: slot.block, way } as const;
     return ask(links, conn, byHash(state, index, slot.block), until, tag, out);
   }
-  const blocks = partFor(state, givers, fetching, index, slot, conn).map(({ block }) => block);
+  const part =
+    givers === null
+      ? nextPart(fetching, index, slot, conn, answerBytesMax(links, conn))
+      : partFor(state, givers, fetching, index, slot, conn);
+  const blocks = part.map(({ block }) => block);
   const question = { type: "GetBlocks", image: index.image, path: state.config.path, blocks } as const;
   return ask(links, conn, question, until, { conn, what: slot.block, way, blocks }, out);
 }
@@ -222,25 +236,12 @@ export function answerOf(
   now: Now,
   out: Effect[],
 ): void {
-  const { found, fetching } = state;
-  if (typeof what !== "number" || found === null || fetching === null) return;
+  const { fetching } = state;
+  if (typeof what !== "number" || fetching === null) return;
   const asked = blocks ?? [what];
-  const given = response.type === "GetBlock" ? ONE : response.type === "GetBlocks" ? response.given : NONE;
-  const isGiven = (at: number): boolean => ((given[at >> 3] ?? 0) & (1 << (at & 7))) !== 0;
-  if ("data" in response && response.data !== null && asked.some((_, at) => isGiven(at))) {
-    const line = givers.lines.get(conn);
+  const line = givers.lines.get(conn);
+  if (takeGiven(state, conn, asked, response, now, out)) {
     if (line !== undefined) line.way = way;
-    let from = 0;
-    const missing: Slot[] = [];
-    for (const [at, block] of asked.entries()) {
-      const slot = fetching.slots.get(block);
-      if (isGiven(at)) {
-        const { length } = placeOfBlock(found.index, block);
-        received(state, conn, block, response.data.subarray(from, from + length), now, out);
-        from += length;
-      } else if (slot !== undefined) missing.push(slot);
-    }
-    for (const slot of missing.toReversed()) notGiven(fetching, slot, conn); // the last one becomes the first
     return;
   }
   if (response.type === "Error" && isPassing(response.text)) return askLater(state, conn, asked, now);
@@ -261,6 +262,63 @@ export function answerOf(
       );
   }
 }
+
+/** What a server has answered to a question for many blocks of a file or tree. */
+export function partAnswered(
+  state: ReaderState,
+  conn: ConnId,
+  blocks: readonly number[],
+  response: Response,
+  now: Now,
+  out: Effect[],
+): void {
+  const { fetching } = state;
+  if (fetching === null) return;
+  if (takeGiven(state, conn, blocks, response, now, out))
+    return partCame(fetching, answerBytesMax(state.links, conn), now.mono);
+  if (response.type === "Error" && isPassing(response.text)) return askLater(state, conn, blocks, now);
+  // Another version may have come, in which the server finds blocks of unchanged files by their hashes.
+  fetching.byHash = conn;
+  fetching.partBytes = CREDIT_UNIT_BYTES;
+  askAnew(fetching, conn, blocks);
+}
+
+/** False for an answer without any of these blocks. Those that it leaves out are asked for again. */
+function takeGiven(
+  state: ReaderState,
+  conn: ConnId,
+  asked: readonly number[],
+  response: Response,
+  now: Now,
+  out: Effect[],
+): boolean {
+  const { found, fetching } = state;
+  const given = response.type === "GetBlock" ? ONE : response.type === "GetBlocks" ? response.given : NONE;
+  const isGiven = (at: number): boolean => ((given[at >> 3] ?? 0) & (1 << (at & 7))) !== 0;
+  const data = "data" in response ? response.data : null;
+  if (found === null || fetching === null || data === null || !asked.some((_, at) => isGiven(at)))
+    return false;
+  let from = 0;
+  for (const block of asked.filter((_, at) => isGiven(at))) {
+    const { length } = placeOfBlock(found.index, block);
+    received(state, conn, block, data.subarray(from, from + length), now, out);
+    from += length;
+  }
+  askAnew(
+    fetching,
+    conn,
+    asked.filter((_, at) => !isGiven(at)),
+  );
+  return true;
+}
+
+function askAnew(fetching: Fetching, conn: ConnId, blocks: readonly number[]): void {
+  for (const block of blocks.toReversed()) {
+    const slot = fetching.slots.get(block);
+    if (slot !== undefined) notGiven(fetching, slot, conn); // it becomes the first of the queue
+  }
+}
+
 const ONE = Uint8Array.of(1);
 const NONE = new Uint8Array();
 

@@ -5,6 +5,7 @@
  *                  \-> resting (no server can give it just now) -> queued
  */
 import type { Address, ConnId, MonoMs } from "../../ids.ts";
+import { CREDIT_UNIT_BYTES } from "../../wire/limits.ts";
 
 export type Slot = {
   readonly block: number;
@@ -54,6 +55,11 @@ export type Fetching = {
   /** Bytes that have arrived, and how many of them the last report named. */
   bytes: number;
   told: number;
+  /** Of a file or tree: the most bytes of one question, and when the last answer came. */
+  partBytes: number;
+  answeredAt: MonoMs | null;
+  /** This server has refused a question by numbers, and is asked by hashes. */
+  byHash: ConnId | null;
 };
 
 export function createFetching(first: number, count: number): Fetching {
@@ -68,6 +74,9 @@ export function createFetching(first: number, count: number): Fetching {
     blocks: new Map(),
     bytes: 0,
     told: -1,
+    partBytes: CREDIT_UNIT_BYTES,
+    answeredAt: null,
+    byHash: null,
   };
 }
 
