@@ -17,7 +17,7 @@ import { formatAddress, networkOf, plainHost, splitAddress } from "./address.ts"
 import { createAdmission } from "./admission.ts";
 import { takenOf } from "./descriptor.ts";
 import { dialSocket, FRAGMENTS_MAX, offerIn } from "./dial-socket.ts";
-import { FRAME_BYTES_MAX } from "../../kernel/wire/limits.ts";
+import { BLOCKS_ANSWER_BYTES_MAX, FRAME_BYTES_MAX, LONG_ANSWER_BYTES_MAX } from "../../kernel/wire/limits.ts";
 import { gatherRecords } from "./gather-records.ts";
 import { createInbox } from "./inbox.ts";
 import { rawOf } from "./raw-socket.ts";
@@ -34,6 +34,7 @@ const SILENCE_MS = 5_000; // and so do we
 const HANDSHAKE_MS = 3_000; // two retransmissions of a lost SYN
 const SEND_QUEUE_BYTES = 512 * 1024; // above it we stop reading what asks for more
 const SEND_QUEUE_FRAMES = 64; // a short frame costs more memory than its bytes
+const HEAD_BYTES = 1_024; // of an answer and its frame, before the blocks
 const CONNECTIONS_MAX = 1_000; // the original's cap on sockets
 const SHARES = 8; // so many addresses have to join to keep others out
 const SHARE_MIN = 32; // of a small bound, an address may have all
@@ -105,6 +106,8 @@ type Link = {
   corked: boolean;
   /** Frames that were given to it and have not gone out. */
   unsent: number;
+  /** Their bytes that do not count for the send queue. */
+  uncounted: number;
   readonly conn: ConnId;
   /** The network at the other end: one machine may have all its addresses. */
   readonly host: string;
@@ -172,8 +175,8 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   beat.unref();
 
   /** Its send queue is at most this part of the longest. */
-  function isShort({ socket, unsent }: Link, part: number): boolean {
-    return socket.bufferedAmount <= SEND_QUEUE_BYTES * part && unsent <= SEND_QUEUE_FRAMES * part;
+  function isShort({ socket, unsent, uncounted }: Link, part: number): boolean {
+    return socket.bufferedAmount - uncounted <= SEND_QUEUE_BYTES * part && unsent <= SEND_QUEUE_FRAMES * part;
   }
 
   /** Whether an answer has room: a link that was paused because answers piled up has to read half of them first. */
@@ -258,6 +261,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       raw: null,
       corked: false,
       unsent: 0,
+      uncounted: 0,
       conn,
       host,
       heardAt: performance.now(),
@@ -345,9 +349,12 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       const { socket } = link;
       if (asksIndex === true) link.longUntil = Math.max(link.longUntil, performance.now() + INDEX_MS);
       cork(link);
+      const uncounted = uncountedOf(bytes.length);
       link.unsent += 1;
+      link.uncounted += uncounted;
       socket.send(bytes, { binary: true, compress: false, fin: true }, (failure) => {
         link.unsent -= 1;
+        link.uncounted -= uncounted;
         readOn(link);
         inbox.goOn();
         if (failure === undefined || failure === null) sent?.();
@@ -393,6 +400,16 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     },
     count: () => links.size,
   };
+}
+
+/**
+ * A long answer counts as a little less than a usual one, so the next requests are read while two are on their way: else the line would
+ * be idle after each. The kernel's credit bounds their memory.
+ */
+function uncountedOf(bytes: number): number {
+  const isLongAnswer =
+    bytes > BLOCKS_ANSWER_BYTES_MAX + HEAD_BYTES && bytes <= LONG_ANSWER_BYTES_MAX + HEAD_BYTES;
+  return isLongAnswer ? bytes + HEAD_BYTES - BLOCKS_ANSWER_BYTES_MAX : 0;
 }
 
 /**

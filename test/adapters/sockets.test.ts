@@ -291,6 +291,26 @@ test("who asks without end and reads no answer is dropped, though questions of h
   await until(() => side.notes.includes("closed 2 silent"));
 });
 
+test.each([
+  [1024 * 1024, 2, 3],
+  [2 * 1024 * 1024, 1, 1],
+])(
+  "with answers of %i bytes on their way, %i to %i requests of a client that reads nothing are taken",
+  async (length, least, most) => {
+    let [waiting, mostWaiting] = [0, 0];
+    const side = await openSide("127.0.0.1", (conn) => {
+      mostWaiting = Math.max(mostWaiting, ++waiting);
+      side.links.send(conn, new Uint8Array(length - 100), () => (waiting -= 1));
+    });
+    const { client, wire } = await clientOf(side.address);
+    client.pause();
+    wire.write(Buffer.from(Array.from({ length: 200 }, () => [0x82, 0x81, 0, 0, 0, 0, 1]).flat()));
+    await until(() => waiting >= least);
+    await new Promise((done) => setTimeout(done, 50));
+    expect(mostWaiting).toBeLessThanOrEqual(most);
+  },
+);
+
 test("a thousand questions that come at once are answered in their order, and few answers wait at a time", async () => {
   const questions = Array.from({ length: 1_000 }, (_, at) => at % 251);
   let waiting = 0;
