@@ -10,13 +10,13 @@ import { usualMs } from "./sources.ts";
 import type { Download } from "./state.ts";
 
 /** The first block after a pause is announced at once. Further ones are collected up to this number, or for this time. */
-const TOLD_BLOCKS = 16;
+const TOLD_BLOCKS = 32;
 const TOLD_MS = 4;
 /** Fewer blocks wait longer: each announcement costs processor time at every follower. */
 const FEW_BLOCKS = 4;
 const FEW_MS = 20;
 /** Where answers take long, more blocks wait, for this share of the time that an answer takes. */
-const SLOW_SHARE = 0.4;
+const SLOW_SHARE = 0.8;
 const SLOW_BLOCKS = 64;
 /** Blocks are announced to a few followers alone for at most this long. */
 const HALF_TOLD_MS = 250;

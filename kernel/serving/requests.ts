@@ -5,7 +5,7 @@ import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import type { Effect } from "../effect.ts";
 import { type ConnId, type ImageId, type Now, keyOf, levelOf } from "../ids.ts";
-import { BLOCK_BYTES, TIME_BYTES } from "../index/packed.ts";
+import { TIME_BYTES } from "../index/packed.ts";
 import { isPeersHost } from "../gossip/view.ts";
 import { cachedIndex } from "../index/cache.ts";
 import { keptAt } from "../history/state.ts";
@@ -15,7 +15,7 @@ import { watchPath } from "../receipts/watchers.ts";
 import { begin, INDEX_CREDIT_BYTES_MAX, next, stuck } from "../rpc/credit.ts";
 import { answerBytesMax, beginAnswer, proofOf, send, speaks } from "../rpc/links.ts";
 import { beginBytes, roomIn } from "../rpc/pace.ts";
-import { TIMES_ENTRIES } from "../wire/limits.ts";
+import { CREDIT_UNIT_BYTES, TIMES_ENTRIES } from "../wire/limits.ts";
 import { BUSY, type Request, type Response, TOO_MANY_REQUESTS } from "../wire/message.ts";
 import { listedNames } from "../retention/retention.ts";
 import { digestOfKeepList } from "../wire/state-file.ts";
@@ -136,8 +136,8 @@ function refuse(node: NodeState, asker: Asker, message: Request, now: Now, out: 
 function creditFor(message: BulkRequest, blocksBytesMax: number): number {
   if (message.type === "GetIndex" || message.type === "GetIndexAt") return INDEX_CREDIT_BYTES_MAX;
   if (message.type === "GetTimes") return TIMES_ENTRIES * TIME_BYTES;
-  if (message.type !== "GetBlocks") return BLOCK_BYTES;
-  return Math.min(message.blocks.length * BLOCK_BYTES, blocksBytesMax);
+  if (message.type !== "GetBlocks") return CREDIT_UNIT_BYTES;
+  return Math.min(message.blocks.length * CREDIT_UNIT_BYTES, blocksBytesMax);
 }
 
 /** The size of the image whose blocks are requested. Listings and indexes come first, since downloads begin with them. */

@@ -79,13 +79,21 @@ export function readBlockNumbers(value: unknown): readonly number[] | null {
   if (!(value instanceof Uint8Array) || value.length % 4 !== 0) return null;
   if (value.length === 0 || value.length > BLOCKS_ASKED_MAX * 4) return null;
   const view = new DataView(value.buffer, value.byteOffset, value.length);
-  return Array.from({ length: value.length / 4 }, (_, at) => view.getUint32(at * 4));
+  const blocks: number[] = [];
+  for (let at = 0; at < value.length; at += 4) blocks.push(view.getUint32(at));
+  return blocks;
 }
 
 export function bytesOfBlockNumbers(blocks: readonly number[]): Uint8Array {
   const bytes = new Uint8Array(blocks.length * 4);
-  const view = new DataView(bytes.buffer);
-  for (const [at, block] of blocks.entries()) view.setUint32(at * 4, block);
+  // Without a view: the buffer of a short array is made only when it is asked for, and costs more than the loop.
+  for (let at = 0, to = 0; at < blocks.length; at++) {
+    const block = blocks[at] ?? 0;
+    bytes[to++] = block >>> 24;
+    bytes[to++] = block >>> 16;
+    bytes[to++] = block >>> 8;
+    bytes[to++] = block;
+  }
   return bytes;
 }
 
