@@ -29,6 +29,21 @@ export function offered(header: string | undefined): readonly string[] {
   return header === undefined ? [] : header.split(/[\s,]+/);
 }
 
+/** Bytes of blocks in one answer, without the feature `long-answers` and with it. */
+const BLOCKS_BYTES_MAX = 256 * 1024;
+const LONG_BYTES_MAX = 1024 * 1024;
+
+/** Of a request for blocks: the other side would leave out the rest, which then counts as missing there. */
+export function judgeBlocksAsked(host: string, bytes: number, theirs: readonly string[]): void {
+  if (bytes > LONG_BYTES_MAX)
+    throw new Violation("too_many", `${host} requests ${bytes} bytes of blocks at once`);
+  if (bytes > BLOCKS_BYTES_MAX && !theirs.includes("long-answers"))
+    throw new Violation(
+      "not_offered",
+      `${host} requests ${bytes} bytes at once, and has not been offered long-answers`,
+    );
+}
+
 /** `theirs`: what the other side of the connection has offered. */
 export function judgeMessage(host: string, type: string, theirs: readonly string[]): void {
   if (OF_0_6_12.has(type)) return;

@@ -8,7 +8,7 @@ import type { Content } from "../disk/content.ts";
 import { equalWords } from "../digest/pieces.ts";
 import { SECOND } from "../world/timeline.ts";
 import { areBlocks, blocksOf, blocksReadIn } from "./blocks.ts";
-import { judgeMessage, offered } from "./features.ts";
+import { judgeBlocksAsked, judgeMessage, offered } from "./features.ts";
 import { type Frame, memberOf, type Plain, readFrame } from "./frames.ts";
 import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
@@ -163,6 +163,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     // An answer has the type of its question, and a server that lies may ask what it has not offered.
     if (frame.kind !== "response") judgeMessage(host, frame.type, line.features);
     if (frame.kind === "request") {
+      if (frame.type === "GetBlocks") judgeBlocksAsked(host, bytesAsked(frame.body), line.features);
       line.asking.set(frame.id, time);
       if (line.asking.size <= QUESTIONS_MAX) return;
       for (const [id, at] of line.asking) if (time - at > PATIENCE) line.asking.delete(id);
@@ -225,8 +226,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
       return;
     const [upload] = ledger.uploadsOf(path, toHex(image));
-    const asked = new DataView(numbers.buffer, numbers.byteOffset, numbers.length);
-    const list = Array.from({ length: numbers.length / 4 }, (_, at) => asked.getUint32(4 * at));
+    const list = numbersIn(numbers);
     if (upload !== undefined && given instanceof Uint8Array && data instanceof Uint8Array) {
       const { content } = upload;
       if (areBlocks(blocksOf(content), list, given, data)) return;
@@ -235,6 +235,16 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
         return void replacements.add(path);
     }
     throw new Violation("wrong_answer", `${host} serves other blocks of ${path} than ${list.join()}`);
+  }
+
+  /** 0 of an image that no client has uploaded. */
+  function bytesAsked(question: Plain): number {
+    const [image, path, numbers] = ["image", "path", "blocks"].map((name) => memberOf(question, name));
+    if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
+      return 0;
+    const [upload] = ledger.uploadsOf(path, toHex(image));
+    const blocks = upload === undefined ? [] : blocksOf(upload.content);
+    return numbersIn(numbers).reduce((sum, number) => sum + (blocks[number]?.length ?? 0), 0);
   }
 
   function fedAt(host: string, image: string, time: number): number {
@@ -307,6 +317,11 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       return oldest;
     },
   };
+}
+
+function numbersIn(bytes: Uint8Array): readonly number[] {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+  return Array.from({ length: bytes.length / 4 }, (_, at) => view.getUint32(4 * at));
 }
 
 function newLine(address: string | null, open: boolean): Line {

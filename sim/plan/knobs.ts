@@ -36,8 +36,12 @@ const VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
   blocksOfAllMax: [1, 8],
   blocksPerSourceMax: [1, 4],
   blocksTogether: [1, 64],
+  longRequestMs: [1_000],
+  longInflightMax: [0, 100],
+  longRequestsMin: [1],
   followBlocksMin: [0, 3],
   movedBytesMin: [1, 70_000],
+  sampledAfterBytes: [1, 20_000],
   sourcesMax: [2, 4], // half of them are for clients
   requestMs: [4_000],
   indexFetchMs: [20_000],

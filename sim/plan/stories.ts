@@ -176,4 +176,18 @@ ${at(1_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
 ${at(4_000)} upload c2 /site/a #2 files=3 bytes=200 canary=${one("n3", "n3/n1,n2", "n3,n4/n2")} to ${one("n1", "n2 n3")}
 at 4s when ${one("n3", "n2")} hooking ${one("crash n3 disk=kept", "restart n3", "pause n3", "crash n1 disk=weak", "cut n3 *")}
 ${at(9_000)} upload c3 /site/a #${one("3", "4")} files=1 bytes=200 canary=${one("n1", "n2/n3")} to n4`,
+
+  // Long requests, also of a reader, beside a server that does not offer them; a small image meanwhile; then a search in samples.
+  ({
+    at,
+    below: upTo,
+    one,
+  }) => `cluster 3 longRequestMs=1000 longRequestsMin=1 followBlocksMin=${one("0", "1000")} movedBytesMin=1 sampledAfterBytes=20000
+disable ${one("n2", "n3", "c1")} long-answers
+at 5s upload c1 /site/a #${upTo(80)} files=7 bytes=500000 to n1 n2
+${at(5_020)} upload c2 /site/b #${upTo(80)} files=1 bytes=200 to n1
+${at(5_050)} ${one("crash n1 disk=weak", "restart n3", "restart n2")}
+at 8s restart n1
+${at(15_000)} upload c3 /site/a #${upTo(80)} files=7 bytes=500000 to n3
+${at(20_000)} read c88 /site/a from n2`,
 ];

@@ -19,11 +19,11 @@ export type Processor = {
 };
 
 /**
- * From the processor time of real servers that get 200 MB, alone and in swarms (`npm run bench -- --only swarm`). A megabyte costs what
- * reading a socket, hashing and writing take; the rest grows with the number of messages.
+ * From the processor time of real servers that get 200 MB in a swarm of three, with short and with long requests
+ * (`npm run bench -- --only swarm`). A megabyte costs what receiving, hashing, writing and passing it on take.
  */
-export const MESSAGE_MICROS = 550;
-export const MEGABYTE_MICROS = 2_300;
+export const MESSAGE_MICROS = 350;
+export const MEGABYTE_MICROS = 6_000;
 
 export function createProcessor(timeline: Timeline, { message, megabyte }: Prices): Processor {
   let freeAt = 0;
