@@ -29,7 +29,7 @@ export function shareBudget(downloads: Iterable<Download>, view: FetchView): rea
     if (sum + indexBytes - Math.max(largest, indexBytes) > limits.downloadIndexBytesMax) continue;
     sum += indexBytes;
     largest = Math.max(largest, indexBytes);
-    load(next, out);
+    load(next, view, out);
     while (!hasRoom(all, limits)) {
       const longest = idle.pop();
       assert(longest !== undefined, "what is idle takes all that is too much");

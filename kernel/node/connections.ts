@@ -4,7 +4,14 @@ import { downloadInto, forgetSentIndex } from "../downloads/state.ts";
 import { plansListed } from "../canary/plans.ts";
 import { type NodeState, type Tag, trace } from "./state.ts";
 import type { Effect } from "../effect.ts";
-import { answeredWith, answeredWithSums, askFailed, haveCame, sourcesChanged } from "../fetch/download.ts";
+import {
+  answeredWith,
+  answeredWithDifference,
+  answeredWithSums,
+  askFailed,
+  haveCame,
+  sourcesChanged,
+} from "../fetch/download.ts";
 import type { ConnId, Now } from "../ids.ts";
 import { dataIn } from "../serving/answers.ts";
 import { DIGEST_INLINE_BYTES, reconcileOuts, reconcileView } from "./comparing.ts";
@@ -150,6 +157,13 @@ function response(node: NodeState, tag: Tag, message: Response, now: Now, out: E
     return tagFailed(node, tag, isBusy ? "lost" : "refused", now, out);
   }
   requestEnded(node, purpose, message.data.length, now);
+  if (purpose.kind === "index" && "isDifference" in message)
+    return fetchOuts(
+      node,
+      answeredWithDifference(download, purpose, message.data, fetchView(node, now)),
+      now,
+      out,
+    );
   const given = "given" in message ? message.given : null;
   fetchOuts(node, answeredWith(download, purpose, message.data, fetchView(node, now), given), now, out);
 }

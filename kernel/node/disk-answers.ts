@@ -1,30 +1,29 @@
 /** What the disk answers. It goes to the room that has asked. */
 import { downloadInto } from "../downloads/state.ts";
 import { problem } from "../problems/state.ts";
-import { isOwing } from "../hooks/owed.ts";
 import { changesListed, marked, marksRead } from "../hooks/running.ts";
 import { besideLookedAt, treeLookedAt } from "../hooks/written.ts";
-import { type NodeState, disk, trace } from "./state.ts";
+import { type NodeState, trace } from "./state.ts";
 import type { Effect } from "../effect.ts";
 import { isRefusal } from "../fetch/download.ts";
 import type { Now, OpId } from "../ids.ts";
-import { answer, answerError } from "../serving/answers.ts";
 import { diskAnswered, fetchOuts } from "../downloads/downloads.ts";
-import { askDialects, takesBytes, wordsOfNoText } from "../peers/dialect.ts";
+import { askDialects, wordsOfNoText } from "../peers/dialect.ts";
 import { collected, removed } from "../chores/removals.ts";
+import { indexRead } from "../serving/indexes.ts";
 import { blocksRead, indexLoaded } from "../serving/blocks.ts";
 import { sumsRead } from "../serving/sums.ts";
 import { timesRead } from "../serving/times.ts";
 import { adopted, begin } from "../directories/reload.ts";
 import { recovered, restored } from "../directories/start.ts";
 import { makeRoom, versionKept } from "../history/history.ts";
-import { hostsFor, perform, publishView } from "../uploads/uploads.ts";
+import { perform, publishView } from "../uploads/uploads.ts";
 import { commitEnded, stored } from "../publish/publish.ts";
 import { grant } from "../chores/grants.ts";
 import { cleaned } from "../chores/cleaning.ts";
 import { heirAnswered, spareTrimmed } from "../chores/spares.ts";
 import { recheckAnswered, scrubAnswered } from "../repairs/repairs.ts";
-import type { DiskRequest, DiskResult } from "../storage/request.ts";
+import type { DiskResult } from "../storage/request.ts";
 import { wordsOfDisk } from "../storage/words.ts";
 import { takeWaiting } from "../operations.ts";
 
@@ -86,20 +85,8 @@ export function diskAnswer(node: NodeState, op: OpId, result: DiskResult, now: N
       return besideLookedAt(node, waiting, result, now, out);
     case "hook_marked":
       return marked(node, waiting, result, now, out);
-    case "serve_index": {
-      if (!result.ok && result.code === "index_not_text" && takesBytes(node, waiting.asker.conn, now, out)) {
-        const request: DiskRequest = { kind: "read_index", image: waiting.image };
-        return disk(node, waiting, request, out);
-      }
-      const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : null;
-      if (waiting.at !== null) {
-        const hosts = hostsFor(node, waiting.at);
-        const owing = isOwing(node, waiting.at, waiting.image) ? ({ isOwing: true } as const) : {};
-        return answer(node, waiting.asker, { type: "GetIndexAt", data, hosts, ...owing }, now, out);
-      }
-      if (data !== null) return answer(node, waiting.asker, { type: "GetIndex", data }, now, out);
-      return answerError(node, waiting.asker, "index not found", now, out);
-    }
+    case "serve_index":
+      return indexRead(node, waiting, result, now, out);
     case "serve_load": {
       const index = result.ok && result.value.kind === "index" ? result.value.index : null;
       return indexLoaded(node, waiting.image, index, now, out);

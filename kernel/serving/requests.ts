@@ -2,9 +2,8 @@
 import { canariesIn } from "../canary/plans.ts";
 import { unreachable } from "../assert.ts";
 import { getEntry } from "../catalog/catalog.ts";
-import { rareAt } from "../catalog/rare.ts";
 import type { Effect } from "../effect.ts";
-import { type ConnId, type ImageId, type Now, keyOf, levelOf } from "../ids.ts";
+import { type ConnId, type Now, keyOf, levelOf } from "../ids.ts";
 import { TIME_BYTES } from "../index/packed.ts";
 import { isPeersHost } from "../gossip/view.ts";
 import { cachedIndex } from "../index/cache.ts";
@@ -21,13 +20,14 @@ import { listedNames } from "../retention/retention.ts";
 import { digestOfKeepList } from "../wire/state-file.ts";
 import { answer, answerError } from "./answers.ts";
 import { serveBlocks } from "./blocks.ts";
+import { mayWait, serveIndex } from "./indexes.ts";
 import { serveSums } from "./sums.ts";
 import { serveTimes } from "./times.ts";
 import type { Asker, BulkRequest, Parked } from "./state.ts";
-import { type NodeState, disk, trace } from "../node/state.ts";
+import { type NodeState, trace } from "../node/state.ts";
 import { MAY_NOT_READ, type Proof } from "../security.ts";
 import { mayRead, mayUploadTo, seesAll } from "../trust/reading.ts";
-import { hostsFor, perform, publishView } from "../uploads/uploads.ts";
+import { perform, publishView } from "../uploads/uploads.ts";
 
 export function request(
   node: NodeState,
@@ -74,10 +74,15 @@ export function request(
     case "GetTimes":
     case "GetBaseDir": {
       const credit = creditFor(message, answerBytesMax(node.links, conn));
-      const question: Parked = { asker: { ...asker, credit }, request: message, at: now.mono };
+      const who = whoAsks(node, conn);
+      const question: Parked = {
+        asker: { ...asker, credit },
+        request: mayWait(node, conn, who, message),
+        at: now.mono,
+      };
       const isHeld = message.type !== "GetBaseDir" && !mayUpload(node, now);
       const ask = { bytes: credit, imageBytes: sizeFor(node, message), isHeld };
-      const begun = begin(node.serving.credit, conn, whoAsks(node, conn), question, ask);
+      const begun = begin(node.serving.credit, conn, who, question, ask);
       if (begun === "now") serve(node, question, now, out);
       if (begun === "never") answerError(node, asker, TOO_MANY_REQUESTS, now, out);
       return;
@@ -198,32 +203,9 @@ function serve(node: NodeState, question: Parked, now: Now, out: Effect[]): void
   if (!isAllowed(node, asker.conn, message)) return answerError(node, asker, MAY_NOT_READ, now, out);
   if (isTooLate(node, question, now)) return answerError(node, asker, BUSY, now, out);
   switch (message.type) {
-    case "GetIndex": {
-      const data = arrivingIndex(node, message.image);
-      if (data !== null) return answer(node, asker, { type: "GetIndex", data }, now, out);
-      return disk(
-        node,
-        { kind: "serve_index", asker, image: message.image, at: null },
-        { kind: "read_index", image: message.image, textOnly: true }, // only servers ask for it
-        out,
-      );
-    }
-    case "GetIndexAt": {
-      // An index would mean that the image is here, and null that there is none: while its tree is missing neither is true.
-      if (rareAt(node.catalog.rare, message.path).isMissing)
-        return answerError(node, asker, "image not on the disk", now, out);
-      const committed = levelOf(message.path) > 0 ? getEntry(node.catalog, message.path).committed : null;
-      if (committed === null) {
-        const hosts = hostsFor(node, message.path);
-        return answer(node, asker, { type: "GetIndexAt", data: null, hosts }, now, out);
-      }
-      return disk(
-        node,
-        { kind: "serve_index", asker, image: committed.image, at: message.path },
-        { kind: "read_index", image: committed.image },
-        out,
-      );
-    }
+    case "GetIndex":
+    case "GetIndexAt":
+      return serveIndex(node, asker, message, now, out);
     case "GetBlock":
     case "GetBlocks":
       return serveBlocks(node, asker, message, now, out);
@@ -251,11 +233,4 @@ function serve(node: NodeState, question: Parked, now: Now, out: Effect[]): void
     default:
       return unreachable(message);
   }
-}
-
-/** The text of an index whose image is being fetched: it may not be on the disk yet. */
-function arrivingIndex({ downloads: { running, early } }: NodeState, image: ImageId): Uint8Array | null {
-  for (const { promised, index, text } of [...running.values(), ...early.values()])
-    if (promised.image === image && index !== null && text !== null) return text;
-  return null;
 }

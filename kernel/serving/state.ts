@@ -22,6 +22,8 @@ export type ServingState = {
 /** The request that gets the answer. `credit`: bytes that were taken for an answer with much; 0 for a short one. */
 export type Asker = { readonly conn: ConnId; readonly request: number; readonly credit: number };
 /** What may be answered with much, and waits for credit. */
+export type IndexQuestion = Extract<Request, { type: "GetIndex" | "GetIndexAt" }>;
+
 export type BulkRequest = Extract<
   Request,
   { type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetTimes" | "GetBaseDir" }
@@ -44,8 +46,7 @@ export type ServingWaiting =
       readonly kind: "serve_index";
       readonly asker: Asker;
       readonly image: ImageId;
-      /** The path that was asked for; null when only the image was. */
-      readonly at: VPath | null;
+      readonly question: IndexQuestion;
     }
   | { readonly kind: "serve_load"; readonly image: ImageId }
   | {

@@ -1,4 +1,5 @@
 /** Which messages 0.6.12 understands, and the feature of each other one: those go only to a side that has offered it. */
+import type { Frame } from "./frames.ts";
 import { Violation } from "./violation.ts";
 
 const OF_0_6_12: ReadonlySet<string> = new Set([
@@ -41,6 +42,17 @@ export function judgeBlocksAsked(host: string, bytes: number, theirs: readonly s
     throw new Violation(
       "not_offered",
       `${host} requests ${bytes} bytes at once, and has not been offered long-answers`,
+    );
+}
+
+/** Members that the feature `index-differences` adds to questions for an index, and to their answers. */
+export function judgeIndexMembers(host: string, { type, body }: Frame, theirs: readonly string[]): void {
+  if (!type.startsWith("GetIndex") || theirs.includes("index-differences")) return;
+  const member = ["sums", "id_only", "difference"].find((name) => body instanceof Map && body.has(name));
+  if (member !== undefined)
+    throw new Violation(
+      "not_offered",
+      `${host} sends ${type} with ${member}, and has not been offered index-differences`,
     );
 }
 

@@ -8,7 +8,7 @@ import type { Content } from "../disk/content.ts";
 import { equalWords } from "../digest/pieces.ts";
 import { SECOND } from "../world/timeline.ts";
 import { areBlocks, blocksOf, blocksReadIn } from "./blocks.ts";
-import { judgeBlocksAsked, judgeMessage, offered } from "./features.ts";
+import { judgeBlocksAsked, judgeIndexMembers, judgeMessage, offered } from "./features.ts";
 import { type Frame, memberOf, type Plain, readFrame } from "./frames.ts";
 import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
@@ -162,6 +162,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     if (line === undefined) return;
     // An answer has the type of its question, and a server that lies may ask what it has not offered.
     if (frame.kind !== "response") judgeMessage(host, frame.type, line.features);
+    judgeIndexMembers(host, frame, line.features);
     if (frame.kind === "request") {
       if (frame.type === "GetBlocks") judgeBlocksAsked(host, bytesAsked(frame.body), line.features);
       line.asking.set(frame.id, time);

@@ -1,0 +1,106 @@
+/** Answers with an index: the whole text, its difference to one that the asking side has, or its id alone. */
+import { getEntry } from "../catalog/catalog.ts";
+import { rareAt } from "../catalog/rare.ts";
+import type { Effect } from "../effect.ts";
+import { type ConnId, type ImageId, levelOf, type Now } from "../ids.ts";
+import { disk, type NodeState } from "../node/state.ts";
+import { speaks } from "../rpc/links.ts";
+import type { DiskResult } from "../storage/request.ts";
+import { hostsFor } from "../uploads/uploads.ts";
+import { answer, answerError } from "./answers.ts";
+import type { Asker, BulkRequest, IndexQuestion } from "./state.ts";
+import { isOwing } from "../hooks/owed.ts";
+import { takesBytes } from "../peers/dialect.ts";
+
+const FOOTER_BYTES = 65;
+
+/**
+ * A request as it is kept until its turn. Sums take memory meanwhile, so a stranger has them in one request of a connection. A side
+ * that has not offered the feature gets whole texts.
+ */
+export function mayWait(node: NodeState, conn: ConnId, who: string, request: BulkRequest): BulkRequest {
+  if (request.type !== "GetIndex" && request.type !== "GetIndexAt") return request;
+  const isSpoken = speaks(node.links, conn, "index-differences");
+  if (isSpoken && (who !== "stranger" || node.links.conns.get(conn)?.answering === 1)) return request;
+  if (request.type === "GetIndex") return { type: request.type, image: request.image, hint: request.hint };
+  return {
+    type: request.type,
+    path: request.path,
+    ...(isSpoken && request.idOnly === true ? { idOnly: true } : {}),
+  };
+}
+
+export function serveIndex(
+  node: NodeState,
+  asker: Asker,
+  question: IndexQuestion,
+  now: Now,
+  out: Effect[],
+): void {
+  if (question.type === "GetIndex") {
+    const { image, sums } = question;
+    const waiting = { kind: "serve_index", asker, image, question } as const;
+    const text = arrivingIndex(node, image);
+    if (text === null) return read(node, waiting, true, out); // only servers ask for it
+    if (sums === undefined) return answer(node, asker, { type: "GetIndex", data: text }, now, out);
+    return disk(node, waiting, { kind: "cut_index", text, sums }, out);
+  }
+  const { path } = question;
+  // An index would mean that the image is here, and null that there is none: while its tree is missing neither is true.
+  if (rareAt(node.catalog.rare, path).isMissing)
+    return answerError(node, asker, "image not on the disk", now, out);
+  const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
+  if (committed !== null)
+    return read(node, { kind: "serve_index", asker, image: committed.image, question }, false, out);
+  answer(node, asker, { type: "GetIndexAt", data: null, hosts: hostsFor(node, path) }, now, out);
+}
+
+type Reading = {
+  readonly kind: "serve_index";
+  readonly asker: Asker;
+  readonly image: ImageId;
+  readonly question: IndexQuestion;
+};
+
+function read(node: NodeState, waiting: Reading, isTextOnly: boolean, out: Effect[]): void {
+  const {
+    image,
+    question: { sums },
+  } = waiting;
+  const more = {
+    ...(isTextOnly ? ({ textOnly: true } as const) : {}),
+    ...(sums === undefined ? {} : { sums }),
+  };
+  disk(node, waiting, { kind: "read_index", image, ...more }, out);
+}
+
+export function indexRead(
+  node: NodeState,
+  waiting: Reading,
+  result: DiskResult,
+  now: Now,
+  out: Effect[],
+): void {
+  const { asker, image, question } = waiting;
+  if (!result.ok && result.code === "index_not_text" && takesBytes(node, asker.conn, now, out))
+    return read(node, waiting, false, out);
+  const value = result.ok ? result.value : null;
+  const data = value?.kind === "bytes" || value?.kind === "difference" ? value.bytes : null;
+  const form = value?.kind === "difference" ? ({ isDifference: true } as const) : {};
+  if (question.type === "GetIndex") {
+    if (data === null) return answerError(node, asker, "index not found", now, out);
+    return answer(node, asker, { type: "GetIndex", data, ...form }, now, out);
+  }
+  const hosts = hostsFor(node, question.path);
+  const owing = isOwing(node, question.path, image) ? ({ isOwing: true } as const) : {};
+  // A difference ends with the same line.
+  const told = question.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
+  answer(node, asker, { type: "GetIndexAt", hosts, ...told, ...owing }, now, out);
+}
+
+/** The text of an index whose image is being fetched: it may not be on the disk yet. */
+function arrivingIndex({ downloads: { running, early } }: NodeState, image: ImageId): Uint8Array | null {
+  for (const { promised, index, text } of [...running.values(), ...early.values()])
+    if (promised.image === image && index !== null && text !== null) return text;
+  return null;
+}
