@@ -60,6 +60,7 @@ const VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
   indexCacheBytesMax: [1, 2_000],
   downloadIndexBytesMax: [1],
   baseDirsInPacketMax: [1, 2],
+  spareEntriesMin: [1, 4],
 };
 
 const EACH = 5; // one in so many bounds is another one, in a run that has any
