@@ -12,7 +12,14 @@
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { openMade } from "./block.ts";
-import type { FileName, FileStat, Handle, RootName, StorageProgram } from "./call.ts";
+import {
+  type FileName,
+  type FileStat,
+  FsFailure,
+  type Handle,
+  type RootName,
+  type StorageProgram,
+} from "./call.ts";
 import {
   apart,
   checkpoint,
@@ -22,7 +29,6 @@ import {
   openDirectory,
   orElse,
   removeTree,
-  rename,
   stat,
   statName,
   using,
@@ -161,8 +167,15 @@ function* takeWhole(
   return true;
 }
 
-function* isMoved(from: Handle, to: Handle, name: FileName): StorageProgram<boolean> {
-  return (yield* orElse(null, rename(from, name, to, name, "keep"))) !== null;
+/** Without further programs between: changes in all folders bring a rename for each file of the image. */
+function* isMoved(fromDir: Handle, toDir: Handle, name: FileName): StorageProgram<boolean> {
+  try {
+    yield { call: "rename", fromDir, from: name, toDir, to: name, mode: "keep" };
+    return true;
+  } catch (failure) {
+    if (failure instanceof FsFailure) return false;
+    throw failure;
+  }
 }
 
 function settle({ index, prepared, settled }: Taking, first: number, end: number): void {
