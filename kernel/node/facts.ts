@@ -154,6 +154,7 @@ function dropDownload(node: NodeState, download: Download, now: Now, out: Effect
   const { path, promised } = download;
   endDownload(node.downloads, download);
   heirEnded(node, download, false, now);
+  endFollowing(node, download, false, out);
   problem(node, `download ${path}`, null);
   // A commit that runs or has failed may have got to any step: a recovery finds out, when there is one.
   const request = { kind: "abort", place: placeOf(download), stage: promised.stage } as const;
