@@ -171,8 +171,8 @@ function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null
   // Another server may serve a path for which the first ones have no configuration; after any other refusal none helps.
   const elsewhere = [...cluster.candidates.values()].includes(null) && !refused(transfer);
   const busy = cluster.resolving > 0 || unanswered || elsewhere;
-  // A server that accepted the upload may refuse it later, when a newer image has arrived.
-  const stillTaken = [...accepted].some((address) => rejected.get(address)?.fatal !== true);
+  // A server that accepted the upload may refuse it later: a newer image has arrived, or it has restarted without ours.
+  const stillTaken = [...accepted].some((address) => !rejected.has(address));
   if (!stillTaken && !busy) {
     const every = [...cluster.initial, ...[...cluster.candidates.values()].flatMap((each) => each ?? [])];
     const failed = (address: Address): boolean =>
