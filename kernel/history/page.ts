@@ -38,7 +38,9 @@ type SignatureRow = { readonly timestamp: string; readonly signature: string };
 /** Null where the server has no such directory. */
 export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const named = text.replace(/\/$/, "");
-  const path = [named, percentDecode(named)].map(parseVPath).find((each) => each !== null);
+  // Clients write other letters as in an address, and a name may also have a `%` of its own.
+  const paths = [named, percentDecode(named)].flatMap((each) => parseVPath(each) ?? []);
+  const path = paths.find((each) => isKnown(node, each)) ?? paths.at(-1);
   const directory = node.config.directories.find(({ key }) => path !== undefined && key === keyOf(path));
   if (path === undefined || directory?.numLevels !== levelOf(path)) return null;
   const { committed } = getEntry(node.catalog, path);
@@ -55,6 +57,11 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
     ],
     refused: refused === null ? null : { image: refused.image, timestamp: rfc3339(refused.timestamp) },
   };
+}
+
+function isKnown(node: NodeState, path: VPath): boolean {
+  const hasImage = getEntry(node.catalog, path).committed !== null;
+  return hasImage || keptAt(node.history, path).length > 0 || refusedAt(node, path) !== null;
 }
 
 /** The bytes that a version was signed with, as its row says. */
