@@ -65,6 +65,16 @@ export type DiskCalls = {
   readonly callCount: () => number;
 };
 
+/** A root can be moved: it gets another name, and keeps its files. */
+export function otherNameOf(root: RootName): RootName {
+  return `${root}${MOVED}` as RootName;
+}
+const MOVED = "-moved";
+
+export function firstNameOf(root: RootName): RootName {
+  return root.endsWith(MOVED) ? firstNameOf(root.slice(0, -MOVED.length) as RootName) : root;
+}
+
 export function createDiskCalls(
   roots: ReadonlyMap<RootName, DirectoryNode>,
   log: DiskLog,
@@ -151,10 +161,11 @@ export function createDiskCalls(
     }
     switch (call.call) {
       case "root": {
-        const before = held.get(call.root);
+        const root = firstNameOf(call.root);
+        const before = held.get(root);
         if (before !== undefined) return before;
-        const handle = open(roots.get(call.root) ?? fail("missing"), false, call.root, true);
-        held.set(call.root, handle);
+        const handle = open(roots.get(root) ?? fail("missing"), false, root, true);
+        held.set(root, handle);
         return handle;
       }
       case "open_directory": {

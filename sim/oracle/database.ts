@@ -3,6 +3,7 @@
  * a power cut leaves it as it was or was before, and what was accepted is on the disk until something greater is. What was
  * committed is the floor of its path from then on.
  */
+import { versionOf } from "../../kernel/catalog/version.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { byteString, byteStringOfText, equalBytes, fromHex } from "../../kernel/text.ts";
 import type { TreeEntry } from "../disk/disk.ts";
@@ -70,10 +71,17 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
   }
 
   /** The file also names the version before, which comes back if a canary release fails: other servers have that. */
-  function isRetreat(files: Files, path: string, id: number, suffix = ".state"): boolean {
-    const file = files.get(`signatures${byteStringOfText(path)}${suffix}`);
+  function isRetreat(files: Files, path: string, id: number): boolean {
+    const file = files.get(`signatures${byteStringOfText(path)}.state`);
     const record = file?.kind === "file" ? decodePromise(file.bytes) : null;
     return record?.canary !== undefined && record.state.image !== ledger.signed.get(id)?.image;
+  }
+
+  /** The version in a file. An image may have been signed again, and the file has one of these signatures. */
+  function versionIn(files: Files, path: string, suffix: string): Signed | null {
+    const file = files.get(`signatures${byteStringOfText(path)}${suffix}`);
+    const record = file?.kind === "file" ? decodePromise(file.bytes) : null;
+    return record === null ? null : versionOf(record.state);
   }
 
   function checkWhole({ host }: Site, files: Files): void {
@@ -90,11 +98,8 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
         const there = [".state", ".new.state"].flatMap((suffix) => namedIn(files, path, suffix));
         if (there.includes(id)) continue;
         const promised = ledger.signed.get(id);
-        const greater = there.some((each) => {
-          const signed = ledger.signed.get(each);
-          return signed !== undefined && promised !== undefined && !isLess(signed, promised);
-        });
-        if (greater) continue;
+        const versions = [".state", ".new.state"].flatMap((suffix) => versionIn(files, path, suffix) ?? []);
+        if (versions.some((each) => promised !== undefined && !isLess(each, promised))) continue;
         const has = printIds(there);
         throw new Violation(
           "promise_lost",
@@ -217,9 +222,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
       const files = site.disk.tree(db);
       for (const path of ledger.pathsBelow(site.key)) {
         if (levelOf(path) !== site.levels) continue; // not configured any more
-        const promised = namedIn(files, path, ".new.state");
-        const wanted = ledger.versionOf(promised.filter((id) => !isRetreat(files, path, id, ".new.state")));
-        const present = ledger.versionOf(namedIn(files, path, ".state"));
+        const [wanted, present] = [versionIn(files, path, ".new.state"), versionIn(files, path, ".state")];
         if (wanted === null || (present !== null && !isLess(present, wanted))) continue;
         if (isFetched(path, wanted.image)) continue;
         throw new Violation(

@@ -88,6 +88,11 @@ export const PROMISES = {
   recording_differs: "what is recorded of a server repeats all that it did",
   own_promise: "`check` of the protocol holds after each step",
   own_end: "`atEnd` of the protocol holds a minute after the last fault",
+  reader_robbed: "a replaced tree stays whole for a while, for the programs that have it open",
+  reserve_used: "a new image takes no room of the reserve of its disk",
+  time_lost: "a download takes the time of its lines, and a known time more for each connection that breaks",
+  problem_unfounded: "a server has a problem only for a cause, and no longer than that lasts",
+  books_differ: "each count of a server equals what it counts, and nothing waits for what has ended",
   machine_failed: "no input makes a machine fail",
 } as const;
 

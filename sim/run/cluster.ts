@@ -17,7 +17,7 @@ import { FUTURE_MS } from "../oracle/convergence.ts";
 import type { Signed } from "../oracle/ledger.ts";
 import { createSecrecy, type Said } from "../oracle/secrecy.ts";
 import { isUnharmed } from "./unharmed.ts";
-import { historyBegins, historyEnds } from "./histories.ts";
+import { historyBegins, historyEnds, isHeldAt } from "./histories.ts";
 import { gaveUp, gaveWay } from "./client-ends.ts";
 import { createOwnJudge, type OwnJudge } from "./own-promises.ts";
 import { createReaders, type Readers } from "./readers.ts";
@@ -30,6 +30,7 @@ import { watchStandstill } from "./standstill.ts";
 import { createTally, type Tally } from "./tally.ts";
 import { SECOND } from "../world/timeline.ts";
 import { createTriggers, type Triggers } from "./triggers.ts";
+import { createWatch, type Watch } from "../watch/watch.ts";
 import { createWorld, type World } from "../world/world.ts";
 import type { Fault } from "./failing-calls.ts";
 import { createWitness } from "./witness.ts";
@@ -43,6 +44,7 @@ export type Cluster = {
   readonly oracle: Oracle;
   /** The promises of another protocol. */
   readonly own: OwnJudge | null;
+  readonly watch: Watch;
   readonly tally: Tally;
   readonly deliveries: Deliveries;
   /** What waits for a server to come to a phase. */
@@ -181,6 +183,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       },
       started(host) {
         standstill.started(host.name);
+        watch.started(host);
         secrecy.started(host.name, nodes.get(host.name)?.security ?? OPEN, world.timeline.now());
         robbed.delete(host.name); // it looks for what it has lost
         oracle.started(host.name, world.timeline.now(), sites.get(host.name));
@@ -188,11 +191,13 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       stepped(host, told, wanted) {
         const { event, effects } = inPlain(host, { event: told, effects: wanted });
         oracle.stepped(host.name, sites.get(host.name), event, effects);
+        watch.stepped(host, event, effects);
         if (nodes.has(host.name)) own?.stepped();
         if (event.kind !== "datagram" || effects.length > 0) readers.stepped(cluster, host, event);
       },
       ending(host) {
         if (cast.speaks) historyEnds(cluster, host);
+        watch.ending(host);
       },
       settled(host, mode) {
         const spec = nodes.get(host.name);
@@ -235,7 +240,11 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       },
       repeated: () => tally.saw("news_in_several_packets"),
       changed: (host) => triggers.changed(host.name),
-      reported: (host, report) => witness.reported(cluster, host, report),
+      reported(host, report) {
+        witness.reported(cluster, host, report);
+        const client = clients.get(host.name);
+        if (client !== undefined) watch.reported(client, report);
+      },
       stopped(host) {
         if (!nodes.has(host.name)) return readers.stopped(cluster, host);
         world.timeline.after(SUPERVISOR, () => {
@@ -280,10 +289,13 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
     return secrecy.stepped(host.name, said, refusals);
   }
 
+  const signedBy = (client: string): Signed | null => witness.signed.get(client) ?? null;
+  const watch = createWatch({ script, world, oracle, nodes, clients, hostile, signedBy }, cast.speaks);
   const cluster: Cluster = {
     script,
     world,
     oracle,
+    watch,
     own,
     tally,
     triggers,
@@ -318,7 +330,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       publicKeys.set(key, known);
       return known;
     },
-    signedBy: (client) => witness.signed.get(client) ?? null,
+    signedBy,
     spoilt: false,
     healed: false,
     hangsUntil: 0,
@@ -328,11 +340,6 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
   };
   const standstill = watchStandstill(cluster);
   return cluster;
-}
-
-function isHeldAt(host: Host): boolean {
-  const state = host.inspect() as NodeState | null;
-  return [...(state?.downloads.running.values() ?? [])].some(({ phase }) => phase.kind === "held");
 }
 
 /** Hosts that are judged: those of the core that are still members, and do not lie. */

@@ -9,6 +9,7 @@ import { DB, IMAGES, KEY } from "../network/addresses.ts";
 import { betray } from "./adversary.ts";
 import { addNode, machineOf, peerFileOf } from "./servers.ts";
 import type { Cluster } from "./cluster.ts";
+import { isHeldAt } from "./histories.ts";
 import { setKeepList, setPeers } from "./server-files.ts";
 import { secure } from "./security.ts";
 import { startUpload } from "./uploading.ts";
@@ -324,6 +325,7 @@ function withOne(here: DiskImage, root: RootName, from: DiskImage | null): DiskI
 function damage(cluster: Cluster, host: Host, verb: Extract<Deed, { kind: "rot" | "edit" }>): boolean {
   const site = cluster.sites.get(host.name);
   if (site === undefined || host.requests().has("commit")) return false;
+  if (verb.kind === "rot" && verb.place === "images" && isHeldAt(host)) return false;
   const root = verb.place === "images" ? IMAGES : DB;
   const stream = keyed(String(cluster.script.seed), verb.kind, host.name, String(verb.nth));
   const only = verb.place === "images" ? "" : "indexes/";

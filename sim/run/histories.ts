@@ -28,6 +28,12 @@ export function imageAt({ world }: Pick<Cluster, "world">, host: string, path: s
   return entries?.get(path.slice(at + 1))?.committed?.image ?? null;
 }
 
+/** Whether a complete version waits there, for its check or for other servers. */
+export function isHeldAt(host: Host): boolean {
+  const state: Partial<NodeState> | null = host.inspect();
+  return [...(state?.downloads?.running.values() ?? [])].some(({ phase }) => phase.kind === "held");
+}
+
 /** A process ends: the next one must know as much. */
 export function historyEnds(cluster: Cluster, host: Host): void {
   // Before it has read its disk it knows less than the one before.

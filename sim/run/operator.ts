@@ -9,6 +9,7 @@ import { setSite, withRule } from "./server-files.ts";
 import { settingsOf } from "./servers.ts";
 import { watchFaults } from "./failing-calls.ts";
 import type { Host } from "../world/host-types.ts";
+import { otherNameOf } from "../disk/calls.ts";
 import { putForeign } from "../disk/foreign.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
@@ -30,7 +31,7 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
   if (spec === undefined || cast.told === undefined) return false;
   switch (verb.kind) {
     case "reload": {
-      const { directory, append, levels, clean, hooks, versions, isBroken = false } = verb;
+      const { directory, append, levels, clean, hooks, versions, readers, isBroken = false } = verb;
       const why = isBroken ? "configs/site.yaml: line 1: not understood" : null;
       host.feed({ kind: "files_kept", files: "configuration", why });
       if (isBroken) return true;
@@ -41,9 +42,8 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
       return change(cluster, cast, host, {
         ...spec,
         ...commands,
-        ...(settings === undefined || versions === undefined
-          ? {}
-          : { settings: keeping(settings, versions) }),
+        ...(settings === undefined ? {} : { settings: changed(settings, versions, readers) }),
+        directories: verb.isMoved === true ? spec.directories.map(moved) : spec.directories,
         isServing: directory ?? spec.isServing,
         append: append ?? spec.append,
         levels: levels ?? spec.levels,
@@ -59,7 +59,7 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
       return put(cluster, host, verb.path);
     case "space": {
       cluster.tally.hit("space", host);
-      const root = verb.place === "images" ? IMAGES : null;
+      const root = verb.place === "images" ? (spec.directories[0]?.root ?? IMAGES) : null;
       // Another file system is mounted there, with the same in it.
       const identity = `with ${verb.free} MiB`;
       const space = { root, totalBytes: DISK_BYTES, freeBytes: verb.free * MIB, identity };
@@ -92,8 +92,16 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
   }
 }
 
-function keeping(settings: ServerSettings, keepVersions: number): ServerSettings {
-  return { ...settings, everywhere: { ...settings.everywhere, keepVersions } };
+/** A directory has no `download-keys`: where these are enforced, no user may read it. */
+function changed(settings: ServerSettings, versions?: number, hasReaders?: boolean): ServerSettings {
+  const { everywhere, enforceDownloadKeys: before } = settings;
+  const enforceDownloadKeys = hasReaders === undefined ? before : hasReaders ? [] : [KEY];
+  const keepVersions = versions ?? everywhere.keepVersions;
+  return { ...settings, enforceDownloadKeys, everywhere: { ...everywhere, keepVersions } };
+}
+
+function moved({ key, root }: NodeSpec["directories"][number]): NodeSpec["directories"][number] {
+  return { key, root: otherNameOf(root) };
 }
 
 /** Null: the cluster has none that this server could have. */

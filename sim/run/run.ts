@@ -234,6 +234,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       judgeLogs(sites);
       judgeHistories(cluster, sites);
       judgeViews(cluster, sites);
+      cluster.watch.settle(hostsOf(sites.map(({ host }) => host)), "rests");
       if (isSteady()) oracle.clientsRest(waitingClients());
       if (isCalm()) oracle.calmEnds(sites.map(({ host }) => host));
     }
@@ -257,6 +258,8 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     }
     if (cast.speaks && cluster.hostile.size === 0 && !isOperated && script.cluster.core === undefined)
       judgeLevels(cluster, coreSites(cluster));
+    if (end.excused.length === 0 && cluster.hostile.size === 0 && script.cluster.core === undefined)
+      cluster.watch.settle(hostsOf(sites.map(({ host }) => host)), "healed");
     const isKnown = end.excused.length === 0 && cluster.hostile.size === 0 && !isOperated;
     if (cast.speaks && isKnown) readAll(cluster, coreSites(cluster), limits);
     return { convergedAfter: wellSince === null ? null : wellSince - healAt, excused: end.excused };
@@ -428,6 +431,9 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
   function isNeverQuiet(): boolean {
     if (latest() > OLD || slowest() < NARROW_BITS) return true;
     if (isOperated || script.lines.some(({ verb }) => verb.kind === "config")) return true;
+    // A server keeps a version out whose files were changed during its check.
+    const isEdited = script.lines.some(({ verb }) => deedOf(verb).kind === "edit");
+    if (isEdited && script.cluster.hooks?.check != null) return true;
     // Where only a signature was refused, the image is here, and it rests longest: until then two listings differ.
     if (isSignedAgain() && script.lines.some(isObstacle)) return true;
     // A server that keeps other images than its peers tells them so, and so does one that cannot know how old an image is.

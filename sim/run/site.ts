@@ -1,4 +1,5 @@
 /** How a server is judged, by what its files say just now. What was accepted under other rules may still be on its way. */
+import { firstNameOf } from "../disk/calls.ts";
 import type { Host } from "../world/host-types.ts";
 import type { Site } from "../oracle/oracle.ts";
 import type { NodeSpec } from "./participants.ts";
@@ -13,7 +14,8 @@ export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | und
   return {
     host: name,
     disk,
-    ...directory,
+    key: directory.key,
+    root: firstNameOf(directory.root),
     append,
     levels: isServing ? levels : 0,
     keys: [...new Set([...(before?.keys ?? []), ...now])],

@@ -37,6 +37,13 @@ function contentOfUpload({
   return isEmpty === true ? new Map() : contentOf(content, files, bytes);
 }
 
+/** A client whose line says what is in an image: that of a rollback does not. */
+function withFiles({ clients, signedBy }: Cluster, image: string | null | undefined): ClientSpec | undefined {
+  return [...clients.values()].find(
+    ({ name, known }) => known === null && signedBy(name)?.image === (image ?? ""),
+  );
+}
+
 /** The image that servers have comes back if it is bad: as one more upload, which only servers make. */
 function planOf(
   cluster: Cluster,
@@ -44,14 +51,11 @@ function planOf(
   steps: readonly (readonly string[])[],
   id: number,
 ): NonNullable<ClientSpec["canary"]> {
-  const { oracle, clients } = cluster;
+  const { oracle } = cluster;
   const retreat = RETREATS + id;
   const asked = [...to, ...cluster.nodes.keys()];
   const present = asked.map((name) => imageAt(cluster, name, path)).find((image) => image !== null) ?? null;
-  const before = [...clients.values()].findLast(
-    ({ name, upload }) =>
-      upload.path === path && present !== null && cluster.signedBy(name)?.image === present,
-  );
+  const before = withFiles(cluster, present);
   oracle.expectCanary(id, steps);
   if (before !== undefined)
     oracle.expectUpload({
@@ -69,8 +73,8 @@ function planOf(
 /** An upload whose image comes back. A user can only name a version that a server lists, and then needs no files. */
 function broughtBack(cluster: Cluster, { path, back, to }: UploadVerb): Back | null {
   if (back === undefined) return null;
-  const upload = cluster.clients.get(back)?.upload;
   const image = cluster.signedBy(back)?.image;
+  const upload = withFiles(cluster, image)?.upload;
   if (upload === undefined || image === undefined) return null;
   const isListed = to.some((host) => {
     const state: Partial<NodeState> | null = cluster.world.host(host)?.inspect() ?? null;

@@ -84,6 +84,12 @@ export const LIFE = {
     clean,
     optional("hooks", YES_NO, "whether it has the commands of the cluster"),
     optional("versions", whole(0, 100), "replaced versions of each path that it keeps"),
+    optional(
+      "readers",
+      YES_NO,
+      "whether users may read the directory, in a closed cluster; they may still upload",
+    ),
+    flag("moved as isMoved", "the directory has another place, with the same images in it"),
     flag("broken as isBroken", "its files cannot be read: it goes on with what they said"),
   ),
   keys: form(

@@ -1,0 +1,197 @@
+/**
+ * The books of a server. Each count equals what it counts, each table names only what exists, and whatever waits has something to
+ * wait for. A place or a credit that is never given back shows here at once, and to a user only after weeks.
+ */
+import type { VPath } from "../../kernel/ids.ts";
+import { bytesOfIndex } from "../../kernel/index/cache.ts";
+import type { NodeState } from "../../kernel/node.ts";
+import { Violation } from "../oracle/oracle.ts";
+import type { Watcher } from "./watcher.ts";
+
+type ValueOf<Table> = Table extends ReadonlyMap<unknown, infer Value> ? Value : never;
+type Waiting = ValueOf<NodeState["life"]["operations"]["waiting"]>;
+type Tag = ValueOf<ValueOf<NodeState["links"]["conns"]>["calls"]>["tag"];
+type Entry = ValueOf<ValueOf<NodeState["catalog"]["bases"]>["entries"]>;
+type Download = ValueOf<NodeState["downloads"]["running"]>;
+
+/** A server, with the lists that several rules go through. */
+type Books = NodeState & {
+  readonly waiting: readonly Waiting[];
+  readonly calls: readonly Tag[];
+  readonly entries: readonly (Entry & { readonly path: VPath })[];
+  readonly fetches: readonly Download[];
+};
+type Rules = Readonly<Record<string, (books: Books) => boolean>>;
+
+/** These hold after every step. */
+const ALWAYS: Rules = {
+  "open requests": ({ links, calls }) => links.calls === calls.length,
+  "dialled connections": ({ links: { conns, dialled } }) =>
+    all(dialled, ([address, conn]) => conns.get(conn)?.address === address) &&
+    all(conns, ([conn, { side, address }]) => side === "accepted" || dialled.get(address) === conn),
+  "credit of answers": ({ links, serving: { credit } }) => {
+    const accounts = [...credit.accounts.values()];
+    const bytes = (isPeer: boolean): number =>
+      sum(accounts, (each) => (each.isPeer === isPeer ? each.readingBytes + sum(each.unsent, Number) : 0));
+    return (
+      all(credit.accounts.keys(), (conn) => links.conns.has(conn)) &&
+      credit.peers === bytes(true) &&
+      credit.strangers === bytes(false) &&
+      credit.shared === sum(accounts, (each) => (each.isShared ? each.reading + each.unsent.length : 0)) &&
+      credit.parked === sum(accounts, (each) => (each.isPeer ? 0 : each.parked.length)) &&
+      credit.waiting.size === sum(accounts, (each) => Math.sign(each.parked.length))
+    );
+  },
+  "answers that are owed": ({ links, serving: { credit, pace }, publish, waiting, fetches }) =>
+    waiting.some(({ kind }) => kind.startsWith("serve_")) ||
+    publish.uploads.size + fetches.length > 0 ||
+    (pace.begun === 0 &&
+      all(links.conns, ([conn, { answering }]) => {
+        const { parked = [], reading = 0, readingBytes = 0 } = credit.accounts.get(conn) ?? {};
+        return answering === parked.length && reading === 0 && readingBytes === 0;
+      })),
+  "indexes for answers": (books) => {
+    const { indexes, indexWaiters } = books.serving;
+    return (
+      indexes.bytes === sum(indexes.held.values(), bytesOfIndex) &&
+      indexWaiters.size === awaited(books, "serve_load")
+    );
+  },
+  "clients that wait": ({ links, watch: { byConn, paths, images } }) =>
+    all(byConn.keys(), (conn) => links.conns.has(conn)) &&
+    all(
+      [...paths.values(), ...images.values()],
+      (conns) => conns.size > 0 && all(conns, (c) => byConn.has(c)),
+    ),
+  uploads: (books) => {
+    const { uploads, turns, storing } = books.publish;
+    return (
+      storing.size === awaited(books, "store") &&
+      uploads.size === awaited(books, "verify") + sum(turns.values(), ({ length }) => length) &&
+      books.downloads.early.size <= storing.size &&
+      all(books.downloads.sentIndexes.keys(), (conn) => books.links.conns.has(conn))
+    );
+  },
+  "images in the catalog": ({ catalog, entries }) =>
+    catalog.images === entries.length &&
+    catalog.committed === sum(entries, ({ committed }) => Number(committed !== null)) &&
+    catalog.promises === sum(entries, ({ promised }) => Number(promised !== null)) &&
+    isTally(
+      catalog.uses,
+      entries.flatMap(({ committed, promised }) =>
+        [committed, promised].flatMap((each) => each?.image ?? []),
+      ),
+    ),
+  "kept versions": ({ history: { kept, uses } }) =>
+    isTally(
+      uses,
+      [...kept.values()].flat().map(({ version }) => version.image),
+    ),
+  "work at paths": ({ entries, downloads: { running }, retention, waiting }) =>
+    all(running, ([at, { promised }]) =>
+      entries.some((entry) => entry.path === at && entry.promised?.stage === promised.stage),
+    ) &&
+    all(entries, ({ path, promised, work }) => {
+      const isRestored = waiting.some((each) => each.kind === "restore" && each.path === path);
+      if (promised !== null && !running.has(path) && !isRestored) return false;
+      return work === "none" || (work === "removing" ? retention.running : running).has(path);
+    }),
+  "places for downloads": ({ reconcile, downloads, publish, config: { limits } }) =>
+    reconcile.backlog.length === 0 ||
+    downloads.running.size + publish.uploads.size >=
+      Math.min(limits.downloadsPerBaseMax, limits.downloadsInflightMax, limits.pendingUploadsMax / 2),
+  "requests for blocks": ({ fetches, calls, waiting, downloads }) =>
+    (calls.length > 0 || downloads.pacing.pace.begun === 0) &&
+    all(fetches, ({ promised, slots, sources, early }) => {
+      const isOwn = (each: Tag | Waiting): boolean => each.kind === "fetch" && each.stage === promised.stage;
+      if (calls.some(isOwn)) return true;
+      const isWriting = early !== null || waiting.some(isOwn);
+      return (
+        sum(sources.values(), ({ inflight }) => inflight) === 0 &&
+        (isWriting || (slots?.onWayBytes ?? 0) === 0)
+      );
+    }),
+  followers: ({ links: { conns }, downloads: { following }, fetches }) =>
+    all(following.others.values(), (each) => each.size > 0 && all(each.keys(), (conn) => conns.has(conn))) &&
+    all(
+      following.own.values(),
+      ({ conn, stage }) => conns.has(conn) && fetches.some(({ promised }) => promised.stage === stage),
+    ),
+  peers: ({ gossip: { view } }) =>
+    all(view.talking, (peer) => view.peers.get(peer.machine) === peer) &&
+    all(view.peers.values(), (peer) => view.listed.get(peer.address)?.occupant === peer) &&
+    all(view.listed.values(), ({ address, occupant }) => (occupant?.address ?? address) === address) &&
+    view.sorted.length + view.arrived.length === view.peers.size,
+  "questions to peers": (books) =>
+    books.gossip.view.identityAsks === awaited(books, "identity") &&
+    books.peers.silentAsks === awaited(books, "silent") &&
+    books.trust.modeAsks === awaited(books, "mode"),
+  "requests to the disks": ({ standstill, life }) =>
+    all(standstill.disks.asked.keys(), (op) => life.operations.waiting.has(op)),
+  "readings of images": (books) =>
+    Number(books.scrub.open) === awaited(books, "scrub") &&
+    Math.sign(books.scrub.rechecks.length) === Math.sign(awaited(books, "recheck")),
+  commands: (books) => books.hooks.running.size === awaited(books, "hook") + awaited(books, "hook_changes"),
+  removals: (books) =>
+    books.retention.running.size === awaited(books, "remove") + books.chores.unremoved.length &&
+    all(books.retention.stuck, (path) => books.retention.running.has(path)),
+};
+
+/** These hold when the servers agree, and are quiet. */
+const AT_REST: Rules = {
+  "uploads that wait": ({ publish }) => publish.uploads.size === 0,
+  "commands that are due": ({ hooks }) => hooks.due.length === 0,
+  "canary releases": ({ canary }) => canary.running.size === 0,
+  "offers that wait": ({ reconcile }) => reconcile.backlog.length + reconcile.asking.size === 0,
+  "trees to be deleted": ({ chores }) => chores.oldTrees.length + chores.uncleaned.length === 0,
+  "downloads of peers": ({ gossip: { view } }) =>
+    all(view.talking, ({ inProgress }) => inProgress.size === 0),
+};
+
+export function watchBooks(): Watcher {
+  return {
+    looked({ name }, state) {
+      const wrong = brokenIn(ALWAYS, state);
+      if (wrong !== undefined) throw new Violation("books_differ", `${name} has lost count of its ${wrong}`);
+    },
+    rests({ name }, state) {
+      const wrong = brokenIn(AT_REST, state);
+      return wrong === undefined ? null : new Violation("not_at_rest", `${name} still has ${wrong}`);
+    },
+  };
+}
+
+function brokenIn(rules: Rules, state: NodeState): string | undefined {
+  const { life, links, catalog, downloads } = state;
+  const books: Books = {
+    ...state,
+    waiting: [...life.operations.waiting.values()],
+    calls: [...links.conns.values()].flatMap(({ calls }) => Array.from(calls.values(), ({ tag }) => tag)),
+    entries: [...catalog.bases].flatMap(([base, { entries }]) =>
+      Array.from(entries, ([name, entry]) => ({ ...entry, path: `${base}/${name}` as VPath })),
+    ),
+    fetches: [...downloads.running.values(), ...downloads.early.values()],
+  };
+  return Object.keys(rules).find((name) => rules[name]?.(books) === false);
+}
+
+function awaited({ waiting }: Books, kind: Waiting["kind"]): number {
+  return sum(waiting, (each) => Number(each.kind === kind));
+}
+
+/** Whether a map says of each image how often the list has it. */
+function isTally(counts: ReadonlyMap<string, number>, images: readonly string[]): boolean {
+  const countIn = (image: string): number => sum(images, (each) => Number(each === image));
+  return counts.size === new Set(images).size && all(counts, ([image, count]) => count === countIn(image));
+}
+
+function all<T>(items: Iterable<T>, holds: (item: T) => boolean): boolean {
+  for (const item of items) if (!holds(item)) return false;
+  return true;
+}
+
+function sum<T>(items: Iterable<T>, of: (item: T) => number): number {
+  let total = 0;
+  for (const item of items) total += of(item);
+  return total;
+}

@@ -1,0 +1,271 @@
+/**
+ * Problems and their causes. A server has a problem only where the script has a cause for it, has it when the cause has lasted, and
+ * ends it when the cause is gone.
+ */
+import type { NodeState } from "../../kernel/node.ts";
+import { NOT_TEXT } from "../disk/content.ts";
+import { Violation } from "../oracle/oracle.ts";
+import { imageAt } from "../run/histories.ts";
+import type { NodeSpec } from "../run/participants.ts";
+import { deedOf } from "../script/script.ts";
+import type { Host } from "../world/host-types.ts";
+import { SECOND } from "../world/timeline.ts";
+import {
+  type Cause,
+  failsAfter,
+  type Has,
+  hasOnly,
+  OF_DISK,
+  OF_LIES,
+  signersOf,
+  type Watched,
+  type Watcher,
+} from "./watcher.ts";
+
+/** What one process of a server has met. */
+type Life = {
+  /** How far its clock was off at the first look, in milliseconds. */
+  errorMs: number | null;
+  /** The mark and path of each image that it has found damaged or missing, and not fetched since. */
+  readonly found: Set<string>;
+  /** Its start is over, which may resume a repair. */
+  isUp: boolean;
+  /** By row, since when its cause is sure. */
+  readonly since: Map<string, number>;
+};
+type Server = { readonly host: Host; readonly spec: NodeSpec; readonly life: Life };
+
+type Row = {
+  /** Without it, the problem may always come. */
+  readonly may?: (host: string) => boolean;
+  /** The cause is there now: after so long the problem has to be, too. */
+  readonly sure?: readonly [micros: number, holds: (server: Server) => boolean];
+  /** The cause may be there although the faults are over. Without it, the problem ends. */
+  readonly lasts?: (server: Server, about: string) => boolean;
+};
+
+/** A clock that is more than a minute off is a problem. */
+const [FAR_MS, NEAR_MS] = [70_000, 50_000];
+const RESERVE_BYTES = 256 * 2 ** 20;
+/** Verbs after which all servers still hear each other, and their disks answer. */
+const GENTLE = [
+  "upload",
+  "read",
+  "look",
+  "record",
+  "run",
+  "disable",
+  "keep",
+  "keys",
+  "reload",
+  "space",
+  "clock",
+] as const;
+/** After these a server may never get what the others have. */
+const APART: readonly Cause[] = ["config", "reload", "keys", "put"];
+/** After these a listed server may never be heard. */
+const UNLISTED: readonly Cause[] = ["peers", "names", "speak", "leave", "join", "secure", "clone"];
+
+/** By the beginning of what a problem is about. */
+function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
+  const { script, nodes, clients, signedBy } = cluster;
+  const isGentle = hasOnly(script, [...GENTLE, "join", "secure"]);
+  const isRough = (): boolean => !hasOnly(script, GENTLE);
+  const hasBytes = script.lines.some(({ verb }) => {
+    const deed = deedOf(verb);
+    return deed.kind === "upload" && deed.content >= NOT_TEXT;
+  });
+  const of =
+    (...causes: readonly Cause[]) =>
+    (host: string): boolean =>
+      has(host, ...causes);
+  const always = (): boolean => true;
+  /** The servers that list this one, and that it lists. */
+  const beside = ({ spec }: Server): readonly NodeSpec[] =>
+    spec.peers
+      .flatMap(({ name }) => nodes.get(name) ?? [])
+      .filter(({ peers }) => peers.some(({ name }) => name === spec.name));
+  const isOnlyClock = ({ name }: Host): boolean =>
+    [...nodes.keys()].every((each) => each === name || !has(each, "clock"));
+  const hasFound = ({ found }: Life, mark: string): boolean =>
+    [...found].some((each) => each.startsWith(mark));
+  const hasFailed = ({ name }: Host, path: string): boolean =>
+    failsAfter(cluster, path, imageAt(cluster, name, path));
+  /** No other image was signed for the path as late as the one that the server has. */
+  const hasNewest = ({ name }: Host, path: string): boolean => {
+    const own = signersOf(cluster, path, imageAt(cluster, name, path) ?? "");
+    const first = Math.min(...own.map((each) => signedBy(each.name)?.timestamp ?? 0));
+    const others = [...clients.values()].filter((each) => each.upload.path === path && !own.includes(each));
+    return own.length > 0 && others.every((each) => (signedBy(each.name)?.timestamp ?? 0) < first);
+  };
+  const ofNetwork: Row = { may: isRough, lasts: () => has("*", ...UNLISTED) };
+  return {
+    "clocks of peers": {
+      may: () => has("*", "clock"),
+      sure: [
+        15 * SECOND,
+        (server) =>
+          isGentle &&
+          !has("*", "secure", "join") &&
+          isOnlyClock(server.host) &&
+          beside(server).length >= 2 &&
+          Math.abs(server.host.clock.errorMs()) > FAR_MS,
+      ],
+      lasts: ({ host }) => !isOnlyClock(host) || Math.abs(host.clock.errorMs()) > NEAR_MS,
+    },
+    clock: {
+      may: of("clock", ...OF_DISK),
+      sure: [
+        15 * SECOND,
+        ({ host, spec, life }) =>
+          spec.clean !== null &&
+          !has(host.name, "reload") &&
+          Math.abs(host.clock.errorMs() - (life.errorMs ?? 0)) > FAR_MS,
+      ],
+      lasts: always,
+    },
+    "machine id": {
+      may: () => has("*", "clone"),
+      sure: [
+        30 * SECOND,
+        (server) =>
+          isGentle &&
+          !has("*", "secure") &&
+          beside(server).some(({ machine }) => machine === server.spec.machine),
+      ],
+    },
+    "key of ": {
+      may: () => has("*", "secure"),
+      sure: [
+        75 * SECOND,
+        (server) => {
+          const { mode, keys = [] } = server.spec.security ?? {};
+          const isForeign = ({ security }: NodeSpec): boolean =>
+            security?.mode === "closed" && !security.keys.some((key) => keys.includes(key));
+          return isGentle && mode === "closed" && beside(server).some(isForeign);
+        },
+      ],
+      lasts: () => new Set(Array.from(nodes.values(), ({ security }) => JSON.stringify(security))).size > 1,
+    },
+    network: ofNetwork,
+    "peer ": ofNetwork,
+    "connections of ": ofNetwork,
+    "frozen disk ": { may: of("freeze", "hang", "slow", "pause") },
+    "space in ": {
+      may: of("space"),
+      sure: [30 * SECOND, ({ spec }) => spec.space.some(({ freeBytes }) => freeBytes < RESERVE_BYTES)],
+    },
+    "keep list of ": {
+      sure: [
+        12 * SECOND,
+        ({ spec }) => spec.clean?.list === true && spec.keepList === null && !has(spec.name, "reload"),
+      ],
+      lasts: always,
+    },
+    "damage of ": {
+      may: of(...OF_DISK),
+      sure: [2 * SECOND, ({ life }) => hasFound(life, "image_damaged")],
+      // What could not be read is read again after an hour.
+      lasts: ({ host, life }) => has(host.name, "fail") || hasFound(life, "image_damaged"),
+    },
+    "images of ": {
+      may: of(...OF_DISK),
+      sure: [2 * SECOND, ({ life }) => hasFound(life, "image_missing")],
+    },
+    "hooks of ": {
+      may: () => script.cluster.hooks !== undefined,
+      sure: [
+        5 * SECOND,
+        ({ host, spec }) =>
+          spec.hooks != null &&
+          !has(host.name, ...OF_DISK, "reload", "slow", "hang", "freeze") &&
+          !host.isHooking() &&
+          [...clients.values()].some(({ upload }) => hasFailed(host, upload.path)),
+      ],
+      lasts({ host }, about) {
+        const path = about.slice("hooks of ".length);
+        return script.cluster.hooks?.timeout != null || hasFailed(host, path) || !hasNewest(host, path);
+      },
+    },
+    "download ": { lasts: () => hasBytes || has("*", ...APART) },
+    "cleanup of ": { may: of(...OF_DISK, "reload") },
+    "removal of ": { may: of(...OF_DISK, "reload") },
+    "start: ": { may: of(...OF_DISK, "reload", "keep"), lasts: always },
+    "upload-keys of ": { may: () => has("*", "keys", "config"), lasts: always },
+    "num-levels of ": { may: () => has("*", "reload", "config"), lasts: always },
+    "listing of ": { may: () => false },
+    "": { lasts: always },
+  };
+}
+
+/** After these a path has no image that was found damaged or missing. */
+const MENDED = ["download_done", "image_removed"];
+
+export function watchCauses(cluster: Watched, has: Has): Watcher {
+  if (has("*", ...OF_LIES)) return {};
+  const { nodes, world } = cluster;
+  const rows = Object.entries(rowsOf(cluster, has));
+  const lives = new Map<string, Life>();
+  const rowOf = (about: string): Row => rows.find(([kind]) => about.startsWith(kind))?.[1] ?? {};
+  const problemsOf = ({ problems }: NodeState): readonly string[] => [...problems.list.keys()];
+
+  function serverOf(host: Host): Server | null {
+    const [spec, life] = [nodes.get(host.name), lives.get(host.name)];
+    return spec === undefined || life === undefined ? null : { host, spec, life };
+  }
+
+  return {
+    started: ({ name }) =>
+      void lives.set(name, { errorMs: null, isUp: false, found: new Set(), since: new Map() }),
+    said({ name }, { mark, fields, path, image }) {
+      const life = lives.get(name);
+      const found = life?.found;
+      if (mark === "recovered" && life !== undefined) life.isUp = true;
+      const isRepair = mark === "download_started" && imageAt(cluster, name, path) === image;
+      const isTold = ["image_damaged", "image_missing"].some((each) => found?.has(`${each} ${path}`));
+      if (isRepair && life?.isUp === true && !isTold && !has(name, "reload", "fail"))
+        throw new Violation("problem_untold", `${name} fetches ${path} again, and has not said why`);
+      if (mark === "image_damaged" || mark === "image_missing") found?.add(`${mark} ${path}`);
+      if (MENDED.includes(mark)) found?.delete(`image_damaged ${path}`);
+      if ([...MENDED, "download_aborted", "disk_failed"].includes(mark))
+        found?.delete(`image_missing ${path}`);
+      if (mark === "config_changed" && fields["removed"] !== 0) found?.clear();
+      const about = String(fields["about"]);
+      if (mark === "problem" && rowOf(about).may?.(name) === false)
+        throw new Violation(
+          "problem_unfounded",
+          `${name} has a problem without a cause, ${about}: ${fields["what"]}`,
+        );
+    },
+    looked(host, state) {
+      const server = serverOf(host);
+      if (server === null) return;
+      const { life } = server;
+      const now = world.timeline.now();
+      life.errorMs ??= host.clock.errorMs();
+      for (const [kind, { sure }] of rows) {
+        if (sure === undefined) continue;
+        if (!sure[1](server) || has(host.name, "pause")) life.since.delete(kind);
+        else if (!life.since.has(kind)) life.since.set(kind, now);
+        const isDue = now - (life.since.get(kind) ?? now) > sure[0];
+        if (isDue && !problemsOf(state).some((about) => about.startsWith(kind)))
+          throw new Violation(
+            "problem_untold",
+            `${host.name} has no problem "${kind.trim()}", and a cause for it`,
+          );
+      }
+    },
+    healed(host, state) {
+      const server = serverOf(host);
+      const over = problemsOf(state).find(
+        (about) => server !== null && rowOf(about).lasts?.(server, about) !== true,
+      );
+      return over === undefined
+        ? null
+        : new Violation(
+            "problem_unfounded",
+            `${host.name} still has the problem ${over}, whose cause is gone`,
+          );
+    },
+  };
+}

@@ -1,0 +1,122 @@
+/**
+ * Bad ends need a cause. A server works on each upload that it accepts. It gives one up, and a client fails, only for something that
+ * has happened.
+ */
+import { DEFAULT_LIMITS } from "../../kernel/config.ts";
+import type { VPath } from "../../kernel/ids.ts";
+import type { NodeState } from "../../kernel/node.ts";
+import type { Report } from "../../kernel/report.ts";
+import { Violation } from "../oracle/oracle.ts";
+import type { ClientSpec } from "../run/participants.ts";
+import type { Host } from "../world/host-types.ts";
+import { MILLISECOND } from "../world/timeline.ts";
+import { failsAfter, type Has, OF_DISK, OF_LIES, type Watched, type Watcher } from "./watcher.ts";
+
+/** A receipt does not make up for these: the server has a newer version, or does not take this signature. */
+const LASTING = /newer|older|taken_back|canary|signature|removed|append_only|future/;
+/** Of a bound of time: clocks may be fast. */
+const SHARE = 0.9;
+
+/** What a client has told its user of its servers. */
+type Told = {
+  /** By server, the reason of each refusal that no receipt has made up for. */
+  readonly refusals: Map<string, string>;
+  /** Servers with a refusal that ends the upload badly, and those with a receipt. */
+  readonly fatal: Set<string>;
+  readonly received: Set<string>;
+  /** A server has said itself that it has the image. */
+  isDirect: boolean;
+};
+
+function isComing(host: Host, path: string, image: string): boolean {
+  const at = path.lastIndexOf("/");
+  const { bases } = (host.inspect() as NodeState).catalog;
+  const { committed, promised } =
+    bases.get(path.slice(0, at) as VPath)?.entries.get(path.slice(at + 1)) ?? {};
+  return committed?.image === image || promised?.image === image;
+}
+
+export function watchEndings(cluster: Watched, has: Has): Watcher {
+  if (has("*", ...OF_LIES)) return {};
+  const { script, world, nodes } = cluster;
+  const { abandonMs, indexFetchMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
+  const startedAt = new Map<string, number>();
+  const told = new Map<string, Told>();
+  /** Each server has one address and one machine id. */
+  const areKnown = !has("*", "clone", "names", "speak");
+
+  /** @param ms  since the download began */
+  function isFounded(host: string, reason: string, ms: number): boolean {
+    if (reason === "cluster_abort_no_file_source") return ms >= abandonMs * SHARE;
+    if (reason === "cant_fetch_index") return ms >= Math.min(abandonMs, indexFetchMs) * SHARE;
+    if (reason === "no_config") return has(host, "reload");
+    if (reason === "check_changed") return has(host, ...OF_DISK);
+    if (reason.startsWith("check_")) return script.cluster.hooks !== undefined;
+    if (reason === "canary_failed" || reason === "index_not_text") return true;
+    return has(host, ...OF_DISK, "space", "config", "reload");
+  }
+
+  function serverOf(report: Report): string | undefined {
+    const all = [...nodes.values()];
+    if (report.type === "rejected") return all.find(({ address }) => address === report.host)?.name;
+    return "machine" in report ? all.find(({ machine }) => machine === report.machine)?.name : undefined;
+  }
+
+  function finished(client: ClientSpec, own: Told, report: Extract<Report, { type: "finished" }>): void {
+    const { name, upload } = client;
+    const { ok, why, path, image } = report;
+    const wrong = (what: string): Violation => new Violation("wrong_status", `${name} ends ${what}`);
+    if (why === "rejected" && own.received.size > 0 && own.refusals.size === 0)
+      throw wrong("as rejected, and each server that had refused its image has it");
+    const lacking = [...own.fatal].find((server) => !own.received.has(server));
+    if (ok && lacking !== undefined && upload.confirm === undefined)
+      throw wrong(`well, and ${lacking} has refused its image`);
+    const hasFailed = failsAfter(cluster, path, image);
+    if (why === "hook" && !hasFailed && script.cluster.hooks?.timeout == null)
+      throw wrong("badly for a command that has not failed");
+    if (ok && hasFailed && own.isDirect && !has("*", ...OF_DISK, "config", "reload", "disable"))
+      throw wrong("well, and the command after the swap has failed");
+  }
+
+  return {
+    said(host, { mark, path, image, reason }) {
+      const { name } = host;
+      if (mark === "upload_accepted" && !isComing(host, path, image))
+        throw new Violation(
+          "promise_lost",
+          `${name} accepts an image for ${path}, and neither has nor fetches it`,
+        );
+      const [place, now] = [`${name} ${path}`, world.timeline.now()];
+      if (mark === "download_started") startedAt.set(place, now);
+      if (mark !== "download_aborted") return;
+      const ms = (now - (startedAt.get(place) ?? 0)) / MILLISECOND;
+      if (!isFounded(name, reason, ms))
+        throw new Violation(
+          "gave_up_early",
+          `${name} gives ${path} up as ${reason}, after ${Math.round(ms)} ms`,
+        );
+    },
+    reported(client, report) {
+      if (!areKnown) return;
+      const none = {
+        refusals: new Map(),
+        fatal: new Set<string>(),
+        received: new Set<string>(),
+        isDirect: false,
+      };
+      const own: Told = told.get(client.name) ?? none;
+      told.set(client.name, own);
+      if (report.type === "finished") return finished(client, own, report);
+      const server = serverOf(report);
+      if (server === undefined) return;
+      if (report.type === "rejected" || report.type === "aborted") {
+        if (!LASTING.test(own.refusals.get(server) ?? "")) own.refusals.set(server, report.reason);
+        if (report.type === "aborted" || report.fatal) own.fatal.add(server);
+      }
+      if (report.type !== "received") return;
+      own.received.add(server);
+      own.isDirect ||= !report.forwarded;
+      if (!LASTING.test(own.refusals.get(server) ?? "")) own.refusals.delete(server);
+    },
+  };
+}

@@ -1,0 +1,99 @@
+/** The figures that a server at rest gives to monitoring, and the versions on its pages, which a restart must not change. */
+import type { VPath } from "../../kernel/ids.ts";
+import { historyPagePath } from "../../kernel/page.ts";
+import type { HistoryPage, Metric } from "../../kernel/status.ts";
+import { Violation } from "../oracle/oracle.ts";
+import type { Host } from "../world/host-types.ts";
+import { type Has, OF_DISK, pageAt, type Watched, type Watcher } from "./watcher.ts";
+
+/** Of the downloads that one process has completed. */
+type Moved = { fetched: number; linked: number };
+
+export function watchFigures({ clients, nodes }: Watched, has: Has): Watcher {
+  const moved = new Map<string, Moved>();
+  /** What the last process of a server has shown; nothing where its disk was about to change that. */
+  const shown = new Map<string, ReadonlyMap<string, string>>();
+
+  function historiesOf(host: Host): ReadonlyMap<string, HistoryPage["versions"]> {
+    const paths = new Set(Array.from(clients.values(), ({ upload }) => upload.path as VPath));
+    const versionsAt = (path: VPath): HistoryPage["versions"] =>
+      (pageAt(host, historyPagePath(path)) as HistoryPage | null)?.versions ?? [];
+    return new Map(Array.from(paths, (path) => [path, versionsAt(path)]));
+  }
+
+  /** A start reads later whether a command has failed for the present version, and a record says only "taken back" where both hold. */
+  function textsOf(host: Host): ReadonlyMap<string, string> {
+    return new Map(
+      Array.from(historiesOf(host), ([path, rows]) => [
+        path,
+        JSON.stringify(
+          rows.map((row) =>
+            row.state === "present" || row.taken_back ? { ...row, after_failed: false } : row,
+          ),
+        ),
+      ]),
+    );
+  }
+
+  /** By metric, the least and the most that it may say. */
+  function expected(host: Host): Readonly<Record<string, readonly [number, number]>> {
+    const exactly = (count: number) => [count, count] as const;
+    const { problems = [] } = pageAt(host, "/status/") as { readonly problems?: readonly unknown[] };
+    const images = [...historiesOf(host).values()].flat().filter(({ state }) => state === "present");
+    const peers = Object.keys(pageAt(host, "/peers/") ?? {}).length;
+    const { fetched = 0, linked = 0 } = moved.get(host.name) ?? {};
+    return {
+      images: exactly(images.length),
+      downloads: exactly(0),
+      stalled_downloads: exactly(0),
+      missing_blocks: exactly(0),
+      problems: exactly(problems.length),
+      paths_behind: [0, problems.length],
+      uploads: [0, clients.size],
+      known_peers: exactly(peers),
+      listed_peers: [nodes.get(host.name)?.peers.length ?? 0, Infinity],
+      fetched_bytes_total: [fetched, Infinity],
+      linked_bytes_total: [linked, Infinity],
+    };
+  }
+
+  return {
+    started: ({ name }) => void moved.set(name, { fetched: 0, linked: 0 }),
+    ending(host) {
+      if (host.station.state === "closed") return; // it has not read its disk
+      shown.delete(host.name);
+      if (host.requests().size === 0 && !has(host.name, ...OF_DISK, "reload"))
+        shown.set(host.name, textsOf(host));
+    },
+    said(host, { mark, fields }) {
+      const own = moved.get(host.name);
+      if (mark === "download_done" && own !== undefined) {
+        own.fetched += Number(fields["fetched_bytes"]);
+        own.linked += Number(fields["linked_bytes"]);
+      }
+      const before = mark === "recovered" ? shown.get(host.name) : undefined;
+      if (before === undefined) return;
+      shown.delete(host.name);
+      const now = textsOf(host);
+      const [path] = [...before].find(([each, text]) => now.get(each) !== text) ?? [];
+      if (path !== undefined)
+        throw new Violation(
+          "wrong_history",
+          `${host.name} shows other versions or signatures of ${path} after its start`,
+        );
+    },
+    rests(host) {
+      const metrics = pageAt(host, "/metrics") as readonly Metric[];
+      for (const [name, [least, most]] of Object.entries(expected(host))) {
+        const samples = metrics.find((each) => each.name === `ciruela_${name}`)?.samples ?? [];
+        const value = samples.reduce((sum, each) => sum + each.value, 0);
+        if (value < least || value > most)
+          return new Violation(
+            "wrong_page",
+            `${host.name} says ${value} in ciruela_${name}, and not ${least} to ${most}`,
+          );
+      }
+      return null;
+    },
+  };
+}

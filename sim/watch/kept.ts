@@ -1,0 +1,152 @@
+/**
+ * Replaced trees stay at least as long as is promised. A kept version goes only when enough newer ones stay, and is on the disk
+ * until then, whatever a start has met. Any other replaced tree stays whole for the programs that still read it.
+ */
+import { versionOf } from "../../kernel/catalog/version.ts";
+import { DEFAULT_LIMITS } from "../../kernel/config.ts";
+import { nameOf, type VPath } from "../../kernel/ids.ts";
+import { recordFile, stageName } from "../../kernel/storage/names.ts";
+import type { DiskRequest } from "../../kernel/storage/request.ts";
+import { byteStringOfText } from "../../kernel/text.ts";
+import { DB, IMAGES, KEY } from "../network/addresses.ts";
+import { isLess, type Signed } from "../oracle/ledger.ts";
+import { Violation } from "../oracle/oracle.ts";
+import type { Host } from "../world/host-types.ts";
+import { MILLISECOND, SECOND } from "../world/timeline.ts";
+import type { Has, Watched, Watcher } from "./watcher.ts";
+
+/** `asked`: its record may be on the disk, or not; `dropped`: it is being deleted. */
+type Kept = Signed & {
+  readonly path: VPath;
+  readonly isTakenBack: boolean;
+  record: "asked" | "written" | "dropped";
+};
+
+type Server = {
+  /** By stage. */
+  readonly kept: Map<string, Kept>;
+  /** Requests of this process that change what it keeps. */
+  readonly asked: Map<number, DiskRequest>;
+  /** By stage, when this process has put an image in the place of another tree. */
+  readonly replaced: Map<string, { readonly path: string; readonly at: number }>;
+  /** Versions of a path that stay, and that number before the last reload. */
+  most: number;
+  before: { readonly most: number; readonly until: number };
+  /** Images whose downloads have ended in this step; null: the step ends a start. */
+  ended: string[] | null;
+};
+
+/** A lower `keep-versions` deletes nothing for a minute, unless a new version comes. */
+const LOWERED = 55 * SECOND;
+/** Of more replaced trees of one path the oldest go at once. */
+const OLD_TREES_MAX = 8;
+
+export function watchKept({ script, world, nodes }: Watched, has: Has): Watcher {
+  const servers = new Map<string, Server>();
+  const grace = 0.95 * (script.cluster.limits?.oldTreeGraceMs ?? DEFAULT_LIMITS.oldTreeGraceMs) * MILLISECOND;
+  const isCleaned = script.cluster.clean !== undefined || has("*", "config");
+
+  function judgeDrop({ name }: Host, server: Server, kept: Kept): void {
+    const { ended, most, before } = server;
+    if (kept.isTakenBack || isCleaned || ended === null || ended.includes(kept.image)) return;
+    if (has(name, "space", "full") || nodes.get(name)?.clean !== null) return;
+    const newer = [...server.kept.values()].filter(
+      (each) =>
+        each.path === kept.path && each.record !== "dropped" && !each.isTakenBack && isLess(kept, each),
+    );
+    const isSoon = ended.length === 0 && world.timeline.now() < before.until;
+    const least = isSoon ? Math.max(most, before.most) : most;
+    if (newer.length < least)
+      throw new Violation(
+        "version_lost",
+        `${name} drops ${kept.image.slice(0, 8)} of ${kept.path}, and keeps ${newer.length} of ${least} newer versions`,
+      );
+  }
+
+  function judgeDeletion({ name }: Host, { replaced }: Server, stage: string): void {
+    const since = world.timeline.now() - grace;
+    const { path = "", at = -Infinity } = replaced.get(stage) ?? {};
+    const recent = [...replaced.values()].filter((each) => each.path === path && each.at > since);
+    if (at > since && 2 * recent.length <= OLD_TREES_MAX && !has(name, "space", "full", "reload"))
+      throw new Violation("reader_robbed", `${name} deletes the tree that it has just replaced at ${path}`);
+  }
+
+  function answered(server: Server, request: DiskRequest, isDone: boolean): void {
+    const { kind } = request;
+    if (kind === "commit" && isDone)
+      server.replaced.set(request.stage, { path: request.place.path, at: world.timeline.now() });
+    if (kind === "forget_version" && isDone) server.kept.delete(request.stage);
+    const kept = kind === "keep_version" ? server.kept.get(request.stage) : undefined;
+    if (isDone && kept?.record === "asked") kept.record = "written";
+  }
+
+  /** The first version that was written down and is not on the disk. */
+  function missingAt({ name, disk }: Host): Kept | undefined {
+    return [...(servers.get(name)?.kept ?? [])].find(([stage, { path, record, isTakenBack }]) => {
+      if (record !== "written" || isTakenBack) return false;
+      const folder = byteStringOfText(path.slice(KEY.length + 2, path.lastIndexOf("/") + 1));
+      const tree = disk.subtree(IMAGES, `${folder}${stageName(nameOf(path), stage)}`);
+      return tree === null || !disk.names(DB, `history/${KEY}`).includes(recordFile(path, stage));
+    })?.[1];
+  }
+
+  return {
+    started({ name }) {
+      const kept = servers.get(name)?.kept ?? new Map<string, Kept>();
+      for (const each of kept.values()) if (each.record === "dropped") each.record = "asked";
+      const most = nodes.get(name)?.settings?.everywhere.keepVersions ?? 0;
+      const before = { most, until: 0 };
+      if (nodes.has(name) && !has(name, "swap", "remove", "lose"))
+        servers.set(name, { kept, asked: new Map(), replaced: new Map(), most, before, ended: [] });
+    },
+    said({ name }, { mark, image }) {
+      const server = servers.get(name);
+      if (server === undefined) return;
+      if (mark === "recovered" || mark === "directory_added") server.ended = null;
+      else if (/^download_(done|aborted|superseded)$/.test(mark)) server.ended?.push(image);
+    },
+    stepped(host, event, effects) {
+      const server = servers.get(host.name);
+      if (server === undefined) return;
+      if (event.kind === "config_changed" && event.settings !== undefined) {
+        server.before = { most: server.most, until: world.timeline.now() + LOWERED };
+        server.most = event.settings.everywhere.keepVersions;
+      }
+      const request = event.kind === "disk_done" ? server.asked.get(event.op) : undefined;
+      if (event.kind === "disk_done" && request !== undefined) {
+        server.asked.delete(event.op);
+        answered(server, request, event.result.ok);
+      }
+      const dropped: Kept[] = [];
+      for (const effect of effects) {
+        if (effect.kind !== "disk") continue;
+        const { op, request: next } = effect;
+        if (next.kind === "delete_old") judgeDeletion(host, server, next.stage);
+        if (next.kind !== "commit" && next.kind !== "keep_version" && next.kind !== "forget_version")
+          continue;
+        server.asked.set(op, next);
+        const version = next.kind === "keep_version" ? versionOf(next.state) : null;
+        if (next.kind === "keep_version" && version !== null)
+          server.kept.set(next.stage, {
+            ...version,
+            path: next.place.path,
+            isTakenBack: next.isTakenBack,
+            record: "asked",
+          });
+        const kept = next.kind === "forget_version" ? server.kept.get(next.stage) : undefined;
+        if (kept?.record === "written") dropped.push(kept);
+        if (kept !== undefined) kept.record = "dropped";
+      }
+      for (const kept of dropped) judgeDrop(host, server, kept);
+      if (server.ended?.length !== 0) server.ended = [];
+    },
+    looked(host) {
+      const lost = isCleaned ? undefined : missingAt(host);
+      if (lost !== undefined)
+        throw new Violation(
+          "version_lost",
+          `${host.name} has lost ${lost.image.slice(0, 8)} of ${lost.path}, which it keeps`,
+        );
+    },
+  };
+}

@@ -1,0 +1,91 @@
+/**
+ * What commands are told, and what follows from their ends. A canary release goes on only past servers whose commands are content, and
+ * fails only for a server that has had trouble.
+ */
+import type { HookRun } from "../../kernel/effect.ts";
+import { Violation } from "../oracle/oracle.ts";
+import { imageAt } from "../run/histories.ts";
+import type { Host } from "../world/host-types.ts";
+import { type Has, OF_DISK, OF_LIES, signersOf, type Watched, type Watcher } from "./watcher.ts";
+
+const TROUBLES = ["hook_failed", "download_aborted", "upload_refused"];
+
+export function watchReleases(cluster: Watched, has: Has): Watcher {
+  if (has("*", ...OF_LIES, "clone", "swap")) return {};
+  const { nodes, script } = cluster;
+  const hasAfter = script.cluster.hooks?.after != null && !has("*", ...OF_DISK, "config", "reload");
+  /** `SERVER PATH IMAGE`, where that server has had trouble, and where its command after the swap has ended well. */
+  const [troubled, content] = [new Set<string>(), new Set<string>()];
+  /** By `SERVER OP`. */
+  const running = new Map<string, HookRun>();
+  /** By `SERVER PATH IMAGE`, what it has replaced in this process, until its command begins. */
+  const replaced = new Map<string, string | null>();
+  /** By `SERVER PATH`, what was there when the last download began. */
+  const before = new Map<string, string | null>();
+  /** Servers that a step has named as the cause of a failure: the same step may have their trouble later. */
+  let blamed: { readonly server: string; readonly path: string; readonly image: string }[] = [];
+
+  function judgeTurn({ name }: Host, path: string, image: string): void {
+    const [only, other] = signersOf(cluster, path, image);
+    const steps = only?.upload.canary ?? [];
+    // The way back of a later release has no plan.
+    const isOnce =
+      other === undefined && [...cluster.clients.values()].every((each) => each.canary?.before !== image);
+    if (!hasAfter || !isOnce) return;
+    const own = steps.findIndex((hosts) => hosts.includes(name));
+    const awaited = (own < 0 ? steps : steps.slice(0, own)).flat();
+    const open = awaited.find((each) => !content.has(`${each} ${path} ${image}`));
+    if (open !== undefined)
+      throw new Violation(
+        "taken_early",
+        `${name} has ${path}, and the command of ${open} is not content with it`,
+      );
+  }
+
+  function judgeOld({ name }: Host, { event, place: { path }, image, old }: HookRun): void {
+    const key = `${name} ${path} ${image}`;
+    const wanted = event === "check" ? imageAt(cluster, name, path) : replaced.get(key);
+    if (event === "after") replaced.delete(key);
+    if (wanted !== undefined && wanted !== old && !has(name, ...OF_DISK, "reload"))
+      throw new Violation(
+        "hook_blind",
+        `${name} tells its command ${event} another version before at ${path}`,
+      );
+  }
+
+  return {
+    started({ name }) {
+      for (const key of replaced.keys()) if (key.startsWith(`${name} `)) replaced.delete(key);
+    },
+    said(host, { mark, fields, path, image }) {
+      const place = `${host.name} ${path}`;
+      if (TROUBLES.includes(mark)) troubled.add(`${place} ${image}`);
+      if (mark === "download_started") before.set(place, imageAt(cluster, host.name, path));
+      if (mark === "download_done") {
+        if (before.get(place) !== image) replaced.set(`${place} ${image}`, before.get(place) ?? null);
+        judgeTurn(host, path, image);
+      }
+      if (mark !== "canary_failed") return;
+      const server = [...nodes.values()].find(({ machine }) => machine === fields["machine"])?.name ?? "";
+      blamed.push({ server, path, image });
+    },
+    stepped(host, event, effects) {
+      const ended = event.kind === "hook_done" ? running.get(`${host.name} ${event.op}`) : undefined;
+      if (event.kind === "hook_done" && ended?.event === "after" && event.end.kind === "ok")
+        content.add(`${host.name} ${ended.place.path} ${ended.image}`);
+      for (const effect of effects) {
+        if (effect.kind !== "run_hook") continue;
+        running.set(`${host.name} ${effect.op}`, effect);
+        judgeOld(host, effect);
+      }
+      if (blamed.length === 0) return;
+      const wrong = blamed.find(({ server, path, image }) => !troubled.has(`${server} ${path} ${image}`));
+      blamed = [];
+      if (wrong !== undefined)
+        throw new Violation(
+          "falsely_blamed",
+          `${host.name} ends the release of ${wrong.path}, and ${wrong.server} has had no trouble`,
+        );
+    },
+  };
+}

@@ -1,0 +1,106 @@
+/**
+ * The reserve of a disk stays free, and an image that fits is taken. A disk of a script says the same at each look, whatever was
+ * written: so the downloads between two looks share what is free beyond the reserve.
+ */
+import { type Content, contentBytes } from "../disk/content.ts";
+import { Violation } from "../oracle/oracle.ts";
+import { imageAt } from "../run/histories.ts";
+import { contentAt, type Has, OF_DISK, type Watched, type Watcher } from "./watcher.ts";
+
+const RESERVE_BYTES = 256 * 2 ** 20;
+const PAGE_BYTES = 4_096;
+
+type Download = {
+  /** A repair may use the reserve, and so may a version that is smaller than the one that it replaces. */
+  readonly isExempt: boolean;
+  /** The look after which it began. */
+  readonly look: number;
+  /** The most and the least bytes that were free beyond the reserve since then. */
+  most: number;
+  least: number;
+};
+
+type Disk = {
+  looks: number;
+  /** Beyond the reserve; below 0 where the reserve of the images or of the database is not free. */
+  spare: number;
+  /** The same of the images alone. */
+  images: number;
+  /** Of downloads that have begun and ended since the last look. */
+  fetched: number;
+  /** By path, the room that downloads may have been given, and that the last look has not seen. */
+  readonly wanted: Map<string, number>;
+  readonly downloads: Map<string, Download>;
+};
+
+export function watchRoom(cluster: Watched, has: Has): Watcher {
+  if (!has("*", "space")) return {};
+  const disks = new Map<string, Disk>();
+  const roomFor = (content: Content): number => contentBytes(content) + content.size * PAGE_BYTES;
+
+  function judgeRefusal(name: string, disk: Disk, path: string, image: string): void {
+    const others = [...disk.wanted].reduce((sum, [at, bytes]) => sum + (at === path ? 0 : bytes), 0);
+    const own = Math.max(disk.wanted.get(path) ?? 0, roomFor(contentAt(cluster, path, image)));
+    const least = Math.min(disk.spare, disk.downloads.get(path)?.least ?? Infinity);
+    if (own + others <= least && !has(name, ...OF_DISK))
+      throw new Violation(
+        "wrongly_refused",
+        `${name} has no room for ${path}, and ${least} bytes beyond the reserve`,
+      );
+  }
+
+  function judgeDone(name: string, disk: Disk, { isExempt, look, most }: Download, bytes: number): void {
+    if (isExempt) return;
+    if (look === disk.looks) disk.fetched += bytes;
+    const used = look === disk.looks ? disk.fetched : bytes;
+    if (used > Math.max(0, most))
+      throw new Violation(
+        "reserve_used",
+        `${name} has written ${used} bytes, and had ${most} beyond the reserve`,
+      );
+  }
+
+  return {
+    started({ name }) {
+      disks.set(name, {
+        looks: 0,
+        spare: Infinity,
+        images: Infinity,
+        fetched: 0,
+        wanted: new Map(),
+        downloads: new Map(),
+      });
+    },
+    stepped({ name }, event) {
+      const disk = disks.get(name);
+      if (event.kind !== "space" || disk === undefined) return;
+      const spares = event.places.map(({ root, freeBytes }) =>
+        root === null && freeBytes >= RESERVE_BYTES ? Infinity : freeBytes - RESERVE_BYTES,
+      );
+      const images = (event.places.find(({ root }) => root !== null)?.freeBytes ?? Infinity) - RESERVE_BYTES;
+      Object.assign(disk, { looks: disk.looks + 1, spare: Math.min(...spares), images, fetched: 0 });
+      for (const path of disk.wanted.keys()) if (!disk.downloads.has(path)) disk.wanted.delete(path);
+      for (const download of disk.downloads.values()) {
+        download.most = Math.max(download.most, images);
+        download.least = Math.min(download.least, disk.spare);
+      }
+    },
+    said({ name }, { mark, fields, path, image, reason }) {
+      const disk = disks.get(name);
+      if (disk === undefined) return;
+      if (mark === "download_started") {
+        const present = imageAt(cluster, name, path);
+        const [content, before] = [contentAt(cluster, path, image), contentAt(cluster, path, present)];
+        const isExempt =
+          present === image || contentBytes(content) < contentBytes(before) || has(name, ...OF_DISK);
+        disk.downloads.set(path, { isExempt, look: disk.looks, most: disk.images, least: disk.spare });
+        disk.wanted.set(path, (disk.wanted.get(path) ?? 0) + roomFor(content));
+      }
+      if (reason === "no_space") judgeRefusal(name, disk, path, image);
+      const download = disk.downloads.get(path);
+      if (download === undefined || !/^download_(done|aborted|superseded)$/.test(mark)) return;
+      disk.downloads.delete(path);
+      if (mark === "download_done") judgeDone(name, disk, download, Number(fields["fetched_bytes"]));
+    },
+  };
+}

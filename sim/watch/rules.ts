@@ -1,0 +1,166 @@
+/**
+ * A change of keys or of the configuration holds at once. An upload that begins after it is accepted, or refused, by the files of
+ * its server as they are then; `oracle/` cannot know which rules have judged an upload, and allows either.
+ */
+import type { Effect } from "../../kernel/effect.ts";
+import type { Event } from "../../kernel/event.ts";
+import type { DiskRequest } from "../../kernel/storage/request.ts";
+import { KEY } from "../network/addresses.ts";
+import { readFrame } from "../oracle/frames.ts";
+import { levelOf } from "../oracle/ledger.ts";
+import { Violation } from "../oracle/oracle.ts";
+import type { ClientSpec, NodeSpec } from "../run/participants.ts";
+import type { Host } from "../world/host-types.ts";
+import { type Has, OF_LIES, signersOf, type Watched, type Watcher } from "./watcher.ts";
+
+/** The files of all servers when a client began, and what their clocks showed. */
+type Begun = ReadonlyMap<string, { readonly spec: NodeSpec; readonly wall: number }>;
+
+/** What a process was told last of its directory. */
+type Told = {
+  root: string | undefined;
+  /** No user may read it. */
+  isLocked: boolean;
+  /** Connections of users, and their requests since then. */
+  readonly users: Set<number>;
+  readonly asked: Set<string>;
+};
+
+/** A server compares the end of a key with the clock of its last round. */
+const ROUND_MS = 3_000;
+
+export function watchRules(cluster: Watched, has: Has): Watcher {
+  if (has("*", ...OF_LIES) || !has("*", "keys", "reload", "config")) return {};
+  const { world, nodes, clients, signedBy } = cluster;
+  const begun = new Map<string, Begun>();
+  const told = new Map<string, Told>();
+
+  /** Undefined where the files of the server have changed since the client began. */
+  function rulesFor({ name }: Host, client: ClientSpec): ReturnType<Begun["get"]> {
+    const then = begun.get(client.name)?.get(name);
+    return then?.spec === nodes.get(name) && !has(name, "clock") ? then : undefined;
+  }
+
+  function judgeAccepted(host: Host, client: ClientSpec): void {
+    const rules = rulesFor(host, client);
+    if (rules === undefined) return;
+    const { spec, wall } = rules;
+    const { key, mode, path } = client.upload;
+    const counts = spec.keys.some(
+      (each) => each.key === key && each.uploads && wall <= (each.until ?? Infinity) + ROUND_MS,
+    );
+    const accepts = `${host.name} accepts the upload of ${client.name}`;
+    if (!counts) throw new Violation("unauthorised", `${accepts}, whose key counts no more`);
+    if (!spec.isServing || spec.levels !== levelOf(path))
+      throw new Violation("unauthorised", `${accepts}, and has no directory for it`);
+    if (spec.append && mode === "replace")
+      throw new Violation(
+        "append_replaced",
+        `${accepts}, which replaces in a directory that is append-only by now`,
+      );
+  }
+
+  function judgeRefused(host: Host, client: ClientSpec, reason: string): void {
+    const spec = rulesFor(host, client)?.spec;
+    if (spec === undefined || !spec.isServing) return;
+    const latest = Math.max(host.clock.now().wall, signedBy(client.name)?.timestamp ?? 0);
+    const counts = spec.keys.some(
+      (each) => each.key === client.upload.key && each.uploads && latest <= (each.until ?? Infinity),
+    );
+    const isWrong =
+      reason === "dir_is_append_only" ? !spec.append : reason === "signature_mismatch" && counts;
+    if (isWrong)
+      throw new Violation(
+        "wrongly_refused",
+        `${host.name} refuses ${client.name} as ${reason}, by former rules`,
+      );
+  }
+
+  /** Of other servers a server takes what was signed while the key counted. */
+  function judgeLearnt(host: Host, signers: readonly ClientSpec[], timestamp: number): void {
+    const mayCount = (client: ClientSpec): boolean =>
+      rulesFor(host, client)?.spec.keys.some(
+        ({ key, until }) => key === client.upload.key && timestamp <= (until ?? Infinity),
+      ) !== false;
+    if (signers.length > 0 && !signers.some(mayCount))
+      throw new Violation(
+        "unauthorised",
+        `${host.name} takes what ${signers[0]?.name} has signed with a key that counts no more`,
+      );
+  }
+
+  function judgeRequest({ name }: Host, request: DiskRequest): void {
+    const root = told.get(name)?.root;
+    if (
+      (request.kind === "commit" || request.kind === "remove") &&
+      root !== undefined &&
+      request.place.root !== root
+    )
+      throw new Violation(
+        "stray_entry",
+        `${name} changes ${request.place.path} at a place that its directory has left`,
+      );
+  }
+
+  /** Of a server whose directory no user may read. */
+  function judgeReading(
+    { name }: Host,
+    { users, asked }: Told,
+    event: Event,
+    effects: readonly Effect[],
+  ): void {
+    const request = event.kind === "frame" && users.has(event.conn) ? readFrame(event.bytes) : null;
+    if (event.kind === "frame" && request?.kind === "request" && request.type.startsWith("Get"))
+      asked.add(`${event.conn} ${request.id}`);
+    for (const effect of effects) {
+      const answer = effect.kind === "send_frame" && users.has(effect.conn) ? readFrame(effect.bytes) : null;
+      if (effect.kind !== "send_frame" || answer?.kind !== "response") continue;
+      if (asked.delete(`${effect.conn} ${answer.id}`) && answer.type !== "Error")
+        throw new Violation("read_by_stranger", `${name} answers ${answer.type} to a user that may not read`);
+    }
+  }
+
+  return {
+    stepped(host, event, effects) {
+      const own = told.get(host.name);
+      if (own === undefined) return;
+      if (event.kind === "conn_open" && event.proof?.by === "user") own.users.add(event.conn);
+      if (event.kind === "config_changed") {
+        own.root = event.directories.find(({ key }) => key === KEY)?.root;
+        own.isLocked = event.settings?.enforceDownloadKeys.includes(KEY) ?? own.isLocked;
+        if (!own.isLocked) own.asked.clear();
+      }
+      // A start ends first with the directories that it has begun with.
+      if (host.station.state !== "up") return;
+      for (const effect of effects) if (effect.kind === "disk") judgeRequest(host, effect.request);
+      const isClosed = nodes.get(host.name)?.security?.mode === "closed";
+      if (own.isLocked && own.root !== undefined && isClosed) judgeReading(host, own, event, effects);
+    },
+    started({ name }) {
+      const { directories = [], settings } = nodes.get(name) ?? {};
+      const isLocked = settings?.enforceDownloadKeys.includes(KEY) === true;
+      told.set(name, { root: directories[0]?.root, isLocked, users: new Set(), asked: new Set() });
+      if (!clients.has(name)) return;
+      const wallOf = (server: string): number => world.host(server)?.clock.now().wall ?? 0;
+      begun.set(
+        name,
+        new Map(Array.from(nodes, ([server, spec]) => [server, { spec, wall: wallOf(server) }])),
+      );
+    },
+    said(host, { mark, fields, path, image, reason }) {
+      if (!mark.startsWith("upload_")) return;
+      const timestamp = Number(fields["timestamp"]);
+      const signers = signersOf(cluster, path, image);
+      if (mark === "upload_learnt")
+        return judgeLearnt(
+          host,
+          signers.filter(({ name }) => signedBy(name)?.timestamp === timestamp),
+          timestamp,
+        );
+      const ipOf = (address: unknown): string | undefined => String(address).split(":")[0];
+      const client = signers.find(({ address }) => ipOf(address) === ipOf(fields["client"]));
+      if (client !== undefined && mark === "upload_accepted") judgeAccepted(host, client);
+      if (client !== undefined && mark === "upload_refused") judgeRefused(host, client, reason);
+    },
+  };
+}
