@@ -20,6 +20,7 @@ import { addReads } from "./reads.ts";
 import { addRare } from "./rare.ts";
 import { addSecurity, SECURED } from "./security.ts";
 import { storyOf } from "./stories.ts";
+import { drawnStoryOf } from "./stories/drawn.ts";
 import { addUploads, BEGIN } from "./uploads.ts";
 import { addVersions } from "./versions.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
@@ -51,7 +52,7 @@ const TICK = 100 * MILLISECOND; // times are drawn in these, and nudged by singl
 
 /** `asked`: a number of servers instead of a drawn one; the faults are of the same kinds and number. */
 export function planScript(seed: number, asked: number | null = null): Script {
-  return (asked === null ? storyOf(seed) : null) ?? drawScript(seed, asked);
+  return (asked === null ? (storyOf(seed) ?? drawnStoryOf(seed)) : null) ?? drawScript(seed, asked);
 }
 
 function drawScript(seed: number, asked: number | null): Script {

@@ -37,7 +37,7 @@ test("no fault comes before the servers have talked", () => {
 });
 
 test("some runs have images of hundreds of blocks, of many files, of empty ones, and other bounds than usual", () => {
-  const scripts = Array.from({ length: 300 }, (_, seed) => planScript(seed));
+  const scripts = Array.from({ length: 600 }, (_, seed) => planScript(seed));
   const uploads = scripts.map(({ lines }) =>
     lines.flatMap(({ verb }) => (verb.kind === "upload" ? [verb] : [])),
   );

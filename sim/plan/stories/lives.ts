@@ -1,0 +1,257 @@
+/** Some days in the life of a small cluster, one story for each ability. Each draws a few steps of that ability in any order. */
+import type { Draw } from "../releases.ts";
+
+const SMALL = "files=2 bytes=2000";
+
+/** So many lines, one every so many milliseconds. */
+function steps(
+  { at }: Draw,
+  count: number,
+  from: number,
+  each: number,
+  step: (nth: number) => string,
+): string {
+  return Array.from({ length: count }, (_, nth) => `${at(from + nth * each)} ${step(nth + 1)}`).join("\n");
+}
+
+/** One download over slow lines, whose connections break: `watch/lost-time.ts` knows how long it may take. */
+export function brokenLinesStory(draw: Draw): string {
+  const { below, one } = draw;
+  const host = (): string => one("n1", "n2", "n3");
+  const broken = (): string =>
+    one(
+      "reset n1 c1",
+      "reset n1 n2",
+      "reset n1 n2",
+      "reset n2 *",
+      `halve ${one("n1 c1", "c1 n1", "n2 n1")}`,
+      `restart ${host()}`,
+    );
+  return `cluster ${one("1", "2", "2", "3")} ${one("", "followBlocksMin=0")} ${one("", "", "upload-rate=200000", "download-rate=200000")}
+${one("", "", `disable ${one("c1", "n1", "n2")} ${one("many-blocks", "follow")}`)}
+at 1s rate n1 up=${one("3000", "0")} down=0
+${one("", "at 1s cut c1 n2\nat 1s cut c1 n3")}
+at 2s upload c1 /site/a #${below(80)} files=8 bytes=150000 to n1
+at 2s rate c1 up=${one("2000", "4000")} down=0
+${steps(draw, below(4), 2_100 + below(700), 100 + below(700), broken)}
+run until 30s`;
+}
+
+/** Versions come and come back, while servers restart and keep fewer or more of them. */
+export function versionsStory(draw: Draw): string {
+  const { below, one } = draw;
+  const host = (): string => one("n1", "n2");
+  const step = (nth: number): string => {
+    const [upload, back] = [`upload c${nth + 2} /site/a`, 1 + below(nth + 1)];
+    const next = `${upload} #${nth + 2} ${SMALL} ${one("", "", `old=c${nth + 1} part=yes`)} to ${host()}`;
+    const rollback = `${upload} #${back} ${SMALL} back=c${back} ${one("", `old=c${nth + 1}`, `stop=c${nth + 1}`)} to ${host()}`;
+    return one(next, next, rollback);
+  };
+  const between = (nth: number): string =>
+    one(
+      `restart ${host()}`,
+      `read c${nth}9 /site/a blocks=5s from ${host()}`,
+      `reload n2 versions=${below(4)}`,
+      `${one("rot", "edit")} n1 images nth=${below(9)}`,
+      `look ${host()}`,
+    );
+  return `cluster 2 versions=${1 + below(3)} ${one("", "after=yes", "check=4 after=5")} ${one("", "", "readAtOnceBlocks=1")}
+at 1s upload c1 /site/a #1 ${SMALL} to n1
+at 2s upload c2 /site/a #2 ${SMALL} to n1
+${steps(draw, 5, 3_000, 3_000, step)}
+${steps(draw, 3, 3_400, 3_000 * (1 + below(2)), between)}`;
+}
+
+/** The operator changes keys and rules, and each change is followed by an upload that it may concern. */
+export function rulesStory(draw: Draw): string {
+  const { below, one } = draw;
+  const change = (nth: number): string => {
+    const host = one("n1", "n1", "*");
+    const keys = `keys ${host} ${one("second", "second", "known")}=${one("no", "yes", "retired", `${nth * 6 - 3}s`, "300s")}`;
+    return one(
+      keys,
+      keys,
+      `reload n1 ${one("append=yes", "append=no", "moved=yes", "broken=yes", "directory=no", "directory=yes")}`,
+    );
+  };
+  const upload = (nth: number): string =>
+    `upload c${nth} /site/${one("a", `b${nth}`)} #${nth} ${SMALL} key=${one("second", "second", "known")} ${one("", "", "mode=append", "skew=-20s")} to ${one("n1", "n1", "n2")}`;
+  return `cluster 2 ${one("", "versions=1")}
+${below(3) === 0 ? "secure * closed keys=K1" : ""}
+at 1s upload c0 /site/a #0 ${SMALL} to n1
+${steps(draw, 4, 2_000, 6_000, change)}
+${steps(draw, 4, 7_000, 6_000, upload)}`;
+}
+
+/** Images of up to two megabytes come to a disk that has little more than its reserve, or less. */
+export function roomStory(draw: Draw): string {
+  const { below, one } = draw;
+  const upload = (nth: number): string =>
+    `upload c${nth + 1} /site/${one("a", "b", "c")} #${10 * below(8) + nth} files=${one("2", "8", "14")} bytes=200000 to n1`;
+  return `cluster 1 ${one("", "versions=2")}
+at 1s upload c0 /site/a #0 ${SMALL} to n1
+at 1500ms upload c1 /site/a #1 files=${one("2", "8")} bytes=200000 to n1
+at 3s space n1 ${one("images free=257", "images free=257", "images free=256", "images free=100", "indexes free=100")}
+${steps(draw, 3, 4_000, Number(one("1", "300", "6000")), upload)}
+run until ${one("20s", "45s")}`;
+}
+
+/** A closed cluster changes its keys and restarts, while another computer repeats its datagrams and users read. */
+export function closedStory(draw: Draw): string {
+  const { below, one } = draw;
+  const step = (nth: number): string =>
+    one(
+      "restart n1",
+      "restart n1",
+      "restart n2",
+      `upload c${nth} /site/a #${nth} ${SMALL} to ${one("n1", "n2")}`,
+      `secure ${one("n1", "n2", "*")} closed keys=${one("K1,K2", "K2,K1")}`,
+    );
+  return `cluster ${one("2", "3")} beside=2
+secure * ${one("closed", "closed", "mixed")} keys=K1,K2
+at 1s upload c0 /site/a #0 files=4 bytes=70000 to n1
+at 1s deceive n2 for=24s
+${steps(draw, 5, 4_000, 4_000, step)}
+at 2s read c9 /site/a ${one("blocks=8s", "blocks=8s", "", "list=yes")} key=second others=no from n2
+at ${one("1900", "2005", "3000")}ms reload n2 readers=${one("no", "no", "yes")}
+at ${5_000 + below(9_000)}ms reload n2 readers=yes`;
+}
+
+/** Something stays wrong for more than a minute, and ends: `watch/causes.ts` knows the problem that belongs to it. */
+export function troubleStory({ at, one }: Draw): string {
+  const trouble = one(
+    `clock n2 step=${one("+", "-")}${one("90", "200", "4000")}s`,
+    "join n4 peers=n1,n2,n3 machine=n2\nat 3s peers n2 peers=n1,n3,n4",
+    "secure n2 closed keys=K2",
+    "keep n2 broken",
+    `space n2 ${one("images", "indexes")} free=100`,
+    "crash n2 disk=kept",
+    `cut ${one("n2 *", "n1 n2", "*>n2")} ${one("", "only=datagrams", "only=connections")}`,
+    `freeze n2 for=70s`,
+  );
+  return `cluster 3 ${/keep|clock/.test(trouble) ? "clean=5,100,20s,list" : ""}
+${trouble.startsWith("secure") ? "secure * closed keys=K1" : ""}
+at 1s upload c1 /site/a #1 ${SMALL} to n1
+at 2500ms ${trouble}
+${at(5_000)} upload c2 /site/a #2 ${SMALL} to n1
+${at(80_000)} look n2
+${trouble.startsWith("secure") ? "at 85s secure * closed keys=K1" : "run until 85s"}`;
+}
+
+/** A server refuses an upload or gives it up, and may get it after all, while a slow one keeps the client waiting. */
+export function clientStory({ at, below, one }: Draw): string {
+  const options = `${one("", "", "confirm=all", "confirm=2", "look=yes")} ${one("", "cache=yes")}`;
+  const trouble = one(
+    "when n2 committing fail n2 rename unsupported count=2",
+    "when n2 committing fail n2 rename unsupported count=4",
+    "when n2 promising fail n2 sync io count=1",
+    "reload n2 directory=no",
+    "when n2 fetching reload n2 directory=no",
+  );
+  return `cluster 3 ${one("", "", "", "after=2")}
+at 1s upload c1 /site/a #1 files=8 bytes=50000 ${options} to n1
+at 4s rate n3 up=0 down=${one("150", "300")}
+at 4s ${trouble}
+at 4s upload c1 /site/a #2 files=8 bytes=50000 ${options} to n1 n2 n3
+${at(5_000 + below(1_000))} ${trouble.includes("directory") ? "reload n2 directory=yes" : "restart n2"}
+run until 14s`;
+}
+
+/** Images are removed by the rules, and something meets a removal. */
+export function cleaningStory(draw: Draw): string {
+  const { below, one } = draw;
+  const name = (): string => `/site/w${1 + below(5)}`;
+  const upload = (nth: number): string => `upload c${nth} /site/w${nth} #${nth} files=1 bytes=200 to n1`;
+  const again = 1 + below(3);
+  const deeds = [
+    `crash n1 disk=${one("weak", "kept")}\nat 26s ${one("look n2", "fail n1 unlink io count=5", "fail n1 rename io count=5")}`,
+    `fail n1 ${one("rename", "unlink", "sync")} io count=${one("1", "3")}`,
+    `upload c9 /site/w${again} #${one(String(again), "9")} files=1 bytes=200 ${one("", "skew=-30s")} to n1`,
+    `read c9 ${name()} from n1`,
+    `reload n1 ${one("clean=no", "clean=4,100,1s,list", "moved=yes")}`,
+    `keep n1 ${one("broken", "none", name())}`,
+  ];
+  return `cluster 2 clean=${1 + below(3)},${one("3", "100")},${one("1s", "15s", "40s")},list ${one("", "versions=1", "after=yes")}
+at 1s keep * ${one("/site/other", name())}
+${steps(draw, 5, 1_100, 300, upload)}
+at 3s upload c6 /site/w${1 + below(5)} #6 files=1 bytes=200 to n2
+at 10s when n1 removing ${one("", `call=*:${1 + below(30)}`)} ${one(...deeds)}
+at 27s start n1
+run until 30s`;
+}
+
+/** A canary release ends with a last signature, after which its way back counts no more, whoever sends it. */
+export function lastSignatureStory({ at, one }: Draw): string {
+  return `cluster 4 versions=2 ${one("", "after=yes", "check=yes after=yes")}
+at 1s upload c1 /site/a #1 ${SMALL} to n1
+at 3s ${one("look n4", "cut n4 *", "crash n4 disk=kept", "slow n4 factor=200")}
+at 4s upload c2 /site/a #2 ${SMALL} clock=frozen canary=${one("n3", "n3/n1,n2")} to n2
+at 7s upload c3 /site/a #2 ${SMALL} back=c2 clock=frozen skew=-2997ms to ${one("n2", "n3")}
+${at(8_000)} ${one("restart n2", "crash n3 disk=weak", "heal")}
+${at(11_000)} upload c4 /site/a #1 ${SMALL} back=c1 stop=c2 to ${one("n1", "n2", "n4")}
+run until 13s`;
+}
+
+/** Clients read an image in each way that there is, while one of their servers fails or gets the next version. */
+export function readingStory({ at, below, one }: Draw): string {
+  const reading = (nth: number): string => {
+    const [client, begin] = [`c${nth}9`, 3_000 + 7_000 * (nth - 1)];
+    const how = one(
+      "blocks=4s",
+      "blocks=4s",
+      "blocks=4s deadline=12s",
+      "",
+      "",
+      "servers=yes",
+      "signed=yes file=plain0",
+    );
+    const deed = one(
+      `${one("reset", "halve", "cut")} n1 ${client}`,
+      "pause n1",
+      "crash n1 disk=kept",
+      `upload c${nth + 1} /site/a #${below(80)} files=5 bytes=70000 to n1`,
+    );
+    return `at ${begin}ms read ${client} /site/a ${how} from ${one("n1 n2", "n1 n2", "n2 n1", "n1")}
+at ${begin}ms rate ${client} up=0 down=${one("2000", "0")}
+at ${begin}ms when n1 serving nth=${1 + below(3)} ${deed}
+at ${begin + 5_500}ms ${deed.startsWith("pause") ? "resume" : "start"} n1`;
+  };
+  return `cluster 2 ${one("", "versions=1")}
+${at(1_000)} upload c1 /site/a #${below(80)} files=5 bytes=70000 to n1
+${[1, 2, 3].map(reading).join("\n")}`;
+}
+
+/** Some of several images are damaged. The next reading has to find them, or a start, or a client that uploads one again. */
+export function damageStory(draw: Draw): string {
+  const { below, one } = draw;
+  const count = Number(one("1", "3", "7"));
+  const upload = (client: string, nth: number): string =>
+    `upload ${client}${nth} /site/d${nth} #${nth} files=3 bytes=${count < 7 ? 70_000 : 200}`;
+  const damage = (): string =>
+    `${one("rot", "edit")} n1 ${one("images", "images", "images", "indexes")} nth=${below(4 * count)}`;
+  const then = (nth: number): string =>
+    one(
+      `${upload(`c${nth}`, 1 + below(count))} ${one("", "skew=-30s look=yes")} to n1`,
+      `${upload(`c${nth}`, 1 + below(count))} to n1`,
+      one("crash n1 disk=weak", "fail n1 read io count=2", "look n1", "cut n1 n2"),
+    );
+  return `cluster 2 ${one("", "scrubAfterMs=3000 scrubEveryMs=5000")} ${one("", "scrubBlocks=2")} ${one("", "", "readAtOnceBlocks=3")}
+${steps(draw, count, 1_000, 100, (nth) => `${upload("c", nth)} to n2`)}
+${steps(draw, count, 4_000, 10, damage)}
+${steps(draw, 2, 4_500, Number(one("5", "2000")), then)}`;
+}
+
+/** A server has missed more images than it fetches at once, and gets them over a slow line. */
+export function missedStory(draw: Draw): string {
+  const { at, below, one } = draw;
+  const levels = 1 + below(2);
+  const upload = (nth: number): string =>
+    `upload c${nth} /site/${levels === 1 ? "" : `${one("x", "x", "y")}/`}m${nth} #${nth} files=2 bytes=20000 to n1`;
+  return `cluster 2 levels=${levels} ${one("", "", "downloadsInflightMax=4", "after=yes")}
+at 1s ${one("cut n1 n2", "crash n2 disk=kept")}
+${steps(draw, 6 + below(3), 1_500, 50, upload)}
+at 4s rate n2 up=0 down=200
+at 4s heal
+at 4s start n2
+${at(5_000 + below(1_500))} ${one("look n2", "restart n2", "reset n1 n2", upload(9))}`;
+}

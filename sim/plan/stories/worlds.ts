@@ -1,0 +1,80 @@
+/**
+ * A server stops, mostly in order, and starts in another world: with older disks, another clock, at another address, or with other
+ * files of its operator. After an orderly stop a start reads no image again, and so believes most.
+ */
+import type { Draw } from "../releases.ts";
+
+/** Lines for the time in which n2 is down. */
+type World = (draw: Draw) => readonly string[];
+
+const DAY_S = 86_400;
+
+const olderDisks: World = ({ one }) => [
+  `crash n2 ${one("images=old", "images=old", "indexes=old", "disk=old")}`,
+];
+
+const otherDisks: World = ({ one }) => [`crash n2 ${one("images=empty", "indexes=empty", "disk=n3")}`];
+
+const clocks: World = ({ one, below }) => [
+  `clock n2 step=${one(`+${(31 + below(400)) * DAY_S}`, `+${(31 + below(20)) * DAY_S}`, `+${(1 + below(28)) * DAY_S}`, `-${100 + below(DAY_S)}`)}s`,
+];
+
+/** Two servers have exchanged their addresses; or n2 has moved, and a new server has its address. */
+const addresses: World = ({ below }) =>
+  below(2) === 0
+    ? ["crash n3 disk=kept", "start n3 machine=n2", "start n2 machine=n3"]
+    : [
+        "join n4 peers=n1,n2,n3 machine=n2",
+        "peers n1 peers=n2,n3,n4",
+        "peers n3 peers=n1,n2,n4",
+        "peers n2 peers=n1,n3,n4",
+        "at 10900ms start n2 machine=n9",
+      ];
+
+/** The start cannot read a part of the disk. */
+const failing: World = ({ one, below }) => {
+  const fail = `fail n2 ${one("list", "list", "read", "open_file", "open_directory", "*")} io count=${one("1", "5", "5", "20")}`;
+  return [below(2) === 0 ? fail : `when n2 recovering call=*:${1 + below(120)} ${fail}`];
+};
+
+const files: World = ({ one }) => [
+  one(
+    "reload n2 moved=yes",
+    "reload n2 versions=1",
+    "reload n2 hooks=no",
+    "keys n2 second=no",
+    "remove n2 /site/a",
+  ),
+];
+
+/** Each with what the servers need for it to matter. */
+const WORLDS: readonly (readonly [World, string])[] = [
+  [olderDisks, ""],
+  [olderDisks, "versions=2"],
+  [otherDisks, ""],
+  [clocks, "clean=1,100,20s"],
+  [addresses, ""],
+  [failing, "versions=2"],
+  [files, "versions=2"],
+];
+
+export function worldStory(draw: Draw): string {
+  const { at, below, one } = draw;
+  const [world, rules] = WORLDS[below(WORLDS.length)] as (typeof WORLDS)[number];
+  const isCleaned = rules.startsWith("clean");
+  const lines = [...world(draw), ...(isCleaned || below(4) > 0 ? [] : failing(draw))];
+  const upload = (nth: number, name: string): string =>
+    `upload c${nth} /site/${name} #${nth} files=3 bytes=2000`;
+  return `cluster 3 ${rules} ${one("", "", "after=yes")}
+${at(1_000)} ${upload(1, "a")} to n1
+${at(1_500)} ${upload(2, "b")} key=second to n2
+${at(2_500)} ${upload(3, "a")} to n3
+at 4s save n2
+${at(5_000)} ${upload(4, "a")} to n1
+${at(5_500)} ${upload(5, "c")} to n2
+at 9s ${one("restart n2", "restart n2", "restart n2", "crash n2 disk=kept")}
+${lines.map((line) => (line.startsWith("at ") ? line : `at 9500ms ${line}`)).join("\n")}
+at 11s start n2
+${at(14_000)} ${one(`${upload(6, one("a", "b", "d"))} to n2`, "read c9 /site/b from n2", "look n2", "restart n2")}
+run until ${isCleaned ? "45s" : "16s"}`;
+}

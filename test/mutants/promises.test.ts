@@ -1,0 +1,35 @@
+/** The table of promises in the simulator's page: each guarantee has an oracle and a planted bug on either side. */
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { mutantNames } from "../../sim/cli/mutant.ts";
+import { PROMISES } from "../../sim/oracle/violation.ts";
+
+function read(path: string): string {
+  return readFileSync(new URL(`../../docs/${path}`, import.meta.url), "utf8");
+}
+
+const [, table = ""] = /^\| Promise \| Too much.*\n.*\n((?:\|.*\n)+)/m.exec(read("dev/simulator.md")) ?? [];
+const rows = table
+  .trim()
+  .split("\n")
+  .map((row) =>
+    row
+      .replaceAll("`", "")
+      .split(/ ?\| ?/)
+      .slice(1, -1),
+  );
+
+test("each promise of the guarantees has its row", () => {
+  const promised = Array.from(read("guarantees.md").matchAll(/^\| \*\*(.+?)\*\* \|/gm), ([, name]) => name);
+  expect(promised.length).toBeGreaterThanOrEqual(7);
+  expect(rows.map(([name]) => name).slice(0, promised.length)).toEqual(promised);
+});
+
+test("each row names two oracles and two bugs that exist, and no bug stands twice", async () => {
+  const names = [...(await mutantNames()), ...(await mutantNames("others"))];
+  for (const [promise, most, first, least, second] of rows) {
+    for (const oracle of [most, least]) expect(Object.keys(PROMISES), promise).toContain(oracle);
+    for (const bug of [first, second]) expect(names, promise).toContain(bug);
+  }
+  expect(new Set(rows.flatMap(([, , first, , second]) => [first, second])).size).toBe(2 * rows.length);
+});
