@@ -5,7 +5,9 @@
  * A second write within one tick of the file system's clock leaves all of these as they were. So a stamp counts only for a reading
  * that came some time after the stamp was seen first. That needs no trust in the clock of the file system.
  */
-import { statSync } from "node:fs";
+import { ErrnoError } from "../disk/libc.ts";
+import { last, lookThrough } from "../disk/stat.ts";
+import { STAMP_WORDS } from "../../kernel/storage/call.ts";
 
 /** The coarsest clock of a file system. */
 const TICK_MS = 2_000;
@@ -22,46 +24,54 @@ export type Stamps = {
   keep(paths: ReadonlySet<string>): void;
 };
 
-type Stamp = { readonly dev: number; readonly ino: number; readonly size: number; readonly ctimeMs: number };
-type Seen = { readonly stamp: Stamp | null; readonly since: number; isSettled: boolean };
-
-const MISSING: Stamp = { dev: -1, ino: -1, size: -1, ctimeMs: -1 };
+/** `name`: the path as the system takes it. */
+type Seen = {
+  readonly name: Buffer;
+  readonly stamp: Uint32Array;
+  readonly since: number;
+  isSettled: boolean;
+};
 
 export function createStamps(mono: () => number = () => performance.now()): Stamps {
-  const seen = new Map<string, Seen>();
-  const holds = (path: string): boolean => {
-    const known = seen.get(path);
-    return known?.isSettled === true && isSame(known.stamp, stampOf(path));
-  };
+  const seen = new Map<string, Seen | null>();
   return {
     reads(path) {
-      const [known, stamp] = [seen.get(path), stampOf(path)];
-      if (known !== undefined && isSame(known.stamp, stamp))
-        known.isSettled = mono() - known.since >= TICK_MS;
-      else seen.set(path, { stamp, since: mono(), isSettled: false });
+      const known = seen.get(path) ?? null;
+      const name = known?.name ?? Buffer.from(`${path}\0`);
+      if (!look(name)) seen.set(path, null);
+      else if (known !== null && isNow(known.stamp)) known.isSettled = mono() - known.since >= TICK_MS;
+      else seen.set(path, { name, stamp: now.slice(), since: mono(), isSettled: false });
     },
-    failed: (path) => void seen.set(path, { stamp: null, since: 0, isSettled: false }),
-    holds,
-    allHold: () => [...seen.keys()].every(holds),
+    failed: (path) => void seen.set(path, null),
+    holds: (path) => holds(seen.get(path) ?? null),
+    allHold: () => [...seen.values()].every(holds),
     keep(paths) {
       for (const path of seen.keys()) if (!paths.has(path)) seen.delete(path);
     },
   };
 }
 
-/** Of the target of a link. Null: the system does not tell. */
-function stampOf(path: string): Stamp | null {
+function holds(known: Seen | null): boolean {
+  return known !== null && known.isSettled && look(known.name) && isNow(known.stamp);
+}
+
+/** The stamp of the last look; zeros for a missing file. Node's own call would cost a server with a thousand files twice as much. */
+const now = new Uint32Array(STAMP_WORDS);
+
+/** False: the system does not tell. */
+function look(name: Buffer): boolean {
   try {
-    const found = statSync(path, { throwIfNoEntry: false });
-    return found === undefined
-      ? MISSING
-      : { dev: found.dev, ino: found.ino, size: found.size, ctimeMs: found.ctimeMs };
-  } catch {
-    return null;
+    lookThrough(name);
+    last.putStamp(now, 0);
+    return true;
+  } catch (error) {
+    if (!(error instanceof ErrnoError)) throw error;
+    now.fill(0);
+    return error.errno === "ENOENT";
   }
 }
 
-function isSame(a: Stamp | null, b: Stamp | null): boolean {
-  if (a === null || b === null) return false;
-  return a.ctimeMs === b.ctimeMs && a.ino === b.ino && a.size === b.size && a.dev === b.dev;
+function isNow(stamp: Uint32Array): boolean {
+  for (let at = 0; at < STAMP_WORDS; at++) if (stamp[at] !== now[at]) return false;
+  return true;
 }

@@ -120,6 +120,10 @@ export function statxOpen(fd: number, into: Buffer): void {
 export function statxAt(dir: number, name: string, into: Buffer): void {
   checked(statxC(dir, nameOf(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into));
 }
+/** The same of a path that ends with a zero, and of the target of a link. */
+export function statxThrough(path: Buffer, into: Buffer): void {
+  checked(statxC(AT_FDCWD, path, 0, STATX_BASIC_STATS, into));
+}
 /** Gives memory back that was freed; the allocator keeps much of it otherwise. Takes place on a thread of its own. */
 export function releaseMemory(done: () => void): void {
   mallocTrimC.async(0, done);

@@ -3,7 +3,7 @@
  * held directory. A client asks for each file of its source, and a server several times for each file of an image.
  */
 import type { FileKind, FileStat } from "../../kernel/storage/call.ts";
-import { statxAt, statxOpen } from "./libc.ts";
+import { statxAt, statxOpen, statxThrough } from "./libc.ts";
 
 const STATX_BYTES = 256;
 /** Places of `struct statx` (linux/stat.h), in words of 32 bits; times and sizes have two, the lower one first. */
@@ -49,6 +49,10 @@ export function lookOpen(fd: number): void {
 }
 export function lookAt(dir: number, name: string): void {
   statxAt(dir, name, bytes);
+}
+/** Of the target of a link. @param path  ends with a zero */
+export function lookThrough(path: Buffer): void {
+  statxThrough(path, bytes);
 }
 
 export const last = {
