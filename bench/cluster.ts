@@ -1,6 +1,6 @@
 /** Servers as processes with empty disks, on 127.0.0.1, 127.0.0.2 and so on or on a network of their own, and the client that uploads to them. */
 import { mkdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { freePort, type Place } from "../test/rig/place.ts";
 import { pause } from "../test/rig/process.ts";
 import { closeServer, CLUSTER } from "../test/rig/closed.ts";
@@ -14,9 +14,10 @@ import {
   processorSecondsOf,
   run,
 } from "./process.ts";
-import type { Cost } from "./row.ts";
+import { type Cost, sumOf } from "./row.ts";
 
 const PEERS_MS_MAX = 60_000;
+const IMAGES_MS_MAX = 600_000; // for a start with a hundred thousand images, or for some hundreds to arrive
 const REST_MS = 300; // what servers finish after the client has ended counts, too
 /** All servers are one cluster, and the client waits until each of them has the image. */
 const WAIT = ["--multiple", "--early-timeout", "1h", "--deadline", "1h"];
@@ -90,6 +91,29 @@ export class Cluster extends Servers {
     );
   }
 
+  /** Uploads directories, each to its own name, by one command. */
+  replaceAll(sources: readonly string[], ...options: readonly string[]): Promise<Cost> {
+    const uploads = sources.flatMap((source) => ["--replace", `${source}:/site/${basename(source)}`]);
+    return this.#measured(["sync", "-i", this.key.file, ...WAIT, ...options, ...uploads]);
+  }
+
+  /** The same by one command for each: what all cost together. */
+  async replaceEach(sources: readonly string[]): Promise<Cost> {
+    const costs: Cost[] = [];
+    for (const source of sources) costs.push(await this.replaceAll([source]));
+    return sumOf(costs);
+  }
+
+  /** Waits until a server has so many images; the seconds that this took. */
+  async hasImages(server: number, count: number): Promise<number> {
+    const begin = performance.now();
+    while (((await this.page(server)) as { images: number }).images < count) {
+      if (performance.now() - begin > IMAGES_MS_MAX) throw new Error(`server ${server} lacks images`);
+      await pause(250);
+    }
+    return (performance.now() - begin) / 1_000;
+  }
+
   putFile(source: string, name: string, file: string, hosts?: readonly string[]): Promise<Cost> {
     const words = ["-i", this.key.file, ...WAIT, "-d", `/site/${name}`, "-s", source, "-f", file];
     return this.#measured(["put-file", ...words], hosts);
@@ -100,10 +124,15 @@ export class Cluster extends Servers {
     const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
     const command = serverCommand({ config, db, host, port: this.port, number: server });
     const begin = performance.now();
-    await this.run(server, [...command, ...this.#setup.options], {
-      env: { ...ENVIRONMENT, ...this.#home },
-      group: true,
-    });
+    await this.run(
+      server,
+      [...command, ...this.#setup.options],
+      {
+        env: { ...ENVIRONMENT, ...this.#home },
+        group: true,
+      },
+      IMAGES_MS_MAX,
+    );
     return (performance.now() - begin) / 1_000;
   }
 

@@ -1,8 +1,10 @@
 /** All rows, in the order in which they are measured: the longest last, so that it gets the time that is left. */
 import type { Group } from "./row.ts";
+import { besideRows } from "./rows/beside.ts";
 import { closedRows } from "./rows/closed.ts";
 import { copyRows } from "./rows/copy.ts";
 import { insertionRow } from "./rows/insertion.ts";
+import { keysRow } from "./rows/keys.ts";
 import { largeRow } from "./rows/large.ts";
 import { linesRow } from "./rows/lines.ts";
 import { manyRow } from "./rows/many.ts";
@@ -20,6 +22,8 @@ export const GROUPS: readonly Group[] = [
   smallRows,
   startRows,
   serversRows,
+  besideRows,
+  keysRow,
   closedRows,
   mountRows,
   linesRow,

@@ -86,9 +86,26 @@ export function costOf(used: Used): Cost {
   return { ...used, durableSeconds: used.seconds, servers: null };
 }
 
+/** Of commands that ran one after the other, with servers. */
+export function sumOf(costs: readonly Cost[]): Cost {
+  const sum = (value: (cost: Cost) => number): number => costs.reduce((all, cost) => all + value(cost), 0);
+  const most = (value: (cost: Cost) => number): number => Math.max(...costs.map(value));
+  return {
+    seconds: sum(({ seconds }) => seconds),
+    durableSeconds: sum(({ durableSeconds }) => durableSeconds),
+    processorSeconds: sum(({ processorSeconds }) => processorSeconds),
+    peakMiB: most(({ peakMiB }) => peakMiB),
+    servers: { processorSeconds: sum(serverSeconds), peakMiB: most(({ servers }) => servers?.peakMiB ?? 0) },
+  };
+}
+
 /** Processor time of a client and its servers. */
 export function allProcessorSeconds(cost: Cost): number {
   return cost.processorSeconds + (cost.servers?.processorSeconds ?? 0);
+}
+
+export function serverSeconds(cost: Cost): number {
+  return cost.servers?.processorSeconds ?? Number.NaN;
 }
 
 /** The bound that every row has, of the client and of each server. */

@@ -32,6 +32,16 @@ export function changeSmallFiles(folder: string, count: number, version: number)
   for (let file = 0; file < count; file += CHANGED_ONE_OF) writeSmallFile(folder, file, version);
 }
 
+/** Folders `PREFIX-N` with one short file, another one in each. */
+export function makeTinySources(prefix: string, count: number): readonly string[] {
+  return Array.from({ length: count }, (_, at) => {
+    const folder = `${prefix}-${at}`;
+    mkdirSync(folder, { recursive: true });
+    writeFileSync(join(folder, "file"), folder);
+    return folder;
+  });
+}
+
 export function makeLargeFile(folder: string, bytes: number): string {
   mkdirSync(folder, { recursive: true });
   const file = openSync(join(folder, "large"), "w");

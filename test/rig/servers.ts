@@ -82,16 +82,21 @@ export class Servers {
   }
 
   /** Starts a server by a command, and waits until it answers. */
-  async run(server: number, command: readonly string[], options: StartOptions = {}): Promise<void> {
+  async run(
+    server: number,
+    command: readonly string[],
+    options: StartOptions = {},
+    startMs = START_MS_MAX,
+  ): Promise<void> {
     const running = start([...this.place.under(server), ...command], options);
     this.#starts.set(server, [...(this.#starts.get(server) ?? []), running]);
     this.#running.set(server, running);
-    const deadline = performance.now() + START_MS_MAX;
+    const deadline = performance.now() + startMs;
     while ((await this.#get(server, "/status/").catch(() => null)) === null) {
       const end = running.end();
       if (end !== null) this.fail(`${this.nameOf(server)} ended with ${end} at its start`, running.log());
       if (performance.now() > deadline)
-        this.fail(`${this.nameOf(server)} does not answer in ${START_MS_MAX} ms`, running.log());
+        this.fail(`${this.nameOf(server)} does not answer in ${startMs} ms`, running.log());
       await pause(LOOK_MS);
     }
   }

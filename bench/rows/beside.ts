@@ -1,0 +1,102 @@
+/** What lies beside an upload: a hundred thousand images in its base directory, or hundreds of other destinations in its command. */
+import { randomBytes } from "node:crypto";
+import { linkSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { VPath } from "../../kernel/ids.ts";
+import { decodeState, encodeState } from "../../kernel/wire/state-file.ts";
+import { Cluster } from "../cluster.ts";
+import { allProcessorSeconds, Costs, type Group, type Place, type Row, serverSeconds } from "../row.ts";
+import { makeTinySources } from "../tree.ts";
+
+/** A base directory takes 100,000, and the uploads need room. */
+const IMAGES = [1_000, 99_000];
+const DESTINATIONS = [50, 500];
+const SERVERS = 2;
+/** The system counts processor time in hundredths of a second. */
+const UPLOADS = 5;
+const TITLES = {
+  beside: `${UPLOADS} tiny uploads beside 99000 images`,
+  turns: "500 destinations in one command",
+};
+
+export const besideRows: Group = {
+  rows: TITLES,
+  measure: async (place) => [
+    ...(place.wants("beside") ? [await beside(place)] : []),
+    ...(place.wants("turns") ? [await destinations(place)] : []),
+  ],
+};
+
+async function beside(place: Place): Promise<Row> {
+  const costs = new Costs();
+  const names = IMAGES.map((images) => `ciruela sync, ${images} images`);
+  const clusters: Cluster[] = [];
+  try {
+    for (const images of IMAGES) {
+      const cluster = await Cluster.open(join(place.folder, `images-${images}`), SERVERS);
+      clusters.push(cluster);
+      await plantImages(cluster, images / place.scale);
+      await cluster.replaceEach(makeTinySources(cluster.path("warm"), UPLOADS));
+    }
+    for (const round of place.rounds())
+      for (const [at, cluster] of clusters.entries())
+        costs.add(
+          names[at] ?? "",
+          await cluster.replaceEach(makeTinySources(cluster.path(`r${round}`), UPLOADS)),
+        );
+  } finally {
+    for (const cluster of clusters) await cluster.close();
+  }
+  const [few = "", many = ""] = names;
+  const values = costs.pairs(many, few, (a, b) => serverSeconds(a) / serverSeconds(b));
+  const what = "processor time of a server / that beside 1000 images";
+  return { id: "beside", title: TITLES.beside, costs, checks: [{ what, unit: "x", most: 2.5, values }] };
+}
+
+/** Writes empty images with their states on the disks of stopped servers. All have them, so that none verifies their signatures. */
+async function plantImages(cluster: Cluster, count: number): Promise<void> {
+  const servers = cluster.started;
+  mkdirSync(cluster.path("empty"));
+  await cluster.replaceAll([cluster.path("empty")], "--allow-empty");
+  for (const server of servers) await cluster.stop(server);
+  const [first = "", ...others] = servers.map((server) => join(cluster.dbOf(server), "signatures/site"));
+  const empty = decodeState(readFileSync(join(first, "empty.state")));
+  if (!empty.ok) throw new Error(`the state of an image: ${empty.detail}`);
+  const since = Date.now() - count;
+  for (let at = 0; at < count; at++) {
+    const [name, file] = [`image-${at}`, `image-${at}.state`];
+    const signatures = [{ timestamp: since + at, bytes: randomBytes(64) }];
+    writeFileSync(
+      join(first, file),
+      encodeState(`/site/${name}` as VPath, { image: empty.value.image, signatures }),
+    );
+    for (const other of others) linkSync(join(first, file), join(other, file));
+    for (const server of servers) mkdirSync(cluster.imageOf(server, name));
+  }
+  await Promise.all(servers.map((server) => cluster.start(server)));
+  for (const server of servers) await cluster.hasImages(server, count + 1);
+}
+
+async function destinations(place: Place): Promise<Row> {
+  const costs = new Costs();
+  const names = DESTINATIONS.map((count) => `ciruela sync, ${count} destinations`);
+  for (const round of place.rounds())
+    for (const [at, count] of DESTINATIONS.entries()) {
+      const cluster = await Cluster.open(join(place.folder, `destinations-${round}-${count}`), SERVERS);
+      try {
+        const sources = makeTinySources(cluster.path("source"), Math.ceil(count / place.scale));
+        costs.add(names[at] ?? "", await cluster.replaceAll(sources));
+        for (const server of cluster.started) {
+          const { length } = readdirSync(cluster.rootOf(server));
+          if (length !== sources.length)
+            throw new Error(`${length} of ${sources.length} images have arrived`);
+        }
+      } finally {
+        await cluster.close();
+      }
+    }
+  const [few = "", many = ""] = names;
+  const values = costs.pairs(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
+  const what = "all arrive; processor time / that of 50 destinations";
+  return { id: "turns", title: TITLES.turns, costs, checks: [{ what, unit: "x", most: 11, values }] };
+}
