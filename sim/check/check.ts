@@ -36,6 +36,8 @@ export type Finding = {
   /** Virtual microseconds of all servers together. */
   readonly serverTime: number;
   readonly script: string;
+  /** Of another protocol. */
+  readonly own?: Own;
   /** Where they were asked for. */
   readonly sent?: Sent;
   /** The digest of what happened before a moment. */
@@ -45,6 +47,9 @@ export type Finding = {
   readonly recording?: Recording;
   readonly trouble: Trouble | null;
 };
+
+/** What was judged of another protocol: the names of its promises, and whether it has uploads. */
+export type Own = { readonly promises: readonly string[]; readonly hasUploads: boolean };
 
 /** What machines sent, whatever arrived of it: datagrams, and bytes of datagrams and frames. */
 export type Sent = { readonly datagrams: number; readonly bytes: number };
@@ -73,6 +78,12 @@ export type CheckOptions = {
   /** Virtual microseconds: the digest of what happens before is wanted. */
   readonly past?: number;
 };
+
+function ownOf({ own, speaks }: Cast): Pick<Finding, "own"> {
+  if (own === undefined || speaks) return {};
+  const promises = (["check", "atEnd"] as const).filter((name) => own[name] !== undefined);
+  return { own: { promises, hasUploads: own.hasUploads } };
+}
 
 function countOf(words: readonly string[]): Counts {
   const counts: Record<string, number> = {};
@@ -120,7 +131,8 @@ export function check(script: Script, cast: Cast, options: CheckOptions): Findin
     isValid: outcome.isValid,
     idle: outcome.idle,
     serverTime: time * outcome.servers,
-    marks: { ...marks, ...outcome.sights },
+    marks: cast.speaks ? { ...marks, ...outcome.sights } : marks,
+    ...ownOf(cast),
     script: printScript(script),
     ...(options.sent === true ? { sent: meter.sent() } : {}),
     ...(past === null ? {} : { past }),

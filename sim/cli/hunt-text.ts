@@ -6,6 +6,7 @@ import type { Shares } from "./hunted.ts";
 import type { Reach } from "./reach.ts";
 import { describeReach, reachObject } from "./reach-text.ts";
 import type { Result } from "./result.ts";
+import { describeJudged } from "./text.ts";
 
 /** Marks of the kernel that a campaign has to see: each is a branch of the protocol that only faults reach. */
 const MARKS = [
@@ -51,6 +52,15 @@ export function describeHunt(
   const faults = counted(results.map((each) => each.faults));
   const cells = counted(results.map((each) => each.cells));
   const marks = counted(results.map((each) => each.marks));
+  const own = results[0]?.own;
+  // Marks, phases and kinds of faults that have to be seen are those of ciruela.
+  if (own !== undefined) {
+    const seen = [
+      `faults that hit: ${sum((each) => total(each.faults))}: ${printed(faults)}`,
+      `marks: ${printed(marks) || "none"}`,
+    ];
+    return [...describeRuns(results, seconds), describeJudged(own), ...seen].join("\n");
+  }
   const lacking = [
     ...describeLack("marks", MARKS, marks),
     ...describeLack("faults", FAULT_NAMES, faults),
@@ -87,6 +97,7 @@ export function huntObject(
     counted(results.map((each) => each.faults)),
     counted(results.map((each) => each.cells)),
   ];
+  const isOwn = results[0]?.own !== undefined;
   return {
     seeds: results.filter(({ isKept }) => isKept !== true).length,
     kept: results.filter(({ isKept }) => isKept === true).length,
@@ -97,9 +108,9 @@ export function huntObject(
       Object.entries({ marks, faults, cells }).map(([what, counts]) => [what, Object.fromEntries(counts)]),
     ),
     neverSeen: {
-      marks: lackOf(MARKS, marks),
-      faults: lackOf(FAULT_NAMES, faults),
-      cells: lackOf(CELLS, cells),
+      marks: isOwn ? [] : lackOf(MARKS, marks),
+      faults: isOwn ? [] : lackOf(FAULT_NAMES, faults),
+      cells: isOwn ? [] : lackOf(CELLS, cells),
       lines: idleKinds(results),
     },
     kernel: reach === null ? null : reachObject(reach),
@@ -126,10 +137,14 @@ function describeRuns(results: readonly Result[], seconds: number | null): reado
     `${seeds.length} seeds${kept === 0 ? "" : `, ${kept} runs of kept scripts`}${seconds === null ? "" : ` in ${seconds.toFixed(0)} s`}, ${failures.length} failed${speed}`,
     `simulated: ${(days / 365.25).toFixed(4)} years of servers (${days.toFixed(2)} days), ${events} events`,
     failures.length === 0
-      ? `failing seeds are fewer than 1 in ${Math.floor(valid / RULE_OF_THREE)}, at 95 %`
+      ? valid < RULE_OF_THREE
+        ? "too few seeds for a bound on the rate of failures"
+        : `failing seeds are fewer than 1 in ${Math.floor(valid / RULE_OF_THREE)}, at 95 %`
       : failures.map(({ name, trouble }) => `${name}: ${trouble}`).join("\n"),
     `invalid, since hardly anything was said before the first fault: ${invalid.length}${named(invalid)}`,
-    `excused paths: ${sum((each) => each.excused)}, in ${share} % of the runs${named(excused)}`,
+    ...(results[0]?.own?.hasUploads === false
+      ? []
+      : [`excused paths: ${sum((each) => each.excused)}, in ${share} % of the runs${named(excused)}`]),
     ...(excused.length === 0 ? [] : [`  why: ${printed(counted(excused.map((each) => each.excuses)))}`]),
   ];
 }

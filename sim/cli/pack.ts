@@ -168,8 +168,10 @@ function playing(file: string): string {
   const from = JSON.stringify(file);
   return `import { cast } from ${from};
 import * as own from ${from};
-export const castOf = () => cast;
-export const suited = "suited" in own ? own.suited : (script) => script;`;
+import { playedOf } from "./sim/run/own-cast.ts";
+let played;
+export const castOf = () => (played ??= playedOf({ ...own, cast })).cast;
+export const suited = (script) => (castOf(), played.suited(script));`;
 }
 
 /** @throws Usage */

@@ -1,6 +1,7 @@
 /** Tasks spread over processes. The findings come in the order of the tasks, whichever process was faster. */
 import { type ChildProcess, fork } from "node:child_process";
 import type { Finding } from "../check/check.ts";
+import { Usage } from "./command.ts";
 import { COUNTED, COVERAGE, type Covered } from "./covered.ts";
 import { PACKED_FLAGS } from "./pack.ts";
 import type { Answer, Task } from "./worker.ts";
@@ -23,6 +24,8 @@ export type PoolOptions = {
   /** Branches are counted as well: seeds take longer. */
   readonly branches?: boolean;
 };
+
+export class WorkerEnded extends Error {}
 
 /** The findings up to the first with trouble, or all without any. Rejects when a worker fails. */
 export async function runTasks({
@@ -53,6 +56,8 @@ export async function runTasks({
       const at = next;
       next += 1;
       const answer = (await ask(child, task(at))) as Answer;
+      if (!answer.ok && answer.isMistake === true)
+        throw new Usage(`the file of --cast is wrong: ${answer.error}`);
       if (!answer.ok) throw new Error(`the simulator failed: ${answer.error}`);
       findings[at] = answer.finding;
       if (!all && answer.finding.trouble !== null) end = Math.min(end, at + 1);
@@ -72,12 +77,12 @@ export async function runTasks({
 function ask(child: ChildProcess, task: Task | typeof COVERAGE): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const gone = (code: number | null): void =>
-      reject(new Error(`a worker ended with ${code ?? "a signal"}`));
+      reject(new WorkerEnded(`a worker ended with ${code ?? "a signal"}`));
     child.once("exit", gone);
     child.once("message", (answer) => {
       child.off("exit", gone);
       resolve(answer);
     });
-    child.send(task);
+    child.send(task, () => {}); // its end is the error
   });
 }

@@ -15,6 +15,7 @@ export type Result = Pick<
   | "marks"
   | "faults"
   | "cells"
+  | "own"
 > & {
   readonly name: string;
   readonly trouble: string | null;
@@ -48,5 +49,6 @@ export function resultOf(name: string, finding: Finding): Result {
     faults,
     cells,
     lines: lineCountsOf(finding),
+    ...(finding.own === undefined ? {} : { own: finding.own }),
   };
 }

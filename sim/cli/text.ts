@@ -1,5 +1,5 @@
 /** What a campaign says to people: its findings, and how to see a bad one again. */
-import type { Finding } from "../check/check.ts";
+import type { Finding, Own } from "../check/check.ts";
 import { histogramOf } from "../measure/histogram.ts";
 import { printTime } from "../script/print-time.ts";
 import { SECOND } from "../world/timeline.ts";
@@ -16,15 +16,23 @@ export function describeGreen(name: string, findings: readonly Finding[], second
     findings.reduce((total, finding) => total + of(finding), 0);
   const virtual = sum(({ time }) => time) / SECOND;
   const slowest = Math.max(...findings.map(({ convergedAfter }) => convergedAfter ?? 0)) / SECOND;
+  const agreed = `slowest to agree after the last fault: ${slowest.toFixed(2)} s; excused paths: ${sum(({ excused }) => excused)}`;
+  const own = findings[0]?.own;
   return [
     `${name}: all well in ${seconds.toFixed(1)} s`,
     `virtual time ${hours(virtual)}, ${sum(({ steps }) => steps)} events`,
     `speed: ${Math.round(sum(({ steps }) => steps) / seconds)} events and ${Math.round(virtual / seconds)} simulated seconds a second`,
-    describeTraffic(findings),
-    `slowest to agree after the last fault: ${slowest.toFixed(2)} s; excused paths: ${sum(({ excused }) => excused)}`,
+    ...(own === undefined ? [] : [describeJudged(own)]),
+    ...(own?.hasUploads === false
+      ? [`sent: ${megabytes(sum(({ traffic }) => traffic.total))}`]
+      : [describeTraffic(findings), agreed]),
     `seen: ${describeCounts(findings.map(({ marks }) => marks))}`,
     `done: ${describeCounts(findings.map(({ script }) => verbsOf(script)))}`,
   ].join("\n");
+}
+
+export function describeJudged({ promises, hasUploads }: Own): string {
+  return `judged: ${[...promises, ...(hasUploads ? ["the promises of uploads"] : [])].join(", ")}`;
 }
 
 function describeTraffic(findings: readonly Finding[]): string {
@@ -66,7 +74,7 @@ function describeCounts(each: readonly Readonly<Record<string, number>>[]): stri
     for (const [name, count] of Object.entries(counts)) total.set(name, (total.get(name) ?? 0) + count);
   }
   const sorted = [...total].toSorted(([a], [b]) => (a < b ? -1 : 1));
-  return sorted.map(([name, count]) => `${name} ${count}`).join(", ");
+  return sorted.map(([name, count]) => `${name} ${count}`).join(", ") || "nothing";
 }
 
 export function describeTrouble(name: string, finding: Finding, repeat: Repeat): string {

@@ -9,7 +9,7 @@ import { EXIT, Usage } from "./command.ts";
 import { type Mutant, mutantNames, readMutant } from "./mutant.ts";
 import { type Hunters, type Seeds, type Shard, type What, WHOLE } from "./options.ts";
 import { pack, packWhole } from "./pack.ts";
-import { runTasks } from "./pool.ts";
+import { runTasks, WorkerEnded } from "./pool.ts";
 import { startProgress } from "./progress.ts";
 import { createReached, type Reach } from "./reach.ts";
 import type { Task } from "./worker.ts";
@@ -125,6 +125,9 @@ export async function findingsOf(
     });
     if (reached !== null) asked.reached?.(reached.reach());
     return findings;
+  } catch (error) {
+    if (cast === null || !(error instanceof WorkerEnded)) throw error;
+    throw new Usage(`${cast} could not be run, since ${error.message}: its own message is above`);
   } finally {
     progress?.end();
     process.off("SIGINT", leave);

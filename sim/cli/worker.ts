@@ -8,6 +8,7 @@ import { createFastCrypto } from "./fast-crypto.ts";
 import { planScript } from "../plan/plan.ts";
 import { linesOf } from "../view/lines.ts";
 import { parseScript } from "../script/parse.ts";
+import { mistakeIn } from "../run/own-cast.ts";
 import { castOf, suited } from "../run/played.ts";
 import { DEFAULT_CLUSTER, type Script } from "../script/script.ts";
 import type { Cast } from "../run/participants.ts";
@@ -37,8 +38,8 @@ export type Task = {
 export type Answer =
   /** With the seconds of processor time that it took. */
   | { readonly ok: true; readonly finding: Finding; readonly seconds: number }
-  /** The simulator itself failed. */
-  | { readonly ok: false; readonly error: string };
+  /** The simulator itself failed, or the file of `--cast` has a mistake. */
+  | { readonly ok: false; readonly error: string; readonly isMistake?: true };
 
 const WHOLE_STEPS_MAX = 20_000; // about 2 MB of a page
 
@@ -52,8 +53,9 @@ process.on("disconnect", () => process.exit());
 
 async function answer({ of, trace, story, record, limits = {}, nodes, ...asked }: Task): Promise<Answer> {
   const before = process.cpuUsage();
+  let cast: Cast | null = null;
   try {
-    const cast = castOf(limits);
+    cast = castOf(limits);
     const script =
       "drawnFrom" in of
         ? await drawn(of, cast)
@@ -71,6 +73,8 @@ async function answer({ of, trace, story, record, limits = {}, nodes, ...asked }
     const { user, system } = process.cpuUsage(before);
     return { ok: true, finding: { ...finding, ...more }, seconds: (user + system) / 1e6 };
   } catch (error) {
+    const mistake = mistakeIn(error, cast);
+    if (mistake !== null) return { ok: false, error: mistake, isMistake: true };
     return { ok: false, error: error instanceof Error ? (error.stack ?? error.message) : String(error) };
   }
 }

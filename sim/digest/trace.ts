@@ -123,7 +123,13 @@ function brief(value: { readonly kind: string }): string {
 }
 
 function briefValue(value: unknown): string {
-  if (value instanceof Uint8Array) return `<${value.length} bytes>`;
+  if (value instanceof Uint8Array) {
+    // Other protocols may send text.
+    const isText = value.length > 0 && value.every((byte) => byte >= 0x20 && byte < 0x7f);
+    return isText
+      ? `"${briefValue(String.fromCharCode(...value.subarray(0, 41)))}"`
+      : `<${value.length} bytes>`;
+  }
   if (typeof value === "string") return value.length > 40 ? `${value.slice(0, 40)}...` : value;
   if (typeof value !== "object" || value === null) return String(value);
   const text = JSON.stringify(value, (_key, each: unknown) =>

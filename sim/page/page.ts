@@ -30,7 +30,8 @@ async function unpacked(id: string): Promise<string> {
 }
 
 function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): HTMLElement {
-  const buttons = TABS.map((tab) =>
+  const tabs = TABS.filter((tab) => tab !== "blocks" || store.get().recording.isOwn !== true);
+  const buttons = tabs.map((tab) =>
     h(
       "button",
       {
@@ -43,7 +44,7 @@ function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): H
       TITLES[tab],
     ),
   );
-  const bodies = TABS.map((tab) =>
+  const bodies = tabs.map((tab) =>
     h(
       "div",
       { role: "tabpanel", id: `panel-${tab}`, "aria-labelledby": `tab-${tab}`, tabindex: 0 },
@@ -61,7 +62,7 @@ function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): H
     ...buttons,
   );
   store.onChange(({ tab }) => {
-    for (const [at, each] of TABS.entries()) {
+    for (const [at, each] of tabs.entries()) {
       buttons[at]?.setAttribute("aria-selected", String(each === tab));
       if (buttons[at] !== undefined) buttons[at].tabIndex = each === tab ? 0 : -1;
       if (bodies[at] !== undefined) bodies[at].hidden = each !== tab;
@@ -72,8 +73,8 @@ function createTabs(store: Store, panels: Readonly<Record<Tab, HTMLElement>>): H
   function move({ key }: KeyboardEvent): void {
     const step = key === "ArrowRight" ? 1 : key === "ArrowLeft" ? -1 : 0;
     if (step === 0) return;
-    const at = (TABS.indexOf(store.get().tab) + step + TABS.length) % TABS.length;
-    store.set({ tab: TABS[at] ?? "cause" });
+    const at = (tabs.indexOf(store.get().tab) + step + tabs.length) % tabs.length;
+    store.set({ tab: tabs[at] ?? "cause" });
     buttons[at]?.focus();
   }
 }

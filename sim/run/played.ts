@@ -1,6 +1,6 @@
 /**
- * The machines that commands run. `--cast FILE` puts another protocol in the place of this module: the `cast` of that
- * file, and its `suited`, if it has one.
+ * The machines that commands run. `--cast FILE` puts another protocol in the place of this module: what `own-cast.ts`
+ * makes of the exports of that file.
  */
 import type { Script } from "../script/script.ts";
 

@@ -24,6 +24,7 @@ import {
   Violation,
   type ViolationCode,
 } from "../oracle/oracle.ts";
+import { Mistake } from "./own-promises.ts";
 import { readAll } from "./read-all.ts";
 import type { RunOptions } from "./run-options.ts";
 import { deedOf, type Line, printLine, printVerb, type Script, type Verb } from "../script/script.ts";
@@ -538,6 +539,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
   let failure: Failure | null = null;
   try {
     result = run();
+    cluster.own?.ends();
   } catch (error) {
     failure = failureOf(error, cluster);
   }
@@ -562,6 +564,10 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
 
 function failureOf(error: unknown, { world, nodes, clients }: Cluster): Failure {
   const where = { step: world.trace.steps(), time: world.timeline.now() };
+  // The sentence of another protocol stays as it is, and its story is of all servers.
+  if (error instanceof Violation && error.code.startsWith("own_"))
+    return { code: error.code, detail: error.message, host: null, ...where };
+  if (error instanceof MachineFailure && error.cause instanceof Mistake) throw error.cause;
   if (error instanceof Violation) {
     const named = [...nodes.keys()].find((name) => new RegExp(`\\b${name}\\b`).test(error.message)) ?? null;
     // The oracle numbers uploads; a script names their clients, and has `#7` for a content.

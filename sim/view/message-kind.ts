@@ -3,8 +3,16 @@ const MESSAGE_KEY = [0x67, ...Array.from("message", (each) => each.charCodeAt(0)
 const TEXT = 0x60;
 const LENGTH_MAX = 23; // of a text whose length is in its first byte
 
-/** `GetBlock`, `BaseDirs`; `?` for what has no such word. */
+const HEAD_BYTES = 200;
+
+/** `GetBlock`, `BaseDirs`; `?` for what has no such word. Of another protocol's text the first word, of its JSON the type. */
 export function wordOf(what: "datagram" | "frame", bytes: Uint8Array): string {
+  if (bytes.length > 0 && bytes.subarray(0, 4).every((byte) => byte >= 0x20 && byte < 0x7f)) {
+    const text = String.fromCharCode(...bytes.subarray(0, HEAD_BYTES));
+    return (
+      (/^(?:\[")?([\w-]{1,23})/.exec(text) ?? /"(?:type|kind)": ?"([\w-]{1,23})/.exec(text))?.[1] ?? "message"
+    );
+  }
   if (what === "frame") return textAt(bytes, 2);
   for (let at = 0; at + MESSAGE_KEY.length < bytes.length; at++) {
     if (MESSAGE_KEY.every((byte, offset) => bytes[at + offset] === byte))

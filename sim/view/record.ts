@@ -36,7 +36,7 @@ export type RecordOptions = {
 };
 
 export function recordRun(script: Script, cast: Cast, options: RecordOptions): Recording {
-  const teller = createTeller();
+  const teller = createTeller(cast.speaks);
   const recorder = createRecorder(blockNamesOf(script), options);
   const { failure, digest, steps, time } = runScript(script, cast, {
     crypto: options.crypto,
@@ -57,7 +57,12 @@ export function recordRun(script: Script, cast: Cast, options: RecordOptions): R
       recorder.mishap(mishap, cause);
     },
   });
-  return recordingOf({ script: printScript(script), digest, steps, time, failure }, teller, recorder);
+  const recording = recordingOf(
+    { script: printScript(script), digest, steps, time, failure },
+    teller,
+    recorder,
+  );
+  return cast.speaks ? recording : { ...recording, isOwn: true };
 }
 
 /**

@@ -102,4 +102,6 @@ export type Recording = {
   readonly disks: Changes;
   /** False: of other hosts than those that are in `states` nothing was written down. */
   readonly whole: boolean;
+  /** Of another protocol than ciruela's: it has no blocks. */
+  readonly isOwn?: true;
 };

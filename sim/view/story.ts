@@ -11,6 +11,7 @@ import { type Failure, runScript } from "../run/run.ts";
 import { printAt, type Script } from "../script/script.ts";
 import type { Cast } from "../run/participants.ts";
 import type { Moment, Note, TraceReader } from "../digest/trace.ts";
+import { shortened } from "./flatten.ts";
 import { wordOf } from "./message-kind.ts";
 
 type Happening =
@@ -44,6 +45,8 @@ export type Teller = {
   tell(failure: Failure): Story;
 };
 
+const OWN_MARKS_MAX = 4;
+
 const SAID: Readonly<Record<string, string>> = {
   upload_accepted: "accepts the upload of",
   upload_refused: "refuses the upload of",
@@ -73,7 +76,7 @@ const SAID: Readonly<Record<string, string>> = {
 
 /** Runs a script and tells why it failed, a line a sentence; nothing when it did not. */
 export function storyOf(script: Script, cast: Cast, crypto: Crypto): readonly string[] {
-  const teller = createTeller();
+  const teller = createTeller(cast.speaks);
   const { failure } = runScript(script, cast, { crypto, reader: teller.reader, mishap: teller.mishap });
   return failure === null ? [] : printStory(teller.tell(failure), failure);
 }
@@ -83,7 +86,8 @@ export function printStory({ sentences, verdict }: Story, { time }: Failure): re
   return [...merged(sentences), `${printAt(time).padStart(8)}  ${verdict}`];
 }
 
-export function createTeller(): Teller {
+/** `speaks`: the marks are those of the kernel. */
+export function createTeller(speaks = true): Teller {
   const happened = new Map<number, Happening>();
   const before = new Map<number, number>(); // what the same host did last
   const lastAt = new Map<string, number>();
@@ -111,10 +115,14 @@ export function createTeller(): Teller {
     tell(failure) {
       const past = pastOf(failure.host, lastAt, happened, before);
       const images = imagesOf(happened);
-      const done = [...past].flatMap((id) => sentencesOf(id, happened.get(id), images));
-      const talk = talkOf(past, happened);
+      const said = speaks ? (host: string, effect: Effect) => saidOf(host, effect, images) : ownMarkOf;
+      const all = [...past]
+        .toSorted((a, b) => a - b)
+        .flatMap((id) => sentencesOf(id, happened.get(id), said));
+      const done = speaks ? all : lastOfEach(all);
+      const talk = talkOf(past, happened, !speaks);
       const damage = damageOf(mishaps, failure.host);
-      const sentences = [...done.toSorted((a, b) => a.id - b.id), ...talk, ...damage];
+      const sentences = speaks ? [...done, ...talk, ...damage] : [...talk, ...done, ...damage];
       const inOrder = sentences.toSorted((a, b) => a.time - b.time || a.id - b.id);
       return { sentences: inOrder, verdict: verdictOf(failure), past };
     },
@@ -160,14 +168,37 @@ function imagesOf(happened: ReadonlyMap<number, Happening>): ReadonlyMap<string,
 function sentencesOf(
   id: number,
   each: Happening | undefined,
-  images: ReadonlyMap<string, string>,
+  said: (host: string, effect: Effect) => readonly string[],
 ): readonly Sentence[] {
   if (each === undefined) return [];
   if (each.kind === "note") return [{ id, time: each.note.time, hit: false, text: `* ${each.note.text}` }];
   const { host, effects, time } = each.moment;
-  return effects
-    .flatMap((effect) => saidOf(host, effect, images))
-    .map((text) => ({ id, time, hit: false, text }));
+  return effects.flatMap((effect) => said(host, effect)).map((text) => ({ id, time, hit: false, text }));
+}
+
+function ownMarkOf(host: string, effect: Effect): readonly string[] {
+  if (effect.kind !== "trace") return [];
+  const fields = Object.entries(effect.fields).map(
+    ([name, value]) =>
+      `${name}=${shortened(typeof value === "string" ? value : (JSON.stringify(value) ?? ""))}`,
+  );
+  return [[`${host} ${effect.mark}`, ...fields].join(" ")];
+}
+
+/** Of each mark of each host the last few: another protocol may write one in every round. */
+function lastOfEach(sentences: readonly Sentence[]): readonly Sentence[] {
+  const keyOf = ({ text }: Sentence): string => text.split(" ", 2).join(" ");
+  const left = new Map<string, number>();
+  for (const each of sentences) left.set(keyOf(each), (left.get(keyOf(each)) ?? 0) + 1);
+  const all = new Map(left);
+  return sentences.flatMap((each) => {
+    const [count = 0, rest = 0] = [all.get(keyOf(each)), left.get(keyOf(each))];
+    left.set(keyOf(each), rest - 1);
+    if (each.text.startsWith("* ") || rest < OWN_MARKS_MAX || count <= OWN_MARKS_MAX) return [each];
+    return rest === OWN_MARKS_MAX
+      ? [{ ...each, text: `${each.text} (after ${count - rest} such marks)` }]
+      : [];
+  });
 }
 
 function saidOf(host: string, effect: Effect, images: ReadonlyMap<string, string>): readonly string[] {
@@ -187,9 +218,13 @@ function saidOf(host: string, effect: Effect, images: ReadonlyMap<string, string
   ];
 }
 
-/** Messages between hosts that led to the failure: the first of a kind, and how many. */
-function talkOf(past: ReadonlySet<number>, happened: ReadonlyMap<number, Happening>): readonly Sentence[] {
-  const talks = new Map<string, { time: number; id: number; count: number }>();
+/** Messages between hosts that led to the failure: the first of a kind, how many, and perhaps when the last one came. */
+function talkOf(
+  past: ReadonlySet<number>,
+  happened: ReadonlyMap<number, Happening>,
+  withLast: boolean,
+): readonly Sentence[] {
+  const talks = new Map<string, { time: number; last: number; id: number; count: number }>();
   for (const id of past) {
     const each = happened.get(id);
     if (each?.kind !== "moment") continue;
@@ -199,14 +234,15 @@ function talkOf(past: ReadonlySet<number>, happened: ReadonlyMap<number, Happeni
     if (sender?.kind !== "moment" || sender.moment.host === host) continue;
     const name = `${sender.moment.host} sends ${wordOf(event.kind, event.bytes)} to ${host}`;
     const known = talks.get(name);
-    if (known === undefined) talks.set(name, { time, id, count: 1 });
+    if (known === undefined) talks.set(name, { time, last: time, id, count: 1 });
     else {
       known.count += 1;
+      known.last = Math.max(known.last, time);
       if (id < known.id) Object.assign(known, { time, id });
     }
   }
-  return Array.from(talks, ([name, { time, id, count }]) => ({
-    text: count === 1 ? name : `${name}, ${count} times from here on`,
+  return Array.from(talks, ([name, { time, last, id, count }]) => ({
+    text: count === 1 ? name : `${name}, ${count} times from here ${withLast ? `to ${printAt(last)}` : "on"}`,
     time,
     id,
     hit: false,

@@ -15,6 +15,7 @@ const TOY = ["--cast", "sim/examples/toy-cluster.ts"];
 let folder = "";
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), "ciruela-cast-"));
+  await writeFile(join(folder, "calm.sim"), "cluster 1\n");
 });
 afterAll(() => rm(folder, { recursive: true }));
 
@@ -48,6 +49,18 @@ test("a file without a cast, and a folder without a kernel, are refused in words
   const empty = await sim("compare", "--b", `kernel=${folder}`, "--seeds", "1..1");
   expect(empty.code).toBe(64);
   expect(empty.err).toContain("has no kernel/node.ts: name a checkout of ciruela");
+});
+
+test.each([
+  ["export const check = () => true;", "the file of --cast is wrong: `check` returns true"],
+  ["export const check = () => null;", '{"kind":"sing"} is none of the effects'],
+  ['throw new Error("too early");', "could not be run"],
+])("a mistake in a file ends the command in words: %s", async (line, message) => {
+  const file = join(folder, "mistaken.ts");
+  const node = '() => ({ machine: { step: () => [{ kind: "sing" }], wakeAt: () => Infinity } })';
+  await writeFile(file, `export const cast = { node: ${node} };\n${line}\n`);
+  const { code, err } = await sim("--script", join(folder, "calm.sim"), "--cast", file);
+  expect([code, err]).toEqual([64, expect.stringContaining(message)]);
 });
 
 test("the kernel of another checkout takes the place of this one", async () => {

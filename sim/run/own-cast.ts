@@ -1,0 +1,149 @@
+/** What a file of `--cast` exports, checked and completed. `docs/dev/own-protocol.md` is its manual. */
+import type { Machine } from "../../adapters/port.ts";
+import type { Effect } from "../../kernel/effect.ts";
+import type { TraceFields } from "../../kernel/log-events.ts";
+import { unrestOf } from "../plan/unrest.ts";
+import { DEFAULT_CLUSTER, deedOf, type Script } from "../script/script.ts";
+import type { Process, Start } from "../world/host-types.ts";
+import { withOwnLines } from "./own-lines.ts";
+import { Mistake, type OwnPromises, shown } from "./own-promises.ts";
+import type { Cast, NodeSpec } from "./participants.ts";
+import { runScript } from "./run.ts";
+
+/** What `node` returns. It may have further members, for `check` and `atEnd`. */
+export type OwnProcess = Pick<Process, "machine"> & Partial<Process>;
+export type OwnCast<Server extends OwnProcess> = Partial<Omit<Cast, "node" | "own">> & {
+  node(spec: NodeSpec, start: Start): Server;
+};
+
+export type Played = { readonly cast: Cast; readonly suited: (script: Script) => Script };
+type Exports = Readonly<Record<string, unknown>>;
+
+const FUNCTIONS = ["suited", "check", "atEnd"] as const;
+
+/** An effect that writes to the log: stories tell it, and summaries count it. */
+export function mark(name: string, fields: TraceFields = {}): Effect {
+  return { kind: "trace", mark: name, fields } as Effect;
+}
+
+/** What an error of a run says of the file of `--cast`; null if it is not about that. */
+export function mistakeIn(error: unknown, cast: Cast | null): string | null {
+  if (error instanceof Mistake) return error.message;
+  // The driver has met an effect that it does not know.
+  const [, effect] = /outside its union: (.*)/.exec(cast?.own === undefined ? "" : String(error)) ?? [];
+  return effect === undefined ? null : `${effect} is none of the effects of kernel/effect.ts`;
+}
+
+/** @throws Mistake */
+export function playedOf(file: Exports): Played {
+  const given = file["cast"] as OwnCast<OwnProcess> | null | undefined;
+  if (typeof given?.node !== "function") throw new Mistake("`cast` has no function `node`");
+  const { suited = (script) => script, ...promises } = functionsOf(file, given);
+  const { client, observe = () => [], speaks = false } = given;
+  if (client === undefined && promises.check === undefined && promises.atEnd === undefined)
+    throw new Mistake("nothing would be judged: export `check` or `atEnd`, or give `cast` a `client`");
+  const returned = new WeakMap<Machine, unknown>();
+  let hasDisk: boolean | null = null;
+  const plain: Cast = {
+    ...given,
+    speaks,
+    observe,
+    client: client ?? (() => refuse("the script has an upload, and `cast` has no `client`")),
+    node(spec, start) {
+      const server = called("`node`", () => given.node(spec, start));
+      const process = processOf(server);
+      hasDisk ||= server.programOf !== undefined;
+      returned.set(process.machine, server);
+      return process;
+    },
+  };
+  const hasUploads = client !== undefined;
+  function suit(script: Script): Script {
+    const own = called("`suited`", () => suited(script));
+    const isScript = Array.isArray(own?.lines) && own.cluster !== undefined;
+    return isScript
+      ? own
+      : refuse(`\`suited\` returns ${shown(own)}: return a script, like { ...script, lines }`);
+  }
+  return {
+    cast: { ...plain, own: { ...promises, hasUploads, returnedFor: (machine) => returned.get(machine) } },
+    suited(script) {
+      // Only a server that has started shows whether it has a disk.
+      if (hasDisk === null) runScript({ seed: 0, cluster: DEFAULT_CLUSTER, lines: [] }, plain);
+      const has = { uploads: hasUploads, disk: hasDisk === true, end: promises.atEnd !== undefined };
+      if (speaks) return suit(script);
+      const withUploads = hasUploads ? suit(withOwnLines(script, plain, has)) : null;
+      if (withUploads?.lines.some(({ verb }) => deedOf(verb).kind === "upload") === true) return withUploads;
+      const lines = [...script.lines, ...unrestOf(script)];
+      return suit(withOwnLines({ ...script, lines }, plain, { ...has, uploads: false }));
+    },
+  };
+}
+
+/** A promise under a wrong name would never be judged. */
+function functionsOf(
+  file: Exports,
+  cast: object,
+): Pick<OwnPromises, "check" | "atEnd"> & Partial<Pick<Played, "suited">> {
+  for (const name of FUNCTIONS) {
+    if (name in cast) refuse(`\`${name}\` is a member of \`cast\`: export it beside \`cast\``);
+    if (name in file && typeof file[name] !== "function")
+      refuse(`\`${name}\` is ${shown(file[name])}, and no function`);
+    const alike = Object.keys(file).find(
+      (each) => each.replace("_", "").toLowerCase() === name.toLowerCase(),
+    );
+    if (alike !== undefined && !(name in file)) refuse(`it exports \`${alike}\`: the name is \`${name}\``);
+  }
+  return Object.fromEntries(FUNCTIONS.flatMap((name) => (name in file ? [[name, file[name]]] : [])));
+}
+
+function processOf(server: OwnProcess): Process {
+  const machine = server?.machine;
+  if (typeof machine?.step !== "function" || typeof machine.wakeAt !== "function")
+    refuse(`\`node\` returns ${shown(server)}: return { machine: { step, wakeAt } }`);
+  return {
+    programOf: () => refuse("a server has the effect `disk`, and `node` returns no `programOf`"),
+    events: [],
+    listens: "at_once",
+    ...server,
+    machine: {
+      step: (event, now) => effectsOf(machine.step(event, now)),
+      wakeAt() {
+        const at = called("`wakeAt`", () => machine.wakeAt());
+        const isTime = typeof at === "number" && !Number.isNaN(at);
+        return isTime
+          ? at
+          : refuse(`\`wakeAt\` returns ${shown(at)}: return a time of now.mono, or Infinity`);
+      },
+    },
+  };
+}
+
+function effectsOf(effects: readonly Effect[]): readonly Effect[] {
+  const isList: boolean = Array.isArray(effects);
+  if (!isList) refuse(`\`step\` returns ${shown(effects)}: return an array of effects`);
+  for (const effect of effects) {
+    if (typeof effect?.kind !== "string")
+      refuse(`\`step\` returns the effect ${shown(effect)}, which has no \`kind\``);
+    if (effect.kind === "trace" && typeof effect.fields !== "object")
+      refuse(`the mark ${effect.mark} has no \`fields\``);
+    if (
+      effect.kind === "send_datagram" &&
+      !(typeof effect.to === "string" && effect.to.includes(":") && effect.bytes instanceof Uint8Array)
+    )
+      refuse("`send_datagram` needs an address of `spec.peers` as `to`, and a Uint8Array as `bytes`");
+  }
+  return effects;
+}
+
+function called<T>(name: string, run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    return refuse(`${name} throws ${shown(error)}`);
+  }
+}
+
+function refuse(what: string): never {
+  throw new Mistake(what);
+}

@@ -1,0 +1,147 @@
+import { describe, expect, test } from "vitest";
+import { check } from "../../sim/check/check.ts";
+import { describeHunt } from "../../sim/cli/hunt-text.ts";
+import { resultOf } from "../../sim/cli/result.ts";
+import { describeGreen } from "../../sim/cli/text.ts";
+import { createCrypto } from "../../sim/digest/crypto.ts";
+import * as lease from "../../sim/examples/lease.ts";
+import { planScript } from "../../sim/plan/plan.ts";
+import { mark, playedOf } from "../../sim/run/own-cast.ts";
+import { type Check, Mistake } from "../../sim/run/own-promises.ts";
+import { type Failure, runScript } from "../../sim/run/run.ts";
+import { parseScript } from "../../sim/script/parse.ts";
+import { printScript, type Script } from "../../sim/script/script.ts";
+import { storyOf } from "../../sim/view/story.ts";
+import { WALL_ZERO_MS } from "../../sim/world/clock.ts";
+
+type Exports = Readonly<Record<string, unknown>>;
+type Server = ReturnType<typeof lease.cast.node>;
+
+const crypto = createCrypto();
+const RESTART = "cluster 3\nat 1s crash n2 disk=kept\nat 2s start n2";
+
+function scriptOf(text: string): Script {
+  const parsed = parseScript(text);
+  if (!parsed.ok) throw new Error(parsed.what);
+  return parsed.script;
+}
+
+/** The lease, with a change to each server as it starts. */
+function changed(change: (server: Server) => void): Exports {
+  const node: typeof lease.cast.node = (spec, start) => {
+    const server = lease.cast.node(spec, start);
+    change(server);
+    return server;
+  };
+  return { ...lease, cast: { node } };
+}
+
+function failureOf(file: Exports, text = RESTART): Failure | null {
+  return runScript(scriptOf(text), playedOf(file).cast, { crypto, counted: true }).failure;
+}
+
+function firstFailing(file: Exports, seeds: number): Script | null {
+  const { cast, suited } = playedOf(file);
+  for (let seed = 1; seed <= seeds; seed++) {
+    const script = suited(planScript(seed));
+    if (runScript(script, cast, { crypto, counted: true }).failure !== null) return script;
+  }
+  return null;
+}
+
+describe("a leader lease", () => {
+  test("keeps its promises", () => {
+    expect(firstFailing({ ...lease }, 20)).toBeNull();
+  });
+
+  test("with a forgotten vote is found by seeds, reduced, and told in a story", () => {
+    const file = changed(({ state }) => (state.vote.until = 0));
+    const { cast } = playedOf(file);
+    const found = firstFailing(file, 300) ?? scriptOf("");
+    const { trouble } = check(found, cast, { crypto, twice: false, shrinkRunsMax: 40 });
+    if (trouble?.kind !== "violation") throw new Error("no seed has failed");
+    const story = storyOf(scriptOf(trouble.shrunk ?? ""), cast, crypto).join("\n");
+    expect(story).toMatch(
+      /\* start n\d[^]* n\d leads forMs=\d+\n.*own_promise: .*: n\d and n\d lead at once$/,
+    );
+    expect(story).toMatch(/n\d sends yes to n\d/);
+  });
+
+  test("in which no server ever leads fails at the end", () => {
+    const file = changed(({ state }) => (state.asksAt = Infinity));
+    expect(failureOf(file)).toMatchObject({ code: "own_end", detail: "own_end: no server has led" });
+  });
+
+  test("has no line, mark or report of ciruela", () => {
+    const { cast, suited } = playedOf({ ...lease });
+    const lines = Array.from({ length: 100 }, (_, seed) =>
+      printScript(suited(planScript(seed))).split("\n"),
+    ).flat();
+    const foreign = /upload|\bc\d|read|fail|keep|secure|betray|fetching|committing|clean=|Ms=|disk=old/;
+    expect(lines.filter((line) => line.includes("crash n1"))).not.toEqual([]);
+    expect(lines.filter((line) => foreign.test(line))).toEqual([]);
+    const found = check(scriptOf(RESTART), cast, { crypto, twice: true, shrinkRunsMax: 0 });
+    const reports = `${describeGreen("one", [found], 1)}\n${describeHunt([resultOf("one", found)], 1)}`;
+    expect(reports).toMatch(/judged: check, atEnd\n[^]*^seen: leads \d+$[^]*^marks: leads \d+$/m);
+    expect(reports).not.toMatch(/upload|client|excused|never seen|phase/);
+  });
+});
+
+test("a promise sees what `node` has returned, null while a server is down, and the true time beside its clocks", () => {
+  const made: Server[] = [];
+  const seen = new Map<Server | null | undefined, number>();
+  const errors = new Set<number>();
+  const look: Check<Server> = (servers, now, clockOf) => {
+    if (!seen.has(servers["n2"])) seen.set(servers["n2"], now - WALL_ZERO_MS);
+    errors.add(clockOf("n1").wall - now);
+  };
+  const text = "cluster 3\nat 1s crash n2 disk=kept\nat 20s start n2\nat 21s clock n1 step=+5s";
+  expect(failureOf({ ...changed((server) => void made.push(server)), check: look }, text)).toBeNull();
+  expect([seen.get(made[1]), seen.get(made[3]), seen.size]).toEqual([0, 20_000, 3]);
+  expect(seen.has(null)).toBe(true);
+  expect([...errors]).toEqual([0, 5_000]);
+});
+
+test("an error that a promise throws is its sentence", () => {
+  const thrower = (): never => {
+    throw new Error("entry #1 of n2 differs");
+  };
+  expect(failureOf({ ...lease, check: thrower })).toMatchObject({
+    detail: "own_promise: entry #1 of n2 differs",
+    host: null,
+  });
+});
+
+const machineWith = (more: object): Exports => ({
+  cast: { node: () => ({ machine: { step: () => [mark("up")], wakeAt: () => Infinity, ...more } }) },
+  check: () => null,
+});
+const unguarded = (servers: Record<string, Server>): void =>
+  void Object.values(servers).map(({ state }) => state);
+
+test.each<readonly [string, Exports]>([
+  ["`check` returns false: return a sentence", { ...lease, check: () => false }],
+  ["`atEnd` returns true", { ...lease, atEnd: () => true }],
+  ['`check` returns ""', { ...lease, check: () => "" }],
+  ["`check` returns an array", { ...lease, check: () => [] }],
+  ["must not be async", { ...lease, check: () => Promise.reject(new Error("late")) }],
+  ["A server that is down is null, as n2", { ...lease, check: unguarded }],
+  ["`check` is 5, and no function", { ...lease, check: 5 }],
+  ["it exports `at_end`: the name is `atEnd`", { cast: lease.cast, check: lease.check, at_end: lease.atEnd }],
+  ["`check` is a member of `cast`", { cast: { ...lease.cast, check: lease.check } }],
+  ["nothing would be judged", { cast: lease.cast }],
+  ["`cast` has no function `node`", { ...lease, cast: null }],
+  ["`node` returns an object with { step }", { ...lease, cast: { node: () => ({ step: () => [] }) } }],
+  ["`step` returns undefined", machineWith({ step: () => undefined })],
+  ["`wakeAt` returns null", machineWith({ wakeAt: () => null })],
+  ["has no `fields`", machineWith({ step: () => [{ kind: "trace", mark: "up" }] })],
+  [
+    "needs an address",
+    machineWith({ step: () => [{ kind: "send_datagram", to: "n2", bytes: new Uint8Array(1) }] }),
+  ],
+  ["`suited` returns an array", { ...lease, suited: ({ lines }: Script) => lines }],
+])("a mistake in the file is named: %s", (message, file) => {
+  const run = (): unknown => failureOf(file) ?? playedOf(file).suited(planScript(1));
+  expect(run).toThrow(Mistake);
+  expect(run).toThrow(message);
+});
