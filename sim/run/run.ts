@@ -400,6 +400,8 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
         // A client that wants the reports of a few servers does not wait for all.
         (verb.kind === "upload" &&
           !refused.includes(verb.content) &&
+          // The way back of a failed release wins, and has no client.
+          (verb.canary === undefined || script.cluster.hooks?.after?.includes(verb.content) !== true) &&
           verb.key === "known" &&
           verb.skew === 0 &&
           typeof verb.confirm !== "number"),
