@@ -143,6 +143,16 @@ function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Proc
   };
 }
 
+const NOWHERE = "/nowhere/first" as VPath;
+
+/** Servers that take one path of a connection refuse the second one, unless the client sends its destinations in turns. */
+function withFirstTurn(config: uploader.UploaderConfig): uploader.UploaderConfig {
+  const first = config.uploads.map(
+    ({ source }) => ({ source, path: NOWHERE, mode: "replace", oldImage: null }) as const,
+  );
+  return { ...config, uploads: [...first, ...config.uploads], turnUploads: 1 };
+}
+
 function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process {
   const { path, mode, to } = spec.upload;
   const config: uploader.UploaderConfig = {
@@ -173,14 +183,19 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
     confirm: spec.upload.confirm ?? null,
     lookMs: spec.upload.looks === true ? LOOK_MS : 0,
   };
-  const state = uploader.createUploader(config, seed, now);
+  const state = uploader.createUploader(spec.isSecond === true ? withFirstTurn(config) : config, seed, now);
+  const isOk = (): boolean =>
+    spec.isSecond === true
+      ? !state.failed && state.transfers.at(-1)?.finished?.ok === true
+      : uploader.succeeded(state);
   const clock = (at: Now): Now => (spec.upload.frozen ? { mono: at.mono, wall: now.wall } : at);
   let image = spec.known as ImageId | null;
   /** Says what is signed, and with which status the program ends, as marks: no effect carries these. */
   const withMark = (effect: Effect): readonly Effect[] => {
+    if (effect.kind === "report" && "path" in effect.report && effect.report.path === NOWHERE) return [];
     if (effect.kind === "report" && effect.report.type === "scanned") image = effect.report.image;
     if (effect.kind === "stopped")
-      return [{ kind: "trace", mark: "upload_ended", fields: { ok: uploader.succeeded(state) } }, effect];
+      return [{ kind: "trace", mark: "upload_ended", fields: { ok: isOk() } }, effect];
     if (effect.kind !== "sign" || image === null) return [effect];
     return [effect, { kind: "trace", mark: "signing", fields: { image, timestamp: effect.timestamp } }];
   };

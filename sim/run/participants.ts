@@ -92,6 +92,8 @@ export type ClientSpec = {
   /** What it has of its image, whose other blocks are in that of `oldImage`; null: all. */
   readonly part: Part | null;
   /** What its program speaks beyond 0.6.12. */
+  /** Its command has another destination first, which no server serves: the upload comes in the second turn. */
+  readonly isSecond?: boolean;
   readonly features: Features;
 };
 

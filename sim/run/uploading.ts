@@ -127,6 +127,7 @@ export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, give
     known: back?.image ?? null,
     ...(back === null || stopped === null ? {} : { takesBack: stopped.timestamp }),
     part,
+    isSecond: cluster.script.cluster.limits?.watchesPerConnMax === 1,
     features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
   };
   const previous = [...clients.values()].findLast(({ upload }) => upload.client === verb.client)?.name ?? "";
