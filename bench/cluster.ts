@@ -1,15 +1,17 @@
 /** Servers as processes with empty disks, on 127.0.0.1, 127.0.0.2 and so on or on a network of their own, and the client that uploads to them. */
 import { mkdirSync, writeFileSync } from "node:fs";
-import { basename, join } from "node:path";
+import { basename, join, relative } from "node:path";
 import { freePort, type Place } from "../test/rig/place.ts";
 import { pause } from "../test/rig/process.ts";
+import { PROGRAMS } from "../test/adapters/built.ts";
 import { closeServer, CLUSTER } from "../test/rig/closed.ts";
-import { CLIENT, serverCommand } from "../test/rig/server.ts";
+import { CLIENT, SERVER, serverCommand } from "../test/rig/server.ts";
 import { Servers } from "../test/rig/servers.ts";
 import {
   type Command,
   ENVIRONMENT,
   type Environment,
+  mainThreadSecondsOf,
   memoryMiBOf,
   processorSecondsOf,
   run,
@@ -40,9 +42,18 @@ type Setup = {
   readonly settings: string;
   /** How long after the end of the client the time of servers counts. */
   readonly restMs: number;
+  /** Another built checkout, whose server and client run; null for this one. */
+  readonly checkout: string | null;
 };
 
-const USUAL: Setup = { network: LOOPBACK, isClosed: false, options: [], settings: "", restMs: REST_MS };
+const USUAL: Setup = {
+  network: LOOPBACK,
+  isClosed: false,
+  options: [],
+  settings: "",
+  restMs: REST_MS,
+  checkout: null,
+};
 
 export class Cluster extends Servers {
   readonly #setup: Setup;
@@ -114,6 +125,11 @@ export class Cluster extends Servers {
     return (performance.now() - begin) / 1_000;
   }
 
+  /** Reads `/site/NAME` of the first server into a new folder. */
+  get(name: string, into: string): Promise<Cost> {
+    return this.#measured(["get", "-d", `/site/${name}`, "-o", into], [this.addressOf(1)]);
+  }
+
   putFile(source: string, name: string, file: string, hosts?: readonly string[]): Promise<Cost> {
     const words = ["-i", this.key.file, ...WAIT, "-d", `/site/${name}`, "-s", source, "-f", file];
     return this.#measured(["put-file", ...words], hosts);
@@ -122,7 +138,9 @@ export class Cluster extends Servers {
   /** Starts a server; seconds until it has answered the first request. */
   async start(server: number): Promise<number> {
     const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
-    const command = serverCommand({ config, db, host, port: this.port, number: server });
+    const command = serverCommand({ config, db, host, port: this.port, number: server }).map((word) =>
+      word === SERVER ? this.#program(word) : word,
+    );
     const begin = performance.now();
     await this.run(
       server,
@@ -143,6 +161,11 @@ export class Cluster extends Servers {
   /** Of all servers together, so far. */
   processorSeconds(): number {
     return this.started.reduce((sum, each) => sum + processorSecondsOf(this.pidOf(each)), 0);
+  }
+
+  /** The same of their main threads. */
+  mainThreadSeconds(): number {
+    return this.started.reduce((sum, each) => sum + mainThreadSecondsOf(this.pidOf(each)), 0);
   }
 
   /** Content that each server has fetched so far. */
@@ -180,8 +203,13 @@ export class Cluster extends Servers {
   }
 
   #commandOf(words: readonly string[]): readonly [Command, Environment] {
-    const command = [process.execPath, CLIENT, "--port", String(this.port), ...words] as const;
+    const command = [process.execPath, this.#program(CLIENT), "--port", String(this.port), ...words] as const;
     return [commandOf(this.#setup.network.under("client"), command), this.#home];
+  }
+
+  #program(own: string): string {
+    const { checkout } = this.#setup;
+    return checkout === null ? own : join(checkout, "dist/adapters", relative(PROGRAMS, own));
   }
 
   /** What programs keep between their runs is this cluster's alone. */

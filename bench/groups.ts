@@ -12,6 +12,7 @@ import { mountRows } from "./rows/mount.ts";
 import { serversRows } from "./rows/servers.ts";
 import { smallRows } from "./rows/small.ts";
 import { startRows } from "./rows/start.ts";
+import { swarmRows } from "./rows/swarm.ts";
 import { updateRows } from "./rows/update.ts";
 
 export const GROUPS: readonly Group[] = [
@@ -22,6 +23,7 @@ export const GROUPS: readonly Group[] = [
   smallRows,
   startRows,
   serversRows,
+  swarmRows,
   besideRows,
   keysRow,
   closedRows,

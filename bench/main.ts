@@ -66,6 +66,8 @@ function measure(group: Group, folder: string, options: Options): Promise<readon
     folder,
     scale: options.scale,
     files: options.files,
+    megabytes: options.megabytes,
+    before: options.before,
     wants: (id) => options.rows.has(id),
     rounds: () => roundsOf(Object.keys(group.rows), options.rounds),
   });

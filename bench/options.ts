@@ -1,9 +1,10 @@
 /** Options of `npm run bench`. */
 import { existsSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { GROUPS } from "./groups.ts";
+import { SWARM_MEGABYTES } from "./rows/swarm.ts";
 import { UPDATE_FILES } from "./rows/update.ts";
 
 export const ROUNDS = 5;
@@ -18,6 +19,8 @@ export type Options = {
   readonly rows: ReadonlySet<string>;
   readonly scale: number;
   readonly files: number | null;
+  readonly megabytes: number | null;
+  readonly before: string | null;
   readonly json: boolean;
   readonly writesDocs: boolean;
   /** Existing folder in which a temporary one is made. */
@@ -42,6 +45,8 @@ Options:
   --only ROW,...   these rows alone: a name below, or a part of a title
   --quick          a fortieth of each size and one round, to see that it works
   --files N        files of the large directory that is updated, 100 to 2000000 (default: ${UPDATE_FILES})
+  --megabytes N    of the file that goes to a swarm, 1 to 10000 (default: ${SWARM_MEGABYTES})
+  --before DIR     another checkout, already built: in rows of swarms and lines it runs in turns with this one
   --json           one JSON object on stdout; progress goes to stderr
   --dir DIR        measure in a temporary folder there (default: ${tmpdir()}); needs 30 GB and 4 million files
   --write-docs     also write the result into docs/performance.md
@@ -62,6 +67,12 @@ export function parseOptions(args: readonly string[]): Parsed {
   const files = values.files === undefined ? null : Number(values.files);
   if (files !== null && !(Number.isInteger(files) && files >= 100 && files <= 2_000_000))
     return wrong(`--files ${values.files}: give a number from 100 to 2000000`);
+  const megabytes = values.megabytes === undefined ? null : Number(values.megabytes);
+  if (megabytes !== null && !(Number.isInteger(megabytes) && megabytes >= 1 && megabytes <= 10_000))
+    return wrong(`--megabytes ${values.megabytes}: give a number from 1 to 10000`);
+  const before = values.before === undefined ? null : resolve(values.before);
+  if (before !== null && !existsSync(join(before, "dist/adapters/daemon/main.js")))
+    return wrong(`--before ${before}: there is no built checkout, run "npm run build" in one`);
   const rows = rowsOf(values.only);
   if (typeof rows === "string") return wrong(rows);
   const parent = resolve(values.dir ?? tmpdir());
@@ -69,8 +80,10 @@ export function parseOptions(args: readonly string[]): Parsed {
     return wrong(`--dir ${parent}: there is no such directory`);
   const quick = values.quick || values.small;
   const writesDocs = values["write-docs"];
-  if (writesDocs && (quick || files !== null || rows.size < ROWS.length))
-    return wrong("--write-docs needs all rows in full size: leave out --quick, --files and --only");
+  if (writesDocs && (quick || files !== null || megabytes !== null || rows.size < ROWS.length))
+    return wrong(
+      "--write-docs needs all rows in full size: leave out --quick, --files, --megabytes and --only",
+    );
   return {
     kind: "run",
     options: {
@@ -78,6 +91,8 @@ export function parseOptions(args: readonly string[]): Parsed {
       rows,
       scale: quick ? QUICK : 1,
       files,
+      megabytes,
+      before,
       json: values.json,
       writesDocs,
       parent,
@@ -100,6 +115,8 @@ function valuesOf(args: readonly string[]) {
         repeat: text,
         only: text,
         files: text,
+        megabytes: text,
+        before: text,
         dir: text,
         quick: flag,
         small: flag,

@@ -99,6 +99,10 @@ export function processorSecondsOf(pid: number): number {
   return ticksOf(readFileSync(`/proc/${pid}/stat`, "latin1"), 11, 15) / TICKS_PER_SECOND;
 }
 
+export function mainThreadSecondsOf(pid: number): number {
+  return ticksOf(readFileSync(`/proc/${pid}/task/${pid}/stat`, "latin1"), 11, 13) / TICKS_PER_SECOND;
+}
+
 /** A size of a running process: the most that it ever had in memory, or what it has now. */
 export function memoryMiBOf(pid: number, what: "VmHWM" | "VmRSS"): number {
   const status = readFileSync(`/proc/${pid}/status`, "latin1");

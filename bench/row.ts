@@ -3,6 +3,8 @@ import type { Used } from "./process.ts";
 
 export const OURS = "ciruela sync";
 
+export const BEFORE = "the other checkout";
+
 export type Cost = {
   /** Until the program has ended. */
   readonly seconds: number;
@@ -17,7 +19,7 @@ export type Cost = {
 
 export type Check = {
   readonly what: string;
-  readonly unit: "x" | "s" | "MiB" | "%" | "kB" | "calls";
+  readonly unit: "x" | "s" | "MiB" | "%" | "ms" | "kB" | "calls";
   /** Null: a figure for comparison, without a target. */
   readonly most: number | null;
   /** One value a round; none when a tool of the comparison is not installed. */
@@ -39,6 +41,10 @@ export type Place = {
   readonly scale: number;
   /** Of the large directory that is updated; null for the usual number. */
   readonly files: number | null;
+  /** Of the file that goes to a swarm; null for the usual size. */
+  readonly megabytes: number | null;
+  /** Another built checkout that runs in turns with this one; null for none. */
+  readonly before: string | null;
   /** Whether a row of the group was asked for. */
   wants(id: string): boolean;
   /** Numbers of the rounds, from 0. */

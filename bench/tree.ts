@@ -42,11 +42,12 @@ export function makeTinySources(prefix: string, count: number): readonly string[
   });
 }
 
-export function makeLargeFile(folder: string, bytes: number): string {
+/** Files of different versions have no block in common. */
+export function makeLargeFile(folder: string, bytes: number, version = 0): string {
   mkdirSync(folder, { recursive: true });
   const file = openSync(join(folder, "large"), "w");
   for (let at = 0; at < bytes; at += PART_BYTES)
-    writeSync(file, randomBytes(Math.min(PART_BYTES, bytes - at), at / PART_BYTES));
+    writeSync(file, randomBytes(Math.min(PART_BYTES, bytes - at), at / PART_BYTES + version * 1_000_003));
   closeSync(file);
   return folder;
 }

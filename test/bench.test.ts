@@ -49,6 +49,7 @@ test("rows are chosen by name or by a part of their title", () => {
   expect(optionsOf("--only", "small,many")).toMatchObject({ rows: new Set(["small", "many"]) });
   expect(optionsOf("--only", "one file")).toMatchObject({ rows: new Set(["large"]) });
   expect(optionsOf("--only", "smal")).toMatchObject({ rows: new Set(["small"]) });
+  expect(optionsOf("--only", "swarm")).toHaveProperty("rows.size", 5);
   expect(optionsOf("--only", "none")).toMatchObject({ kind: "wrong" });
   expect(optionsOf("--only", "")).toMatchObject({ kind: "wrong" });
 });
@@ -61,6 +62,8 @@ test.each([
   ["--rounds", "0"],
   ["--rounds", "x"],
   ["--files", "many"],
+  ["--megabytes", "0"],
+  ["--before", "/missing"],
   ["--dir", "/missing"],
   ["--write-docs", "--quick"],
   ["more"],

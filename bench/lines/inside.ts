@@ -1,33 +1,41 @@
 /**
  * One round of `lines.ts`, as a program inside namespaces of its own: processes, mounts and networks end with it.
  *
- *   inside.ts SOURCE FOLDER RESULT
+ *   inside.ts SOURCE FOLDER RESULT [CHECKOUT]
  */
 import { execFileSync } from "node:child_process";
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { pause } from "../../test/rig/process.ts";
 import { Cluster } from "../cluster.ts";
 import { has, run, type Used } from "../process.ts";
-import type { Cost } from "../row.ts";
-import { expectSame, settle } from "../tree.ts";
-import { openLines } from "./network.ts";
+import { BEFORE, type Cost, OURS } from "../row.ts";
+import { expectSame, makeLargeFile, settle } from "../tree.ts";
+import { LINE_BITS_PER_SECOND, openLines } from "./network.ts";
 import { spreadByRsync } from "./rsync.ts";
 import { type Spread, untilThere } from "./spread.ts";
 import { spreadByTorrent } from "./torrent.ts";
 
 const SERVERS = [1, 2, 3, 4, 5, 6, 7, 8];
+const URGENT_BYTES = 100_000;
 const NAMESPACES = "/run/netns"; // where `ip` keeps their names
 
 /** What one tool did, by its name. */
 export type Measured = Cost & { readonly clientBytes: number };
-export type Result = { readonly hasDelay: boolean; readonly tools: Readonly<Record<string, Measured>> };
+export type Result = {
+  readonly hasDelay: boolean;
+  readonly tools: Readonly<Record<string, Measured>>;
+  /** Of our checkouts: from the start of a client with a small image, during a large one, until all servers have it. */
+  readonly urgentSeconds: Readonly<Record<string, number>>;
+};
 
-const [source = "", folder = "", result = ""] = process.argv.slice(2);
+const [source = "", folder = "", result = "", other] = process.argv.slice(2);
 mkdirSync(NAMESPACES, { recursive: true });
 execFileSync("mount", ["-t", "tmpfs", "lines", NAMESPACES]);
 mkdirSync(folder, { recursive: true });
 const lines = openLines(SERVERS.length);
 const tools: Record<string, Measured> = {};
+const urgentSeconds: Record<string, number> = {};
 
 async function measure(name: string, spread: (own: Spread) => Promise<Used | Cost>): Promise<void> {
   const own = join(folder, name.replaceAll(" ", "-"));
@@ -39,20 +47,37 @@ async function measure(name: string, spread: (own: Spread) => Promise<Used | Cos
   tools[name] = { durableSeconds: used.seconds + synced, servers: null, ...used, clientBytes };
 }
 
-await measure("ciruela sync", async ({ folder: own, servers }) => {
-  const cluster = await Cluster.open(own, servers.length, { network: lines });
-  try {
-    const images = servers.map((server) => cluster.imageOf(server, "current"));
-    const all = untilThere(images, performance.now());
-    const cost = await cluster.replace(source, "current");
-    const seconds = await all;
-    for (const image of images) await expectSame(source, image);
+async function measureOurs(name: string, checkout: string | null): Promise<void> {
+  const cluster = await Cluster.open(join(folder, "ours"), SERVERS.length, { network: lines, checkout });
+  const imagesOf = (image: string) => SERVERS.map((server) => cluster.imageOf(server, image));
+  const upload = async (from: string, image: string): Promise<Cost> => {
+    const [seconds, cost] = await Promise.all([
+      untilThere(imagesOf(image), performance.now()),
+      cluster.replace(from, image),
+    ]);
     return { ...cost, seconds };
+  };
+  try {
+    await measure(name, () => upload(source, "current"));
+    for (const image of imagesOf("current")) await expectSame(source, image);
+    const bytes = readdirSync(source).reduce((sum, file) => sum + statSync(join(source, file)).size, 0) / 2;
+    const large = makeLargeFile(cluster.path("large"), bytes, 1);
+    const small = makeLargeFile(cluster.path("small"), URGENT_BYTES, 2);
+    const halfMs = (bytes * 8_000) / LINE_BITS_PER_SECOND / 2;
+    const [urgent] = await Promise.all([
+      pause(halfMs).then(() => upload(small, "urgent")),
+      upload(large, "large"),
+    ]);
+    urgentSeconds[name] = urgent.seconds;
   } finally {
     await cluster.close();
+    rmSync(join(folder, "ours"), { recursive: true });
   }
-});
+}
+
+await measureOurs(OURS, null);
+if (other !== undefined) await measureOurs(BEFORE, other);
 if (has("aria2c")) await measure("aria2c", spreadByTorrent);
 if (has("rsync")) await measure("8 x rsync -a", spreadByRsync);
-writeFileSync(result, JSON.stringify({ hasDelay: lines.hasDelay, tools } satisfies Result));
+writeFileSync(result, JSON.stringify({ hasDelay: lines.hasDelay, tools, urgentSeconds } satisfies Result));
 process.exit(0);

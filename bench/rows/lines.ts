@@ -31,8 +31,15 @@ async function measure(place: Place): Promise<readonly Row[]> {
 
   const costs = new Costs();
   const copies = new Map<string, number[]>();
+  const urgent = new Map<string, number[]>();
   for (const round of place.rounds()) {
-    const { hasDelay, tools } = await measureInside(source, join(place.folder, `round-${round}`));
+    const { hasDelay, tools, urgentSeconds } = await measureInside(
+      source,
+      join(place.folder, `round-${round}`),
+      place.before,
+    );
+    for (const [tool, seconds] of Object.entries(urgentSeconds))
+      urgent.set(tool, [...(urgent.get(tool) ?? []), seconds]);
     if (!hasDelay && round === 0)
       process.stderr.write("lines: this kernel has no netem, so lines have no delay\n");
     for (const [tool, { clientBytes, ...cost }] of Object.entries(tools)) {
@@ -44,7 +51,15 @@ async function measure(place: Place): Promise<readonly Row[]> {
   const peers = costs.tools.filter((tool) => tool !== OURS);
   const checks: readonly Check[] = [
     { what: TIME, unit: "x", most: 1.25, values: timesOf(OURS) },
-    { what: COPIES, unit: "x", most: 1.1, values: copies.get(OURS) ?? [] },
+    { what: COPIES, unit: "x", most: 1.06, values: copies.get(OURS) ?? [] },
+    ...[...urgent].map(
+      ([tool, values]): Check => ({
+        what: `a small image during a large one, \`${tool}\``,
+        unit: "s",
+        most: null,
+        values,
+      }),
+    ),
     ...peers.flatMap((tool): readonly Check[] => [
       { what: `the same time of \`${tool}\``, unit: "x", most: null, values: timesOf(tool) },
       { what: `copies of \`${tool}\``, unit: "x", most: null, values: copies.get(tool) ?? [] },
@@ -54,10 +69,20 @@ async function measure(place: Place): Promise<readonly Row[]> {
 }
 
 /** However this process ends, the kernel ends the programs inside, and with them their namespaces. */
-async function measureInside(source: string, folder: string): Promise<Result> {
+async function measureInside(source: string, folder: string, before: string | null): Promise<Result> {
   const result = `${folder}.json`;
   const unshare = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"] as const;
   const program = [process.execPath, ...process.execArgv, INSIDE] as const;
-  await run(["setpriv", "--pdeathsig", "KILL", ...unshare, ...program, source, folder, result]);
+  await run([
+    "setpriv",
+    "--pdeathsig",
+    "KILL",
+    ...unshare,
+    ...program,
+    source,
+    folder,
+    result,
+    ...(before === null ? [] : [before]),
+  ]);
   return JSON.parse(readFileSync(result, "utf8")) as Result;
 }
