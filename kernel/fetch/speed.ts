@@ -10,7 +10,7 @@ import type { MonoMs } from "../ids.ts";
 import { CREDIT_UNIT_BYTES, LONG_ANSWER_BYTES_MAX } from "../wire/limits.ts";
 import type { Slots } from "./slots.ts";
 import type { Source } from "./sources.ts";
-import type { Download, FetchView } from "./state.ts";
+import type { Download, FetchView, Speed } from "./state.ts";
 
 const BLOCKS_MAX = LONG_ANSWER_BYTES_MAX / CREDIT_UNIT_BYTES;
 /** The most for one answer. */
@@ -25,14 +25,6 @@ const ON_WAY_REQUESTS = 10;
 const SERVERS_COUNTED_MAX = 8;
 /** A holder whose answers take longer gets no long requests: its own line is slow. */
 const SLOW_HOLDER_MS = 500;
-
-export type Speed = {
-  /** Large blocks that the line carries in `longRequestMs`; no whole number. */
-  blocks: number;
-  /** Of all answers since that time. */
-  bytes: number;
-  since: MonoMs;
-};
 
 export function createSpeed(now: MonoMs): Speed {
   return { blocks: 1, bytes: 0, since: now };
