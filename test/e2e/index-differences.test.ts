@@ -1,0 +1,72 @@
+/** Small changes of a directory with a long index: what goes over the client's line, with and without the feature. */
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { openRelay, type Relay } from "../../bench/relay.ts";
+import { build } from "../adapters/built.ts";
+import { until } from "../rig/process.ts";
+import { plant, Rig } from "../rig/rig.ts";
+
+/** 400 long names make an index of 110 kB. */
+const nameOf = (at: number): string => `d${at % 4}/${at}-${"n".repeat(200)}`;
+const INDEX_BYTES = 110_000;
+const SERVERS = [1, 2, 3];
+
+let rig: Rig;
+let relay: Relay;
+let source: string;
+let version = 0;
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.151");
+  for (const server of SERVERS) rig.configure(server, SERVERS);
+  await Promise.all([rig.start(1), rig.start(2), rig.start(3, "--disable-feature", "index-differences")]);
+  relay = await openRelay(rig.addressOf(9), rig.port, rig.addressOf(1));
+  source = plant(
+    rig.path("source"),
+    Object.fromEntries(Array.from({ length: 400 }, (_, at) => [nameOf(at), `${at}`])),
+  );
+  await changed("sync");
+});
+afterAll(async () => {
+  relay.close();
+  await rig.close();
+});
+
+/** Changes a file on all servers; returns the bytes to and from the client. */
+async function changed(command: "sync" | "put-file", ...before: readonly string[]) {
+  const [name, text] = [nameOf(++version * 7), `version ${version}`];
+  writeFileSync(join(source, name), text);
+  const words =
+    command === "sync"
+      ? ["--replace", `${source}:/site/a`]
+      : ["-d", "/site/a", "-s", join(source, name), "-f", `/${name}`];
+  const { sent, received } = relay.counted;
+  expect(await rig.client([...before, ...rig.signed(command, ...words, rig.addressOf(9))])).toMatchObject({
+    status: 0,
+  });
+  await until("all servers have it", () =>
+    SERVERS.every((each) => rig.logOf(each).split("download_done").length > version),
+  );
+  for (const each of SERVERS) expect(readFileSync(join(rig.rootOf(each), "a", name), "utf8")).toBe(text);
+  return { sent: relay.counted.sent - sent, received: relay.counted.received - received };
+}
+
+test("an update sends a difference, and a client without the feature the whole index", async () => {
+  expect((await changed("sync")).sent).toBeLessThan(INDEX_BYTES / 5);
+  expect((await changed("sync", "--disable-feature", "index-differences")).sent).toBeGreaterThan(INDEX_BYTES);
+  for (const each of SERVERS) expect(rig.logOf(each)).not.toMatch(/(difference|index)_refused/);
+});
+
+test("a second put-file reads a difference, and the whole index where its cache is damaged", async () => {
+  const caches = rig.path("caches");
+  const environment = rig.environment.bind(rig);
+  rig.environment = (more) => environment({ XDG_CACHE_HOME: caches, ...more });
+  expect((await changed("put-file")).received).toBeGreaterThan(INDEX_BYTES);
+  const { sent, received } = await changed("put-file");
+  expect(sent + received).toBeLessThan(INDEX_BYTES / 3);
+  const shelves = readdirSync(join(caches, "ciruela")).filter((name) => name.endsWith(".digests"));
+  expect(shelves).toHaveLength(1);
+  for (const name of shelves) writeFileSync(join(caches, "ciruela", name), "x", { flag: "r+" });
+  expect((await changed("put-file")).received).toBeGreaterThan(INDEX_BYTES);
+});
