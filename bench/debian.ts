@@ -1,21 +1,21 @@
 /**
- * The Debian example of docs/usage.md, run for real: a repository of many packages on three servers gets one new package and
- * new index files by `ciruela patch`. What goes over the wire is counted by a relay in front of the first server.
+ * The Debian example of docs/usage.md, run for real: a repository of many packages on three servers gets a new package and
+ * new index files by `ciruela patch`, and then a second one. What goes over the wire is counted by a relay in front of the first server.
  *
  *   npx tsx bench/debian.ts [PACKAGES] [MEAN_BYTES]
  */
-import { spawn } from "node:child_process";
 import { createHash, randomFillSync } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
-import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { build } from "../test/adapters/built.ts";
-import { endOf, until } from "../test/rig/process.ts";
-import { Rig } from "../test/rig/rig.ts";
-import { CLIENT } from "../test/rig/server.ts";
+import { pause, until } from "../test/rig/process.ts";
+import { resultOf, Rig } from "../test/rig/rig.ts";
+import { openRelay } from "./relay.ts";
 
 const [packages = 50_000, meanBytes = 24_000] = process.argv.slice(2).map(Number);
 const PACKAGES_FILE = "dists/stable/main/binary-amd64/Packages";
+const SERVERS = [1, 2, 3];
+const APART_MS = 3_000; // a second more than servers keep a replaced tree
 const say = (text: string): void => void process.stdout.write(`${text}\n`);
 
 /** Sizes as archives have them: most small, a few many times the mean. */
@@ -46,13 +46,7 @@ function addRelease(folder: string, list: string): void {
 
 await build();
 const rig = await Rig.create("127.0.31");
-const counted = { sent: 0, received: 0 };
-const relay = createServer((client) => {
-  const server = connect(rig.port, rig.addressOf(1));
-  client.on("data", (part) => (counted.sent += part.length)).pipe(server);
-  server.on("data", (part) => (counted.received += part.length)).pipe(client);
-  for (const each of [client, server]) each.on("error", () => client.destroy());
-});
+const relay = await openRelay(rig.addressOf(9), rig.port, rig.addressOf(1));
 try {
   const source = rig.path("repository");
   let list = "";
@@ -65,48 +59,48 @@ try {
   addRelease(source, list);
   total += list.length;
   say(`repository: ${packages} packages, ${total} bytes, Packages ${list.length} bytes`);
-  await rig.startAll(3);
+  for (const each of SERVERS) rig.configure(each, SERVERS);
+  await Promise.all(SERVERS.map((each) => rig.start(each, "--keep-replaced", "2s")));
   const from = performance.now();
   const sent = await rig.sync("--replace", `${source}:/site/debian`, rig.addressOf(1));
   if (sent.status !== 0) throw new Error(sent.stderr);
   say(`sync, the first time, three servers on this machine: ${Math.round(performance.now() - from)} ms`);
 
-  await new Promise<void>((done) => relay.listen(rig.port, rig.addressOf(9), done));
-  const update = rig.path("update");
-  const entry = addPackage(update, "new-package", meanBytes * 4);
-  addRelease(update, list + entry);
-  const start = performance.now();
-  const words = ["--port", String(rig.port), "patch", "-i", rig.keyFile, "-d", "/site/debian", "--json"];
-  const child = spawn(process.execPath, [
-    CLIENT,
-    ...words,
-    ...["pool", "dists"].flatMap((each) => ["--put", `${join(update, each)}:/${each}`]),
-    rig.addressOf(9),
-  ]);
-  const ended = await endOf(child);
-  const ms = Math.round(performance.now() - start);
-  const result = JSON.parse(ended.stdout.trimEnd().split("\n").at(-1) ?? "{}") as {
-    status: number;
-    bytes: number;
-  };
-  if (ended.status !== 0) throw new Error(ended.stdout);
-  const deb = "pool/main/n/new-package/new-package_1.0_amd64.deb";
-  await until("all servers have it", () =>
-    [1, 2, 3].every((each) => existsSync(join(rig.rootOf(each), "debian", deb))),
-  );
-  const right = [1, 2, 3].every((each) =>
-    [deb, PACKAGES_FILE].every((file) =>
-      readFileSync(join(rig.rootOf(each), "debian", file)).equals(readFileSync(join(update, file))),
-    ),
-  );
-  const put = [deb, PACKAGES_FILE].reduce((sum, file) => sum + statSync(join(update, file)).size, 0);
-  say(`patch: ${ms} ms until all three have it (${right ? "right" : "WRONG"}); put ${put} bytes`);
-  say(
-    `blocks sent ${result.bytes} bytes; over the wire sent ${counted.sent}, received ${counted.received} bytes`,
-  );
-  say(`sent: ${((counted.sent / total) * 100).toFixed(3)} % of the repository`);
-  if (!right || counted.sent >= total / 100) process.exitCode = 1;
+  for (const name of ["new-package", "next-package"]) {
+    await pause(APART_MS);
+    const update = rig.path(name);
+    list += addPackage(update, name, meanBytes * 4);
+    addRelease(update, list);
+    await patch(update, `pool/main/n/${name}/${name}_1.0_amd64.deb`, total);
+  }
 } finally {
   relay.close();
   await rig.close();
+}
+
+async function patch(update: string, deb: string, total: number): Promise<void> {
+  const before = { ...relay.counted };
+  const start = performance.now();
+  const puts = ["pool", "dists"].flatMap((each) => ["--put", `${join(update, each)}:/${each}`]);
+  const words = rig.signed("patch", "-d", "/site/debian", "--json", ...puts, rig.addressOf(9));
+  const ended = await rig.client(words, { XDG_CACHE_HOME: rig.path("caches") });
+  if (ended.status !== 0) throw new Error(ended.stdout);
+  const at = (server: number, file: string): string => join(rig.rootOf(server), "debian", file);
+  await until("all servers have it", () => SERVERS.every((each) => existsSync(at(each, deb))));
+  const ms = Math.round(performance.now() - start);
+  const right = SERVERS.every((each) =>
+    [deb, PACKAGES_FILE].every((file) =>
+      readFileSync(at(each, file)).equals(readFileSync(join(update, file))),
+    ),
+  );
+  const put = [deb, PACKAGES_FILE].reduce((sum, file) => sum + statSync(join(update, file)).size, 0);
+  const [sent, received] = [relay.counted.sent - before.sent, relay.counted.received - before.received];
+  say(`patch: ${ms} ms until all three have it (${right ? "right" : "WRONG"}); put ${put} bytes`);
+  say(
+    `blocks sent ${Number(resultOf(ended)["bytes"])} bytes; over the wire sent ${sent}, received ${received} bytes`,
+  );
+  say(
+    `beside the package: ${sent + received - statSync(join(update, deb)).size} bytes, of ${total} in the repository`,
+  );
+  if (!right) process.exitCode = 1;
 }

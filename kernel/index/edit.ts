@@ -7,7 +7,9 @@ import { type Result, accepted, refused } from "../result.ts";
 import type { ByteString } from "../text.ts";
 import type { IndexBody } from "./builder.ts";
 import { DEPTH_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX } from "./limits.ts";
+import { overlay } from "./overlay.ts";
 import { KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
+import { type Named, splitTree } from "./part.ts";
 import {
   type Folder,
   indexOfTree,
@@ -52,7 +54,8 @@ export type Edited = {
 /** A refusal's detail is the number of the edit. */
 export function applyEdits(index: IndexBody, edits: readonly Edit[]): Result<Edited, EditRefusal> {
   const top = newFolder();
-  putIndex(top, index);
+  const { part, rest } = splitTree(index, edits.flatMap(namedBy));
+  putIndex(top, part);
   for (const [number, edit] of edits.entries()) {
     const wrong = apply(top, edit, number);
     if (wrong !== null) return refused(wrong, String(number));
@@ -60,7 +63,15 @@ export function applyEdits(index: IndexBody, edits: readonly Edit[]): Result<Edi
   const puts: Edited["puts"][number][] = [];
   collect(top, "", puts);
   if (isTooLong(top, "")) return refused("path_too_long", String(edits.length - 1));
-  return accepted({ base: indexOfTree(top, index), puts });
+  return accepted({ base: overlay(rest, indexOfTree(top, index)), puts });
+}
+
+function namedBy(edit: Edit): readonly Named[] {
+  if ("path" in edit) return [{ path: edit.path, isWhole: edit.kind === "remove" }];
+  return [
+    { path: edit.from, isWhole: true },
+    { path: edit.to, isWhole: false },
+  ];
 }
 
 function apply(top: Folder, edit: Edit, number: number): EditRefusal | null {
