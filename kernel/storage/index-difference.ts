@@ -28,6 +28,8 @@ export function cutIndex(text: Uint8Array, sums: Uint8Array | undefined): DiskVa
   return difference === null ? { kind: "bytes", bytes: text } : { kind: "difference", bytes: difference };
 }
 
+export const OLDER_GONE = "the older index cannot be read any more";
+
 /** Refuses: `index_invalid`. */
 export function* joinIndex(
   db: RootName,
@@ -35,6 +37,9 @@ export function* joinIndex(
   difference: Uint8Array,
 ): StorageProgram<Uint8Array> {
   const before = typeof like === "string" ? yield* readUnverified(db, like) : like;
-  const text = before === null ? null : applyDifference(before, difference);
-  return text ?? refuse("index_invalid", "the difference does not fit the older index");
+  if (before === null) return refuse("index_invalid", OLDER_GONE);
+  return (
+    applyDifference(before, difference) ??
+    refuse("index_invalid", "the difference does not fit the older index")
+  );
 }

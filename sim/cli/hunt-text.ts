@@ -12,6 +12,7 @@ import { describeJudged } from "./text.ts";
 const MARKS = [
   "block_refused",
   "block_retried",
+  "difference_refused",
   "disk_failed",
   "download_aborted",
   "download_done",

@@ -3,6 +3,7 @@
  * looks for a broken machine, and the server leaves that source or that image alone for a while, so it must be true.
  */
 import type { TraceFields } from "../../kernel/log-events.ts";
+import { OLDER_GONE } from "../../kernel/storage/index-difference.ts";
 import { hasTextNames } from "../disk/content.ts";
 import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
@@ -57,7 +58,9 @@ export function judgeBlame(
     const [what, code, detail] = [fields["what"], fields["code"], fields["detail"]].map(String);
     throw new Violation("falsely_blamed", `${host} says that its disk failed to ${what}: ${code} ${detail}`);
   }
-  if (ofBytes || !ACCUSING.includes(mark)) return;
+  // The older index may have been deleted meanwhile.
+  const isUnfit = mark === "difference_refused" && !ofDisk && fields["detail"] !== OLDER_GONE;
+  if (ofBytes || !(isUnfit || ACCUSING.includes(mark))) return;
   const [holder, path] = [String(fields["holder"]), String(fields["path"])];
   throw new Violation(
     "falsely_blamed",

@@ -146,6 +146,8 @@ function drawScript(seed: number, asked: number | null): Script {
   if (isFollowing && !cleaned) addToAll({ draw, servers, uploads, add });
   const drawnLimits = {
     ...(isMoved ? { movedBytesMin: 1 } : {}),
+    // And their indexes are shorter than those that travel as differences.
+    ...(chance(draw("differences"), 1, 2) ? { differenceBytesMin: 1 } : {}),
     // Nor do servers of most runs have so many blocks to fetch that they follow each other.
     ...(isFollowing ? { followBlocksMin: 0 } : {}),
     ...knobs,

@@ -50,6 +50,8 @@ export function betray(host: Host, how: readonly Lie[], { draws, links, network,
     const isBlock = frame.type.startsWith("GetBlock");
     if (!how.includes(isBlock ? "blocks" : "index")) return bytes;
     if (isBlock) return withData(bytes, data, damaged(data, "block"));
+    if (memberOf(frame.body, "difference") === true)
+      return withData(bytes, data, falseDifference(data, draw("index")));
     const isLast = data.byteOffset + data.length === bytes.byteOffset + bytes.length;
     return withData(bytes, data, isLast ? hostileIndex(data, draw("index")) : climbing(data));
   }
@@ -196,6 +198,16 @@ function opened(packet: Uint8Array): Uint8Array {
 /** Half of all addresses. */
 function isToldTheOld(to: Address): boolean {
   return /[13579]:/.test(to);
+}
+
+/** Of the same length: other bytes of the older text or new ones, a step beyond either, or the older text again and again. */
+function falseDifference(honest: Uint8Array, stream: Prng): Uint8Array {
+  const copy = honest.slice();
+  const how = below(stream, 3);
+  if (how === 0) return copy.fill(0xff, 4, 8);
+  if (how === 1) return copy.map((_, at) => (at % 8 === 4 ? 0x80 : 0));
+  const at = below(stream, copy.length);
+  return copy.fill((copy[at] ?? 0) ^ 1, at, at + 1);
 }
 
 function hostileIndex(text: Uint8Array, stream: Prng): Uint8Array {

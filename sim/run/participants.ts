@@ -107,6 +107,8 @@ export type ReaderSpec = {
   /** Keys whose signatures it knows. */
   readonly keys: readonly PublicKey[];
   readonly features: Features;
+  /** An index that it has from an earlier command. */
+  readonly last?: Uint8Array;
 };
 
 /** What a client that reads tells its user. */

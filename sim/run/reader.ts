@@ -37,6 +37,7 @@ export function readerProcess(spec: ReaderSpec, { seed, now }: Start, tell: (tol
     mustBeSigned: isSigned,
     asksOthers,
     features,
+    ...(spec.last === undefined ? {} : { last: spec.last }),
   };
   const state = createReader(config, seed, now);
   /** Its result is no effect: a mark says it. */

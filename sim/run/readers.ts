@@ -261,6 +261,7 @@ export function createReaders(): Readers {
             ? [cluster.publicKeyOf("known"), cluster.publicKeyOf("second")]
             : [cluster.publicKeyOf(verb.key)],
         features: featuresWithout(cluster.disabled.get(verb.client) ?? []),
+        ...lastIndexIn(cluster, verb.from[0], id),
       };
       const host = world.addHost({
         name,
@@ -349,4 +350,18 @@ export function createReaders(): Readers {
         ),
       ),
   };
+}
+
+/** Where indexes travel as differences, a client has one of those that are on a server's disk: of any version, and maybe damaged. */
+function lastIndexIn(
+  { script, sites }: Cluster,
+  server: string | undefined,
+  nth: number,
+): Pick<ReaderSpec, "last"> {
+  const site = script.cluster.limits?.differenceBytesMin === undefined ? undefined : sites.get(server ?? "");
+  const texts = [...(site?.disk.tree(DB) ?? [])].flatMap(([file, entry]) =>
+    file.startsWith("indexes/") && entry.kind === "file" ? [entry.bytes] : [],
+  );
+  const last = texts[nth % texts.length];
+  return last === undefined ? {} : { last };
 }

@@ -58,6 +58,7 @@ const SAID: Readonly<Record<string, string>> = {
   download_stalled: "finds nobody to ask for",
   block_refused: "gets a wrong block of",
   block_retried: "asks again for a block of",
+  difference_refused: "gets a difference that does not fit for",
   index_refused: "gets a wrong index for",
   listing_asked: "asks for the listing of",
   image_missing: "has lost",
