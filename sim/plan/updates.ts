@@ -45,13 +45,14 @@ const TROUBLES: readonly ((moment: Moment) => string)[] = [
 
 export function updateStory(draw: Draw): string {
   const { at, below, one } = draw;
-  const servers = 1 + below(2);
-  const isQuick = below(4) > 0;
+  const isScrubbed = below(5) === 0;
+  const servers = isScrubbed ? 2 : 1 + below(2);
+  const isQuick = isScrubbed || below(4) > 0;
   const apartMs = isQuick ? 1_000 : 2_600;
   const size = `files=${below(4)} bytes=${one("200", "200", "40000")}`;
   const first = below(SMALL_CHANGES.bits);
   const contents = [below(2 ** SMALL_CHANGES.bits)];
-  const count = 6 + below(3);
+  const count = isScrubbed ? 9 : 6 + below(3);
   while (contents.length < count) {
     const bit = below(2) === 0 ? first : below(SMALL_CHANGES.bits);
     contents.push((contents.at(-1) ?? 0) ^ (1 << bit));
@@ -77,7 +78,9 @@ export function updateStory(draw: Draw): string {
     "at 1s restart n1",
     `${at(timeOf(3) + 600)} rot n1 images nth=${below(40)}`,
   ];
-  return [settings.join("") + (below(3) === 0 ? scrubbed.join("\n") : ""), ...uploads, ...troubles].join(
-    "\n",
-  );
+  return [
+    settings.join("") + (isScrubbed ? scrubbed.join("\n") : ""),
+    ...uploads,
+    ...(isScrubbed ? [] : troubles),
+  ].join("\n");
 }
