@@ -99,9 +99,9 @@ export function othersAmong(
 export function takeBefore(copying: Copying, looked: Looked, name: FileName | null): void {
   const { tree, entry, same } = looked;
   let [low, high] = [name === null ? same.length : looked.passed, same.length];
-  while (low < high && name !== null) {
+  while (low < high) {
     const middle = (low + high) >> 1;
-    if (compareName(tree, entry + middle, name) < 0) low = middle + 1;
+    if (compareName(tree, entry + middle, name ?? "") < 0) low = middle + 1;
     else high = middle;
   }
   const some = same.subarray(0, low);
