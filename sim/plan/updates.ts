@@ -49,7 +49,7 @@ export function updateStory(draw: Draw): string {
   const servers = isScrubbed ? 2 : 1 + below(2);
   const isQuick = isScrubbed || below(4) > 0;
   const apartMs = isQuick ? 1_000 : 2_600;
-  const size = `files=${below(4)} bytes=${one("200", "200", "40000")}`;
+  const size = isScrubbed ? "files=0 bytes=200" : `files=${below(4)} bytes=${one("200", "200", "40000")}`;
   const first = below(SMALL_CHANGES.bits);
   const contents = [below(2 ** SMALL_CHANGES.bits)];
   const count = isScrubbed ? 9 : 6 + below(3);
@@ -76,7 +76,7 @@ export function updateStory(draw: Draw): string {
   const scrubbed = [
     ` scrubAfterMs=${timeOf(5) - 3_000} scrubBlocks=1`,
     "at 1s restart n1",
-    `${at(timeOf(3) + 600)} rot n1 images nth=${below(40)}`,
+    ...[7, 8].map((nth) => `${at(timeOf(3) + 600)} rot n1 images nth=${nth + below(2) * 2}`),
   ];
   return [
     settings.join("") + (isScrubbed ? scrubbed.join("\n") : ""),
