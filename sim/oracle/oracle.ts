@@ -425,11 +425,14 @@ export function createOracle(options: OracleOptions): Oracle {
       // What a server says after it began to lie is not believed, also that it has given something up.
       if (speaks && !isHostile(site.host)) database.crashed(site);
     },
-    convergence: (circumstances) =>
-      judgeConvergence(ledger, trees, retention, database, {
+    convergence(circumstances) {
+      // An image that was signed again changes no name on a disk.
+      for (const site of circumstances.sites) if (!trees.isCurrent(site.host)) trees.review(site, false);
+      return judgeConvergence(ledger, trees, retention, database, {
         ...circumstances,
         isChanged: (host, path, image) => changed.has(`${placeOf(host, path)} ${image}`),
-      }),
+      });
+    },
     unfoundDamage(sites, isRegular) {
       for (const site of sites) {
         const path = damage.unfound(site, isRegular);

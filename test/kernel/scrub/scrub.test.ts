@@ -518,7 +518,15 @@ test("however often one uploads, on average no more is read at once than scrubbi
   let read = 0;
   for (let at = 0; at < 10 * seconds; at++) {
     const now = (at * 100) as MonoMs;
-    const view = { ...nothing, now, imagesOf: () => [], restingAt: () => null };
+    const view = {
+      ...nothing,
+      now,
+      imagesOf: () => [],
+      restingAt: () => null,
+      hasImage: () => true,
+      isInheriting: () => false,
+      indexOf: () => null,
+    };
     if (readsAtOnce(state, A, scrubBlocks, view)) read += 1;
   }
   expect(read).toBeGreaterThan(0.9 * seconds);
