@@ -20,7 +20,7 @@ import {
 } from "../ids.ts";
 import { isPage, membersOf, pageOf, textIn } from "../page.ts";
 import { sample } from "../prng.ts";
-import { type Arrival, receive } from "../publish/publish.ts";
+import { type Arrival, isRefusedAtOnce, receive } from "../publish/publish.ts";
 import {
   type ReconcileOut,
   type ReconcileView,
@@ -264,32 +264,31 @@ export function admitTakes(node: NodeState, now: Now, out: Effect[]): void {
     if (isUnwanted(take)) return true; // it is decided at once, and takes the place of none that waits
     if (pending >= pendingUploadsMax / 2) return false;
     // A newer image takes the place of the download that runs: the older one may have no holder any more.
-    if (!take.light && !node.downloads.running.has(take.path)) {
-      if (!hasPlace(take.path)) return false;
-      count(take.path);
-    }
+    const needsPlace = !take.light && !node.downloads.running.has(take.path);
+    if (needsPlace && !hasPlace(take.path)) return false;
+    // No download would end for it, so nothing would give its place to the next offer.
+    if (isRefusedAtOnce(arrivalOf(node, take), publishView(node, now))) return true;
+    if (needsPlace) count(take.path);
     pending += 1;
     return true;
   };
   const takes = nextTakes(node.reconcile, allows);
   letIn(node.reconcile, { backlog: node.reconcile.backlog, catalog, ended, idle: idle.size });
   for (const take of takes) {
-    const { path, version, address, key } = take;
+    const { path, version, key } = take;
     if (isUnwanted(take)) {
       decided(node.reconcile, key, now.mono, node.config.limits.containedMs);
       if (isRefused(node, path, version)) refusedOffered(node, path, version, out);
       continue;
     }
-    const canary = offeredPlan(node, path, version);
-    const arrival: Arrival = {
-      origin: { kind: "peer", address, listing: key },
-      path,
-      mode: "replace",
-      version,
-      ...(canary === undefined ? {} : { canary }),
-    };
-    perform(node, receive(node.publish, arrival, publishView(node, now)), now, out);
+    perform(node, receive(node.publish, arrivalOf(node, take), publishView(node, now)), now, out);
   }
+}
+
+function arrivalOf(node: NodeState, { path, version, address, key }: Take): Arrival {
+  const canary = offeredPlan(node, path, version);
+  const origin = { kind: "peer", address, listing: key } as const;
+  return { origin, path, mode: "replace", version, ...(canary === undefined ? {} : { canary }) };
 }
 
 function add<Key>(counts: Map<Key, number>, key: Key): void {
