@@ -165,7 +165,13 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
     const last = looks.get(place);
     if (last !== undefined && last.subtree === subtree && last.facts === facts && last.keys === keys)
       return last.shown;
-    const now = compare(site, path, subtree);
+    const found = compare(site, path, subtree);
+    // An upload that has come meanwhile is no change of what is shown.
+    const isSame =
+      last?.subtree === subtree &&
+      last.shown.spoilt === found.spoilt &&
+      last.shown.ids.join() === found.ids.join();
+    const now = isSame ? last.shown : found;
     looks.set(place, { subtree, facts, keys, shown: now });
     return now;
   }

@@ -361,7 +361,10 @@ test("BC24 who declares more images than it may is cut off", () => {
   const declare = (at: number) =>
     rig.frame(2, { kind: "notification", notification: { type: "PublishImage", image: imageOf(at) } });
   for (let at = 0; at < DEFAULT_LIMITS.watchesPerConnMax; at++) expect(declare(at)).toEqual([]);
-  expect(declare(DEFAULT_LIMITS.watchesPerConnMax)).toEqual([{ kind: "close", conn: 2 }]);
+  expect(declare(DEFAULT_LIMITS.watchesPerConnMax)).toMatchObject([
+    { fields: { code: "too_many_watches" } },
+    { kind: "close", conn: 2 },
+  ]);
 });
 
 test("BC25 of a listing that is not what was advertised counts what is signed, and nothing else", () => {

@@ -246,7 +246,9 @@ test("paths and images that anybody names have a bound together, and everybody m
     const path = pathOf(`last-${at}`);
     const image = imageOf(900_000 + at);
     const declared = rig.frame(conn, { kind: "notification", notification: { type: "PublishImage", image } });
-    expect(declared).toEqual(at < 8 ? [] : [{ kind: "close", conn }]);
+    expect(declared).toMatchObject(
+      at < 8 ? [] : [{ fields: { code: "too_many_watches" } }, { kind: "close", conn }],
+    );
     return sentFrames(
       rig.request(conn, at, { type: "AppendDir", path, image, timestamp: WALL, signatures }),
     )[0];
