@@ -120,7 +120,9 @@ export function createVerdicts(
     // An image that another program deleted there is still promised there.
     if (trees.hasLost(site.host, path)) return;
     const conditions = offers.map(({ old }) => old ?? null);
-    if (conditions.every((old) => old !== null && !heads.includes(old))) fail("condition_ignored", question);
+    // The version that a condition names may be given up while the record of its successor is written.
+    const stood = [...heads, ...question.heads];
+    if (conditions.every((old) => old !== null && !stood.includes(old))) fail("condition_ignored", question);
   }
 
   function judgeRefused(question: Question): void {
