@@ -15,4 +15,7 @@ const { EXIT } = await import("./cli/command.ts");
 
 const { program } = await pack(new URL("./main.ts", import.meta.url), null);
 process.once("SIGINT", () => process.exit(EXIT.interrupted));
+// npm runs a script in the root of the project, and paths on the command line start where the user has typed them.
+const { INIT_CWD, npm_lifecycle_event: script } = process.env;
+if (INIT_CWD !== undefined && script?.startsWith("sim") === true) process.chdir(INIT_CWD);
 await import(program.href);

@@ -62,7 +62,7 @@ async function fork({ what, at, lines, futures: seeds, ...hunters }: Fork): Prom
 
 async function scriptOf(what: What): Promise<Script> {
   if (what.kind === "seeds") return planScript(what.from);
-  const parsed = parseScript(await readScript(what.file));
+  const parsed = parseScript(await readScript(what));
   if (!parsed.ok) throw new Usage(`${what.file}:${parsed.line}: ${parsed.what}`);
   return what.seeds === undefined ? parsed.script : { ...parsed.script, seed: what.seeds.from };
 }

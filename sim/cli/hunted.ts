@@ -2,6 +2,7 @@
  * What a hunt runs. New mistakes are often made beside old ones, and seeds seldom come there: so each script of a mended
  * failure runs as well, first as it is, then with other seeds. Scripts and new seeds take turns by their processor time.
  */
+import { shellWord } from "./shell-word.ts";
 import { readdir, readFile } from "node:fs/promises";
 import { relative } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -49,7 +50,7 @@ export async function keptAndSeeds(seeds: Seeds, shard: Shard): Promise<Hunted> 
   const kept: Runs = {
     of: (at) => ({ script: printScript(runAt(at).script) }),
     nameOf: (at) => `${runAt(at).file}, seed ${runAt(at).script.seed}`,
-    wordsOf: (at) => `--script ${runAt(at).file} --seed ${runAt(at).script.seed}`,
+    wordsOf: (at) => `--script ${shellWord(runAt(at).file)} --seed ${runAt(at).script.seed}`,
   };
   return inTurns(planned, all.length === 0 ? null : kept);
 }

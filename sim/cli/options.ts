@@ -4,7 +4,13 @@ import { type Given, Usage } from "./command.ts";
 
 export type Seeds = { readonly kind: "seeds"; readonly from: number; readonly to: number };
 /** A script has a seed of its own; `seeds`, where they are given, take its place: the same lines, and other luck. */
-export type What = Seeds | { readonly kind: "script"; readonly file: string; readonly seeds?: Seeds };
+export type ScriptFile = {
+  readonly kind: "script";
+  readonly file: string;
+  readonly seeds?: Seeds;
+  readonly hasCast?: true;
+};
+export type What = Seeds | ScriptFile;
 /** Seeds `at`, `at + of`, and so on. */
 export type Shard = { readonly at: number; readonly of: number };
 
@@ -47,8 +53,9 @@ export function campaignOf(given: Given): Campaign {
 export function whatOf({ options, words: [file] }: Given): What {
   const script = options.get("--script") ?? file;
   const seeds = givenSeeds(options);
+  const cast = options.has("--cast") ? { hasCast: true as const } : {};
   if (script !== undefined && !(options.has("--script") && file !== undefined))
-    return { kind: "script", file: script, ...(seeds === null ? {} : { seeds }) };
+    return { kind: "script", file: script, ...cast, ...(seeds === null ? {} : { seeds }) };
   if (script !== undefined || seeds === null) throw new Usage("a seed or one script is needed");
   return seeds;
 }

@@ -2,7 +2,7 @@
  * A program of the simulator in one file: it starts in a quarter of the time, and runs faster, than when each source is
  * read and translated by itself. A bug on purpose is planted on the way.
  */
-import { existsSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
@@ -47,9 +47,15 @@ const texts = new Map<string, Promise<string>>();
 
 export async function pack(entry: URL, mutant: Planted, own: Own = {}): Promise<Packed> {
   const name = JSON.stringify([entry.href, mutant, own]);
-  const text = texts.get(name) ?? bundled(entry, mutant, PROGRAM, own);
+  const text = texts.get(name) ?? bundled(entry, mutant, own.cast == null ? PROGRAM : mapped(), own);
   texts.set(name, text);
   return unpacked(await text);
+}
+
+/** With a source map, for the places of exceptions. It names sources from a folder beside that of `unpacked`. */
+function mapped(): BuildOptions {
+  const outfile = join(realpathSync(tmpdir()), "ciruela-sim", "program.mjs");
+  return { ...PROGRAM, sourcemap: "inline", sourcesContent: false, outfile };
 }
 
 /** The program with the whole kernel in it, also what it never uses; with its text and source map. */
@@ -106,8 +112,10 @@ export async function bundled(
 }
 
 async function built(mutant: Planted, own: Own, options: BuildOptions): Promise<readonly string[]> {
+  if (own.cast != null && !existsSync(own.cast)) throw new Usage(`${resolve(own.cast)}: no such file`);
   const { outputFiles } = await build({
     ...options,
+    absWorkingDir: PROJECT,
     bundle: true,
     write: false,
     target: "es2022",
@@ -127,7 +135,7 @@ function firstOf(error: unknown): string {
   const [first] = (error as Partial<BuildFailure>).errors ?? [];
   if (first === undefined) return String(error);
   const { location, text } = first;
-  return location === null ? text : `${location.file}:${location.line}: ${text}`;
+  return location === null ? text : `${resolve(PROJECT, location.file)}:${location.line}: ${text}`;
 }
 
 /** Each source believes that it stands where it stood; some have a bug in them. */

@@ -16,6 +16,8 @@ export type PoolOptions = {
   readonly more: () => boolean;
   /** The packed program of a worker. */
   readonly worker: URL;
+  /** It has a source map, for the stacks of errors. */
+  readonly isMapped?: boolean;
   readonly jobs: number;
   /** `seconds`: the processor time that it took. */
   readonly found: (at: number, finding: Finding, seconds: number) => void;
@@ -34,6 +36,7 @@ export async function runTasks({
   all = false,
   more,
   worker,
+  isMapped = false,
   jobs,
   found,
   covered,
@@ -49,7 +52,7 @@ export async function runTasks({
     const child = fork(
       worker,
       covered === undefined ? [] : [branches ? COUNTED.branches : COUNTED.functions],
-      { execArgv: [...PACKED_FLAGS] },
+      { execArgv: [...PACKED_FLAGS, ...(isMapped ? ["--enable-source-maps"] : [])] },
     );
     workers.push(child);
     while (next < end && more()) {

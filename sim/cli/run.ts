@@ -4,7 +4,7 @@ import type { Finding } from "../check/check.ts";
 import { command, EXIT, Usage } from "./command.ts";
 import { type Campaign, campaignOf, isMany, type What, whatOf } from "./options.ts";
 import { writeResults } from "./results.ts";
-import { describeGreen, describeTrouble } from "./text.ts";
+import { describeGreen, describeIdle, describeTrouble } from "./text.ts";
 import { showViews, subjectOf, VIEW_FLAGS, VIEW_VALUES, type Views, viewsOf } from "./views.ts";
 import { findingOf, findingsOf, workOf } from "./work.ts";
 
@@ -95,7 +95,10 @@ export async function run({
   const seconds = (performance.now() - began) / 1000;
   const text =
     bad === undefined || bad.trouble === null
-      ? describeGreen(work.name, findings, seconds)
+      ? [
+          describeGreen(work.name, findings, seconds),
+          ...(what.kind === "script" ? describeIdle(findings) : []),
+        ].join("\n")
       : describeTrouble(work.nameOf(last), bad, { what: work.wordsOf(last), ...hunters });
   process.stdout.write(`${text}\ndigest ${digestOf(findings)}\n`);
   await showViews(views, hunters, subjectOf(work));

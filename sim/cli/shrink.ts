@@ -1,4 +1,5 @@
 /** `shrink`: the smallest script that fails in the same way. */
+import { shellWord } from "./shell-word.ts";
 import { codeOf } from "./code.ts";
 import { command, EXIT } from "./command.ts";
 import { type Hunters, huntersOf, type What, whatOf } from "./options.ts";
@@ -26,7 +27,8 @@ async function shrink({ what, views, ...hunters }: Shrink): Promise<number> {
     process.stdout.write("all well: there is nothing to shrink\n");
     return EXIT.ok;
   }
-  process.stdout.write(`// fails: ${codeOf(finding)}\n${script}`);
+  const cast = hunters.cast == null ? "" : `// cast: ${shellWord(hunters.cast)}\n`;
+  process.stdout.write(`// fails: ${codeOf(finding)}\n${cast}${script}`);
   await showViews(views, hunters, { of: { script }, name: `${work.nameOf(0)}, shrunk` });
   return EXIT[finding.trouble.kind];
 }

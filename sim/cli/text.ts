@@ -1,6 +1,8 @@
 /** What a campaign says to people: its findings, and how to see a bad one again. */
+import { shellWord } from "./shell-word.ts";
 import type { Finding, Own } from "../check/check.ts";
 import { histogramOf } from "../measure/histogram.ts";
+import { ALWAYS_DUE } from "../run/own-promises.ts";
 import { printTime } from "../script/print-time.ts";
 import { SECOND } from "../world/timeline.ts";
 
@@ -28,7 +30,19 @@ export function describeGreen(name: string, findings: readonly Finding[], second
       : [describeTraffic(findings), agreed]),
     `seen: ${describeCounts(findings.map(({ marks }) => marks))}`,
     `done: ${describeCounts(findings.map(({ script }) => verbsOf(script)))}`,
+    ...(findings.some(({ marks }) => ALWAYS_DUE in marks)
+      ? [
+          `${ALWAYS_DUE}: a server wakes without a pause. Let \`wakeAt\` return a later time than now.mono, or Infinity`,
+        ]
+      : []),
   ].join("\n");
+}
+
+/** Lines of a script that met nothing to change in any of its runs. */
+export function describeIdle(findings: readonly Finding[]): readonly string[] {
+  return (findings[0]?.idle ?? [])
+    .filter((line) => findings.every(({ idle }) => idle.includes(line)))
+    .map((line) => `had no effect: ${line}`);
 }
 
 export function describeJudged({ promises, hasUploads }: Own): string {
@@ -113,7 +127,7 @@ function smaller(shrunk: string, repeat: Repeat): readonly string[] {
 }
 
 function suffix({ mutant, cast = null }: Repeat): string {
-  return `${mutant === null ? "" : ` --mutant ${mutant}`}${cast === null ? "" : ` --cast ${cast}`}`;
+  return `${mutant === null ? "" : ` --mutant ${mutant}`}${cast === null ? "" : ` --cast ${shellWord(cast)}`}`;
 }
 
 function indented(text: string): string {

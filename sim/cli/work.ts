@@ -2,12 +2,13 @@
 import { readFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { text as textOf } from "node:stream/consumers";
+import { shellWord } from "./shell-word.ts";
 import type { Finding } from "../check/check.ts";
 import { parseScript } from "../script/parse.ts";
 import { printScript } from "../script/script.ts";
 import { EXIT, Usage } from "./command.ts";
 import { type Mutant, mutantNames, readMutant } from "./mutant.ts";
-import { type Hunters, type Seeds, type Shard, type What, WHOLE } from "./options.ts";
+import { type Hunters, type ScriptFile, type Seeds, type Shard, type What, WHOLE } from "./options.ts";
 import { pack, packWhole } from "./pack.ts";
 import { runTasks, WorkerEnded } from "./pool.ts";
 import { startProgress } from "./progress.ts";
@@ -43,8 +44,9 @@ function seedsWork({ from, to }: Seeds, shard: Shard): Work & { readonly seedAt:
   };
 }
 
-async function scriptWork({ file, seeds }: Extract<What, { kind: "script" }>, shard: Shard): Promise<Work> {
-  const script = await readScript(file);
+async function scriptWork(what: ScriptFile, shard: Shard): Promise<Work> {
+  const { file, seeds } = what;
+  const script = await readScript(what);
   const parsed = parseScript(script);
   if (!parsed.ok)
     throw new Usage(`${file}:${parsed.line}: does not apply any more, or never did: ${parsed.what}`);
@@ -55,7 +57,7 @@ async function scriptWork({ file, seeds }: Extract<What, { kind: "script" }>, sh
       count,
       of: (at) => ({ script: printScript({ ...parsed.script, seed: seedAt(at) }) }),
       nameOf: (at) => `${file}, ${nameOf(at)}`,
-      wordsOf: (at) => `--script ${file} ${wordsOf(at)}`,
+      wordsOf: (at) => `--script ${shellWord(file)} ${wordsOf(at)}`,
     };
   }
   return {
@@ -63,11 +65,21 @@ async function scriptWork({ file, seeds }: Extract<What, { kind: "script" }>, sh
     count: 1,
     of: () => ({ script }),
     nameOf: () => `${file}, seed ${parsed.script.seed}`,
-    wordsOf: () => `--script ${file}`,
+    wordsOf: () => `--script ${shellWord(file)}`,
   };
 }
 
-export async function readScript(file: string): Promise<string> {
+/** With the kernel, the script of another protocol would pass, as if its bug were gone. */
+export async function readScript({ file, hasCast }: ScriptFile): Promise<string> {
+  const script = await readText(file);
+  const found = /^\/\/ cast: (.+)/m.exec(script) ?? /^\/\/ fails: own_\w+/m.exec(script);
+  if (found === null || hasCast === true) return script;
+  throw new Usage(
+    `${file} is a script of another protocol, as its line \`${found[0]}\` says: give --cast ${found[1] ?? "FILE"} to run, replay, shrink or why`,
+  );
+}
+
+async function readText(file: string): Promise<string> {
   if (file === "-") return await textOf(process.stdin);
   try {
     return await readFile(file, "utf8");
@@ -114,6 +126,7 @@ export async function findingsOf(
       all: asked.all ?? false,
       more: asked.more ?? (() => true),
       worker: program,
+      isMapped: cast !== null,
       jobs: jobs ?? availableParallelism(),
       found: (at, _finding, seconds) => {
         progress?.count((done += 1));

@@ -30,6 +30,8 @@ export type StorageOptions = {
   readonly draws: Draws;
   readonly disk: SimDisk;
   readonly programOf: ProgramOf;
+  /** Of another protocol: requests of any kind run one after the other, and a program is told of its wrong calls. */
+  readonly isOwn?: boolean;
   /** Told of each call that was performed, and for what, before the program goes on. */
   readonly performed: (call: FsCall, request: DiskRequest["kind"], op: OpId) => void;
   /** How much longer than usual this call takes, in microseconds. */
@@ -60,13 +62,14 @@ type Job = {
   toldAt: number;
   /** What asked for it. */
   readonly cause: number;
-  answer: { readonly failure: FsFailure } | { readonly value: FsValue } | null;
+  answer: { readonly failure: unknown } | { readonly value: FsValue } | null;
 };
 
 /** What one kind of call takes; `source` draws the part below `spread`. */
 type Cost = { readonly least: number; readonly spread: number; readonly source: Source };
 
 const MOVES = 1_000_000; // so often a long request says that it goes on, in microseconds
+const IN_TURN = { kind: "save_time" } as DiskRequest; // for the queue: all of this kind have one lock
 const THREADS = 4; // libuv's number; production has fewer or as many
 const ANSWER_MICROS_MAX = 60; // from a storage thread to the main one
 
@@ -163,7 +166,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     try {
       job.answer = { value: disk.perform(call) };
     } catch (failure) {
-      if (!(failure instanceof FsFailure)) throw failure;
+      if (!(failure instanceof FsFailure) && options.isOwn !== true) throw failure;
       job.answer = { failure };
     }
     options.performed(call, job.kind, job.op);
@@ -211,7 +214,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     run(request, done, moves = () => {}) {
       ops += 1;
       const op = ops as OpId;
-      if (!enqueue(dispatch, op, request)) {
+      if (!enqueue(dispatch, op, options.isOwn === true ? IN_TURN : request)) {
         timeline.after(1, () => {
           if (!dead) done({ ok: false, code: "queue_full", detail: "too many requests wait" });
         });

@@ -3,10 +3,12 @@ import type { Machine } from "../../adapters/port.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
 import { unrestOf } from "../plan/unrest.ts";
+import { isNear } from "../script/near.ts";
 import { DEFAULT_CLUSTER, deedOf, type Script } from "../script/script.ts";
 import type { Process, Start } from "../world/host-types.ts";
+import { checkedProgram } from "./own-disk.ts";
 import { withOwnLines } from "./own-lines.ts";
-import { Mistake, type OwnPromises, shown } from "./own-promises.ts";
+import { ALWAYS_DUE, called, Mistake, type OwnPromises, placed, refuse, shown } from "./own-promises.ts";
 import type { Cast, NodeSpec } from "./participants.ts";
 import { runScript } from "./run.ts";
 
@@ -20,6 +22,7 @@ export type Played = { readonly cast: Cast; readonly suited: (script: Script) =>
 type Exports = Readonly<Record<string, unknown>>;
 
 const FUNCTIONS = ["suited", "check", "atEnd"] as const;
+const WAKES_MAX = 1_000; // one after the other, each of them due at once
 
 /** An effect that writes to the log: stories tell it, and summaries count it. */
 export function mark(name: string, fields: TraceFields = {}): Effect {
@@ -51,7 +54,7 @@ export function playedOf(file: Exports): Played {
     client: client ?? (() => refuse("the script has an upload, and `cast` has no `client`")),
     node(spec, start) {
       const server = called("`node`", () => given.node(spec, start));
-      const process = processOf(server);
+      const process = processOf(server, speaks);
       hasDisk ||= server.programOf !== undefined;
       returned.set(process.machine, server);
       return process;
@@ -89,28 +92,46 @@ function functionsOf(
     if (name in cast) refuse(`\`${name}\` is a member of \`cast\`: export it beside \`cast\``);
     if (name in file && typeof file[name] !== "function")
       refuse(`\`${name}\` is ${shown(file[name])}, and no function`);
-    const alike = Object.keys(file).find(
-      (each) => each.replace("_", "").toLowerCase() === name.toLowerCase(),
-    );
-    if (alike !== undefined && !(name in file)) refuse(`it exports \`${alike}\`: the name is \`${name}\``);
+    if (name in file) continue;
+    const isAlike = (each: string): boolean =>
+      isNear(each.replaceAll("_", "").toLowerCase(), name.toLowerCase()) ||
+      new RegExp(`^${name}[A-Z_]`).test(each);
+    const alike = Object.keys(file).find(isAlike);
+    if (alike !== undefined) refuse(`it exports \`${alike}\`: the name is \`${name}\``);
+    const member = Object.keys(cast).find(isAlike);
+    if (member !== undefined)
+      refuse(`\`${member}\` is a member of \`cast\`: export \`${name}\` beside \`cast\``);
   }
   return Object.fromEntries(FUNCTIONS.flatMap((name) => (name in file ? [[name, file[name]]] : [])));
 }
 
-function processOf(server: OwnProcess): Process {
+function processOf(server: OwnProcess, speaks: boolean): Process {
   const machine = server?.machine;
   if (typeof machine?.step !== "function" || typeof machine.wakeAt !== "function")
     refuse(`\`node\` returns ${shown(server)}: return { machine: { step, wakeAt } }`);
+  const { programOf } = server;
+  let steppedAt = -Infinity;
+  let wakes = 0;
   return {
-    programOf: () => refuse("a server has the effect `disk`, and `node` returns no `programOf`"),
     events: [],
     listens: "at_once",
     ...server,
+    hasOwnDisk: !speaks,
+    programOf(request) {
+      if (programOf === undefined)
+        refuse("a server has the effect `disk`, and `node` returns no `programOf`");
+      return speaks ? programOf(request) : checkedProgram(programOf, request);
+    },
     machine: {
-      step: (event, now) => effectsOf(machine.step(event, now)),
+      step(event, now) {
+        const effects = effectsOf(placed(() => machine.step(event, now)));
+        steppedAt = now.mono;
+        return event.kind === "wake" && ++wakes === WAKES_MAX ? [...effects, mark(ALWAYS_DUE)] : effects;
+      },
       wakeAt() {
         const at = called("`wakeAt`", () => machine.wakeAt());
         const isTime = typeof at === "number" && !Number.isNaN(at);
+        if (isTime && at > steppedAt) wakes = 0;
         return isTime
           ? at
           : refuse(`\`wakeAt\` returns ${shown(at)}: return a time of now.mono, or Infinity`);
@@ -127,6 +148,8 @@ function effectsOf(effects: readonly Effect[]): readonly Effect[] {
       refuse(`\`step\` returns the effect ${shown(effect)}, which has no \`kind\``);
     if (effect.kind === "trace" && typeof effect.fields !== "object")
       refuse(`the mark ${effect.mark} has no \`fields\``);
+    if (effect.kind === "disk" && typeof effect.request?.kind !== "string")
+      refuse("`disk` needs a `request` with a `kind`");
     if (
       effect.kind === "send_datagram" &&
       !(typeof effect.to === "string" && effect.to.includes(":") && effect.bytes instanceof Uint8Array)
@@ -134,16 +157,4 @@ function effectsOf(effects: readonly Effect[]): readonly Effect[] {
       refuse("`send_datagram` needs an address of `spec.peers` as `to`, and a Uint8Array as `bytes`");
   }
   return effects;
-}
-
-function called<T>(name: string, run: () => T): T {
-  try {
-    return run();
-  } catch (error) {
-    return refuse(`${name} throws ${shown(error)}`);
-  }
-}
-
-function refuse(what: string): never {
-  throw new Mistake(what);
 }

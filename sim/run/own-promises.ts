@@ -1,6 +1,7 @@
 /** The promises of another protocol: `check` after each step of a server, and `atEnd` a minute after the last fault. */
 import type { Machine } from "../../adapters/port.ts";
 import type { Now } from "../../kernel/ids.ts";
+import { FsFailure } from "../../kernel/storage/call.ts";
 import { Violation } from "../oracle/violation.ts";
 import { printAt } from "../script/script.ts";
 import { WALL_ZERO_MS } from "../world/clock.ts";
@@ -33,6 +34,9 @@ export type OwnPromises = {
 export class Mistake extends Error {}
 
 export type OwnJudge = { stepped(): void; ends(): void };
+
+/** The mark of a server whose alarm is due again and again. */
+export const ALWAYS_DUE = "always_due";
 
 const SETTLING = 60 * SECOND;
 const SHOWN_MAX = 200;
@@ -87,13 +91,52 @@ export function createOwnJudge(
   };
 }
 
+export function refuse(what: string): never {
+  throw new Mistake(what);
+}
+
+/** Runs code of the user in which an exception is a mistake of the file. */
+export function called<T>(name: string, run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    return refuse(`${name} throws ${shown(error)}`);
+  }
+}
+
+/** Runs code of the user in which an exception fails the run, and adds its place. */
+export function placed<T>(run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    if (!(error instanceof Error) || error instanceof FsFailure || error instanceof Violation) throw error;
+    throw new Error(`${error.message}${placeOf(error)}`, { cause: error });
+  }
+}
+
+/** The innermost file and line of an error outside of the simulator and the kernel; nothing without a source map. */
+function placeOf(error: Error): string {
+  const [root] = /^.*\/(?=sim\/run\/own-promises\.ts)/.exec(placesOf(new Error())[0] ?? "") ?? [];
+  if (root === undefined) return "";
+  const isOurs = (place: string): boolean =>
+    place.startsWith(root) &&
+    /^(kernel|adapters|node_modules|sim\/(?!examples)\w+)\//.test(place.slice(root.length));
+  const place = placesOf(error).find((each) => !isOurs(each));
+  return place === undefined ? "" : ` (${place})`;
+}
+
+function placesOf({ stack = "" }: Error): readonly string[] {
+  const frames = stack.matchAll(/^ +at (?:[^/\n]*\()?(?:file:\/\/)?(\/.*:\d+):\d+\)?$/gm);
+  return Array.from(frames, ([, place = ""]) => place);
+}
+
 /** A value of the user's code, for a message. */
 export function shown(value: unknown): string {
   if (value instanceof Promise) {
     value.catch(() => {}); // its end would end the process
     return "a Promise, but it must not be async";
   }
-  if (value instanceof Error) return `${value.name}: ${value.message}`;
+  if (value instanceof Error) return `${value.name}: ${value.message}${placeOf(value)}`;
   if (typeof value === "function") return "a function";
   if (typeof value === "string") return JSON.stringify(value).slice(0, SHOWN_MAX);
   if (typeof value !== "object" || value === null) return String(value);

@@ -10,7 +10,11 @@ export function parseScript(text: string): ParsedScript {
   let seed = 0;
   let cluster = DEFAULT_CLUSTER;
   const lines: Line[] = [];
-  for (const [at, each] of text.split("\n").entries()) {
+  const rows = text.split("\n");
+  // `npm run` without `--silent` prints two lines with `>` before the output of a command.
+  const first = rows.findIndex((each) => each.trim() !== "" && !each.startsWith("> "));
+  for (const [at, each] of rows.entries()) {
+    if (at < first) continue;
     const words = new Words(each);
     if (words.done() || each.trimStart().startsWith("//")) continue;
     try {

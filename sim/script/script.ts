@@ -62,6 +62,7 @@ import {
   YES_NO,
 } from "./parse-words.ts";
 import { PHASES } from "./phases.ts";
+import { isNear } from "./near.ts";
 import { printTime } from "./print-time.ts";
 import { CLEAN_RULES } from "./retention-rules.ts";
 
@@ -513,7 +514,11 @@ export function deedOf(verb: Verb): Exclude<Verb, WhenVerb> {
 export function parseVerb(words: Words, table: Readonly<Record<string, Form<object>>>): Verb {
   const kind = words.take("a verb");
   const found = Object.hasOwn(table, kind) ? table[kind] : undefined;
-  return found === undefined ? fail(`${kind} is no verb`) : ({ kind, ...found.parse(words) } as Verb);
+  if (found !== undefined) return { kind, ...found.parse(words) } as Verb;
+  const near = Object.keys(table).find((each) => isNear(kind, each));
+  return fail(
+    `${kind} is no verb: ${near === undefined ? "the command `verbs` lists them" : `did you mean ${near}?`}`,
+  );
 }
 
 export function printScript({ seed, cluster, lines }: Script): string {

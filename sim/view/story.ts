@@ -118,6 +118,7 @@ export function createTeller(speaks = true): Teller {
       const images = imagesOf(happened);
       const said = speaks ? (host: string, effect: Effect) => saidOf(host, effect, images) : ownMarkOf;
       const all = [...past]
+        .filter((id) => !isEcho(happened.get(id), happened.get(id - 1)))
         .toSorted((a, b) => a - b)
         .flatMap((id) => sentencesOf(id, happened.get(id), said));
       const done = speaks ? all : lastOfEach(all);
@@ -128,6 +129,13 @@ export function createTeller(speaks = true): Teller {
       return { sentences: inOrder, verdict: verdictOf(failure), past };
     },
   };
+}
+
+/** A host notes that it crashes, starts, pauses or resumes, right after the line of the script that says so. */
+function isEcho(each: Happening | undefined, before: Happening | undefined): boolean {
+  if (each?.kind !== "note" || before?.kind !== "note" || each.note.time !== before.note.time) return false;
+  const [, deed] = /^((?:crash|start|pause|resume) \w+)(?: \w+)?$/.exec(each.note.text) ?? [];
+  return deed !== undefined && `${before.note.text} `.startsWith(`${deed} `);
 }
 
 /** Everything that led to the last state of the host; of a failure without a host, everything. */

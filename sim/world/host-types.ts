@@ -30,6 +30,8 @@ export type Start = {
 export type Process = {
   readonly machine: Machine;
   readonly programOf: ProgramOf;
+  /** Its requests and programs are not the kernel's: see `StorageOptions`. */
+  readonly hasOwnDisk?: boolean;
   /** Fed before anything else, as the main program of production does. */
   readonly events: readonly Event[];
   /** The header `ciruela-features` of its handshakes; without it, or empty, it sends none. */

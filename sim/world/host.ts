@@ -435,6 +435,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
         draws,
         disk,
         programOf: process.programOf,
+        isOwn: process.hasOwnDisk === true,
         performed: (call, request, op) => observer.performed?.(host, call, request, op),
         stallOf,
         changed: () => observer.changed?.(host),

@@ -8,6 +8,7 @@ import { createCrypto } from "../../sim/digest/crypto.ts";
 import { check } from "../../sim/check/check.ts";
 import { cast } from "../../sim/examples/toy-cluster.ts";
 import { parseScript } from "../../sim/script/parse.ts";
+import { readScript } from "../../sim/cli/work.ts";
 import { simulator } from "./program.ts";
 
 const { sim } = simulator();
@@ -61,6 +62,24 @@ test.each([
   await writeFile(file, `export const cast = { node: ${node} };\n${line}\n`);
   const { code, err } = await sim("--script", join(folder, "calm.sim"), "--cast", file);
   expect([code, err]).toEqual([64, expect.stringContaining(message)]);
+});
+
+test("an exception of a server is shown with its file and line", async () => {
+  const file = join(folder, "my (slip).ts");
+  const node = "() => ({ machine: {\nstep: (event) => event.no.such, wakeAt: () => Infinity } })";
+  await writeFile(file, `export const cast = { node: ${node} };\nexport const check = () => null;\n`);
+  const { code, out } = await sim("why", join(folder, "calm.sim"), "--cast", file);
+  expect([code, out]).toEqual([1, expect.stringContaining("/my (slip).ts:2)")]);
+});
+
+test("a missing cast is refused, and so is a script of another protocol without one", async () => {
+  const file = join(folder, "found.sim");
+  await expect(bundled(new URL(import.meta.url), null, {}, { cast: file })).rejects.toThrow("no such file");
+  await writeFile(file, "// fails: own_end\n");
+  await expect(readScript({ kind: "script", file })).rejects.toThrow("give --cast FILE");
+  await writeFile(file, "// fails: machine_failed\n// cast: mine.ts\n");
+  await expect(readScript({ kind: "script", file })).rejects.toThrow("give --cast mine.ts");
+  await expect(readScript({ kind: "script", file, hasCast: true })).resolves.toContain("fails");
 });
 
 test("the kernel of another checkout takes the place of this one", async () => {

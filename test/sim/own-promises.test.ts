@@ -1,8 +1,14 @@
+import { readFileSync } from "node:fs";
+import { runInThisContext } from "node:vm";
 import { describe, expect, test } from "vitest";
-import { check } from "../../sim/check/check.ts";
+import * as calls from "../../kernel/storage/calls.ts";
+import { temporaryName } from "../../kernel/storage/names.ts";
+import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
+import { readWhole } from "../../sim/disk/whole-file.ts";
+import { check, type Finding } from "../../sim/check/check.ts";
 import { describeHunt } from "../../sim/cli/hunt-text.ts";
 import { resultOf } from "../../sim/cli/result.ts";
-import { describeGreen } from "../../sim/cli/text.ts";
+import { describeGreen, describeIdle, describeTrouble } from "../../sim/cli/text.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
 import * as lease from "../../sim/examples/lease.ts";
 import { planScript } from "../../sim/plan/plan.ts";
@@ -116,6 +122,53 @@ const machineWith = (more: object): Exports => ({
   cast: { node: () => ({ machine: { step: () => [mark("up")], wakeAt: () => Infinity, ...more } }) },
   check: () => null,
 });
+const diskWith = (programOf: unknown, request: unknown = { kind: "save" }): Exports => {
+  const step = ({ kind }: { kind: string }): unknown =>
+    kind === "wake" ? [{ kind: "disk", op: 1, request }] : [];
+  return {
+    cast: { node: () => ({ machine: { step, wakeAt: () => Infinity }, programOf }) },
+    check: () => null,
+  };
+};
+const yielding = (call: unknown): Exports =>
+  diskWith(function* () {
+    yield call;
+  });
+const findingOf = (file: Exports, text = RESTART): Finding =>
+  check(scriptOf(text), playedOf(file).cast, { crypto, twice: false, shrinkRunsMax: 0 });
+
+test("the server of the manual remembers its starts with requests of its own, and a story tells each fault once", () => {
+  const [node] =
+    /^function node\(spec\) [^]*?^}/m.exec(readFileSync("docs/dev/own-protocol.md", "utf8")) ?? [];
+  const imports = { calls, temporaryName, utf8Decode, utf8Encode, readWhole, mark };
+  const make = runInThisContext(`({ ${Object.keys(imports).join()} }) => ${node}`) as (
+    given: object,
+  ) => unknown;
+  const { cast } = playedOf({ cast: { node: make(imports) }, atEnd: () => "over" });
+  const story = storyOf(scriptOf("cluster 1\nat 1s crash n1 disk=weak\nat 2s start n1"), cast, crypto);
+  expect(story.slice(0, 5).map((line) => line.slice(10))).toEqual([
+    "* start n1",
+    "n1 stored starts=1",
+    "* crash n1 disk=weak",
+    "* start n1",
+    "n1 stored starts=2",
+  ]);
+});
+
+test("a run names lines without an effect, and an alarm that is always due", () => {
+  const calm = findingOf({ ...lease }, "cluster 3\nat 1s crash n1\nat 2s crash n4");
+  expect(describeIdle([calm])).toEqual(["had no effect: at 2s crash n4 disk=weak"]);
+  expect(describeGreen("one", [calm], 1)).not.toContain("always_due");
+  const spinning = findingOf(machineWith({ step: () => [], wakeAt: () => 0 }), "cluster 1\nrun until 2s");
+  expect(describeGreen("one", [spinning], 1)).toContain("always_due: a server wakes without a pause");
+});
+
+test("a printed command quotes a path with a space", () => {
+  const finding = findingOf({ ...lease, check: () => "broken" });
+  const text = describeTrouble("one", finding, { what: "--seed 1", mutant: null, cast: "my dir/a.ts" });
+  expect(text).toContain("why --seed 1 --cast 'my dir/a.ts'");
+});
+
 const unguarded = (servers: Record<string, Server>): void =>
   void Object.values(servers).map(({ state }) => state);
 
@@ -128,6 +181,18 @@ test.each<readonly [string, Exports]>([
   ["A server that is down is null, as n2", { ...lease, check: unguarded }],
   ["`check` is 5, and no function", { ...lease, check: 5 }],
   ["it exports `at_end`: the name is `atEnd`", { cast: lease.cast, check: lease.check, at_end: lease.atEnd }],
+  ["it exports `checks`: the name is `check`", { cast: lease.cast, checks: lease.check, atEnd: lease.atEnd }],
+  ["it exports `checkLeaders`", { cast: lease.cast, checkLeaders: lease.check, atEnd: lease.atEnd }],
+  ["`suite` is a member of `cast`", { cast: { ...lease.cast, suite: lease.suited }, check: lease.check }],
+  ["`disk` needs a `request`", diskWith(() => null, "save")],
+  ["write it as `function*`", diskWith(() => ({ ok: true }))],
+  ["write `yield*` before each", yielding(calls.checkpoint())],
+  [
+    "calls write with undefined as `bytes`",
+    yielding({ call: "write", handle: 3, offset: 0, bytes: undefined }),
+  ],
+  ["makes a wrong call sing", yielding({ call: "sing" })],
+  ["returns undefined: return { ok: true, value }", yielding({ call: "checkpoint" })],
   ["`check` is a member of `cast`", { cast: { ...lease.cast, check: lease.check } }],
   ["nothing would be judged", { cast: lease.cast }],
   ["`cast` has no function `node`", { ...lease, cast: null }],

@@ -135,7 +135,9 @@ test("whatever is parsed is printed to something with the same meaning, and noth
 });
 
 test.each([
-  ["crush n1", "crush is no verb"],
+  ["crush n1", "crush is no verb: did you mean crash?"],
+  ["carsh n1", "carsh is no verb: did you mean crash?"],
+  ["> heal", "> is no verb: the command `verbs` lists them"],
   ["at 5 crash n1", "5 is no time like 5ms or 2s"],
   ["cut n1", "a second host is missing"],
   ["crash n1 disk=lost", "lost is none of weak, ordered, kept, empty, old"],
@@ -153,14 +155,14 @@ test.each([
     "sleeping is none of down, recovering, connecting, reconciling, promising, indexing, preparing, fetching, committing, cleaning, removing, collecting, serving, idle, running, hooking, held",
   ],
   ["when n1 committing call=sync:x crash n1", "x is no whole number from 1 to 1000000"],
-  ["when n1 idle when n1 idle crash n1", "when is no verb"],
-  ["when n1 idle config n1 append=yes", "config is no verb"],
+  ["when n1 idle when n1 idle crash n1", "when is no verb: the command `verbs` lists them"],
+  ["when n1 idle config n1 append=yes", "config is no verb: the command `verbs` lists them"],
   ["at 1s config n1 append=yes", "config is of the beginning"],
   ["flap n1 n2 every=1us for=1s", "1us is below 1000us"],
   ["crash n1 images=weak", "weak is what is left of all disks"],
   ["crash n1 images=old disk=old", "a crash has only one of disk=, images= and indexes="],
   ["crash disk=kept", "a host is missing"],
-  ["constructor n1", "constructor is no verb"],
+  ["constructor n1", "constructor is no verb: the command `verbs` lists them"],
   ["keys n1 second=gone", "gone is none of yes, no, retired"],
   ["put n1 indexes /site/a", "only images have paths"],
   ["secure n1 closed", "mixed and closed have keys, and open has none"],
@@ -170,6 +172,12 @@ test.each([
   ["cluster 3 check=never", "never is none of yes"],
 ])("a wrong line is named: %s", (line, what) => {
   expect(parseScript(`// first\nseed 1\n\n${line}\n`)).toEqual({ ok: false, line: 4, what });
+});
+
+test("the lines that npm prints before a script are passed over", () => {
+  expect(parseScript("\n> ciruela@1.0.0 sim\n> tsx sim/start.ts shrink\n\nseed 2\n")).toEqual(
+    parseScript("seed 2"),
+  );
 });
 
 test("a seed is one plan, and every kind of line is planned by some seed", () => {

@@ -1,0 +1,10 @@
+/** Whether one word may be a slip for another. */
+
+/** They are equal but for one letter that is missing, added or changed, or two that are swapped. */
+export function isNear(a: string, b: string): boolean {
+  let at = 0;
+  while (at < a.length && a[at] === b[at]) at += 1;
+  const [left, right] = [a.slice(at), b.slice(at)];
+  const swapped = `${left.charAt(1)}${left.charAt(0)}${left.slice(2)}`;
+  return [left, left.slice(1)].includes(right.slice(1)) || [left.slice(1), swapped].includes(right);
+}
