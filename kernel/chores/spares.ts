@@ -49,7 +49,9 @@ export function withSpare(node: NodeState, download: Download, request: DiskRequ
   const inherited = isInDoubt(node, download) || heir.inherited === "awaited" ? null : heir.inherited;
   heirs.set(path, { ...heir, inherited: null, ready: null });
   if (inherited === null) forgetLineage(node, path, now);
-  return { ...request, inherited: inherited ?? NOTHING_INHERITED };
+  // A check would see a file that another program has changed, and be blamed for it: such a tree is read before.
+  const unsettled = request.kind === "ready_stage" ? { settled: NOTHING_INHERITED.settled } : {};
+  return { ...request, inherited: { ...(inherited ?? NOTHING_INHERITED), ...unsettled } };
 }
 
 function isLarge({ config }: NodeState, { directory, index }: Download): boolean {

@@ -211,7 +211,7 @@ test("a tree that has passed its check is the spare of a later one", () => {
   put(1, 2);
   expect(begin(3)?.heritage?.spare?.stage).toBe(stages[1]);
   prepared();
-  expect(last("ready_stage")?.inherited).toEqual(INHERITED);
+  expect(last("ready_stage")?.inherited).toEqual({ ...INHERITED, settled: new Uint8Array(0) });
 });
 
 test("after a check has written, its tree is deleted and the next version is linked and read", () => {
