@@ -45,6 +45,8 @@ export function* keepVersion(
   const { path } = place;
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
     refuse("stage_incomplete", `${path} has no replaced version of the stage ${stage}`);
+  // No commit has synced the name of a tree that a check has refused.
+  if (isTakenBack) yield* usingPath(yield* imagesRoot(place.root), imageFolders(path), sync);
   const mode = isTakenBack ? TAKEN_BACK : hasFailed === true ? AFTER_FAILED : "replace";
   const bytes = encodeState(path, state, { stage, mode });
   yield* usingMadePath(yield* root(db), recordFolders(keyOf(path)), (records) =>
