@@ -135,7 +135,7 @@ function packetCame(node: NodeState, from: Address, bytes: Uint8Array, now: Now,
   if (peer !== null && packet.config !== undefined) configDigestHeard(node, peer, packet.config);
   // Without them it speaks none any more: another program may have taken its place.
   if (peer !== null && packet.message.type === "BaseDirs") {
-    if (packet.features === undefined && peer.features !== NO_FEATURES) forgetDialect(node, peer.address);
+    if (packet.features === undefined && peer.features?.length !== 0) forgetDialect(node, peer.address);
     peer.features = packet.features ?? NO_FEATURES;
     peer.zone = packet.zone ?? null;
   }
