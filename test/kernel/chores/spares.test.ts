@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { DEFAULT_SETTINGS, type DirectorySettings } from "../../../kernel/config.ts";
 import { NOTHING_INHERITED } from "../../../kernel/storage/descent.ts";
-import type { DiskRequest, DiskValue } from "../../../kernel/storage/request.ts";
+import type { DiskRequest } from "../../../kernel/storage/request.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { createRig, imageOf, indexOf, pathOf, type RigOptions, stageLacking, WALL } from "../rig.ts";
 
@@ -44,7 +44,7 @@ function serverWith(more: Partial<DirectorySettings> = {}, options: RigOptions =
   }
   function prepared(missing: readonly number[] = []): void {
     const inherited = last("prepare_stage")?.heritage === undefined ? {} : { inherited: INHERITED };
-    rig.done("prepare_stage", { ...stageLacking(1, missing), ...inherited } as DiskValue);
+    rig.done("prepare_stage", { ...stageLacking(1, missing), ...inherited });
   }
   function check(files: readonly string[] = []): void {
     rig.done("ready_stage", { kind: "ready", isThere: false, descent: DESCENT });
