@@ -8,7 +8,8 @@
 import type { FsCall, FsValue } from "../../kernel/storage/call.ts";
 import { programOf } from "../../kernel/storage/program.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
-import { CONTEXT, type Story } from "./stories.ts";
+import type { Story } from "./stories.ts";
+import { CONTEXT } from "./uploads.ts";
 import { changes, type Fault, sweepStory } from "./sweep.ts";
 
 export type Planted = {

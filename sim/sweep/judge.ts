@@ -8,6 +8,7 @@ import { byteString, equalBytes } from "../../kernel/text.ts";
 import type { Content } from "../disk/content.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import type { Subtree } from "../disk/trees.ts";
+import { type Plot, recordsOf } from "./stories.ts";
 import {
   BESIDE,
   DB,
@@ -15,15 +16,13 @@ import {
   IMAGES,
   PATH,
   perform,
-  type Plot,
-  recordsOf,
   runAll,
   SEALED,
   startOf,
   type Sealed,
   upload,
   valueOf,
-} from "./stories.ts";
+} from "./uploads.ts";
 
 /** What was answered before the cut: by the request itself, or by a start that has found it. */
 export type Answered = {

@@ -9,7 +9,8 @@ import { runProgram } from "../../kernel/storage/run.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../disk/disk.ts";
 import { everyCut, EXHAUSTIVE_MAX, keyOf } from "./cuts.ts";
 import { type Answered, judgeLeft, judgeStarts } from "./judge.ts";
-import { CONTEXT, newDisk, PATH, type Plot, startOf, type Story, valueOf } from "./stories.ts";
+import type { Plot, Story } from "./stories.ts";
+import { CONTEXT, newDisk, PATH, startOf, valueOf } from "./uploads.ts";
 
 export type Swept = {
   readonly story: string;

@@ -5,7 +5,8 @@ import { bytesOf, type ByteString } from "../../kernel/text.ts";
 import { type CrashModel, type SimDisk } from "../../sim/disk/disk.ts";
 import { everyCut, keyOf } from "../../sim/sweep/cuts.ts";
 import { findBugs } from "../../sim/sweep/faults.ts";
-import { IMAGES, newDisk, STORIES, type Story } from "../../sim/sweep/stories.ts";
+import { STORIES, type Story } from "../../sim/sweep/stories.ts";
+import { IMAGES, newDisk } from "../../sim/sweep/uploads.ts";
 import { sweepStory } from "../../sim/sweep/sweep.ts";
 
 const bytes = (text: string): Uint8Array => bytesOf(text as ByteString);

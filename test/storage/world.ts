@@ -32,7 +32,7 @@ import { isStored } from "../../kernel/storage/prepared.ts";
 import { type ByteString, byteString } from "../../kernel/text.ts";
 import type { SignedState } from "../../kernel/wire/signed-state.ts";
 import { type Below, type CrashModel, type SimDisk, createSimDisk } from "../../sim/disk/disk.ts";
-import { valueOf } from "../../sim/sweep/stories.ts";
+import { valueOf } from "../../sim/sweep/uploads.ts";
 
 export type Roots = { readonly db: RootName; readonly images: RootName; readonly source: RootName };
 /** `directory`, or a link's target, or a file's mode, identity, number of names and content. */
