@@ -172,7 +172,7 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
     const seen = yield* orElse(undefined, findBlock(call));
     if (seen === undefined) return; // the old file cannot be read
     if (seen === null) {
-      // The last sample is at the end: what stands behind a long insertion or deletion may be short.
+      // The last sample is at the end: the part of the file behind a long insertion or deletion may be short.
       at = isSample ? Math.max(at + length, Math.min(at + stride, size - 2 * blockBytes + 1)) : at + length;
       continue;
     }

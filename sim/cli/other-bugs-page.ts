@@ -34,7 +34,7 @@ const PLANTED = {
   unseen: `## Planted after the plans were written
 
 The reader had only \`docs/dev/architecture.md\` and the kernel, and chose places where a mistake would hurt users. The authors of
-plans and oracles had not seen these bugs, so this table says most about the next mistake. The reader was a language model.`,
+plans and oracles had not seen these bugs, so this table says most about the next mistake. The bugs are model-labelled.`,
   planted: `## Planted before
 
 Earlier readers chose these in the same way. Plans and oracles have since been extended for the kinds of bugs that they missed.`,

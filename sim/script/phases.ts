@@ -8,7 +8,7 @@
  *   reconciling   a peer was asked for the listing of a base directory
  *   promising     a promise, or new signatures, become durable (U3)
  *   indexing      an index is stored or loaded (U4)
- *   preparing     a stage is made, and what is here already is moved or linked into it (U5, U6)
+ *   preparing     the server makes a stage, and moves or links the files that it has into it (U5, U6)
  *   fetching      a download runs (U7)
  *   committing    a stage becomes the image (U8 to U14)
  *   cleaning      the displaced tree, or what was given up, is deleted, or trimmed as a spare (U15)

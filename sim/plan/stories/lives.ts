@@ -180,7 +180,7 @@ at 27s start n1
 run until 30s`;
 }
 
-/** A canary release ends with a last signature, after which its way back counts no more, whoever sends it. */
+/** A canary release ends with a last signature. After that, servers refuse its way back from every sender. */
 export function lastSignatureStory({ at, one }: Draw): string {
   return `cluster 4 versions=2 ${one("", "after=yes", "check=yes after=yes")}
 at 1s upload c1 /site/a #1 ${SMALL} to n1

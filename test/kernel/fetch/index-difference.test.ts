@@ -1,4 +1,4 @@
-/** An index that comes as a difference: who is asked with sums, what a wrong one costs, and what a server gives to others. */
+/** An index comes as a difference: the sources that get sums, the cost of a wrong difference, and the text that other servers get. */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Request } from "../../../kernel/wire/message.ts";
