@@ -105,7 +105,8 @@ function detachMember(member: unknown, moved: Set<ArrayBuffer>): unknown {
 
 function detachView(view: ArrayBufferView, moved: Set<ArrayBuffer>): ArrayBufferView {
   const whole = view.buffer;
-  if (whole instanceof SharedArrayBuffer) return view;
+  // Programs answer "no bytes" with a constant, which would be unusable once it was moved.
+  if (whole instanceof SharedArrayBuffer || whole.byteLength === 0) return view;
   if (whole instanceof ArrayBuffer && view.byteLength * 2 >= whole.byteLength) {
     moved.add(whole);
     return view;

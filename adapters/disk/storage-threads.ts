@@ -93,8 +93,10 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
     workers.push(worker);
     const thread: Thread = { worker, quick: 0, slow: 0, outbox: [] };
     return new Promise((resolve, reject) => {
+      let failed = false;
       const fail = (error: Error) => {
-        if (closing) return;
+        if (closing || failed) return; // the exit that follows an error does not say why
+        failed = true;
         if (opened) died(error);
         else reject(error);
       };

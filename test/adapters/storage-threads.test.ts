@@ -9,6 +9,7 @@ import { STORAGE_QUEUE_MAX } from "../../kernel/storage/dispatch.ts";
 import type { DiskRequest, DiskResult, Place } from "../../kernel/storage/request.ts";
 import { type ByteString, toHex } from "../../kernel/text.ts";
 import { digestBytes } from "../digest.ts";
+import { plant } from "../rig/rig.ts";
 import { build } from "./built.ts";
 
 const BLOCK = 32_768;
@@ -150,11 +151,25 @@ test("a long request says that it goes on, and a short one says nothing", async 
   expect(moves).not.toContain("short");
 });
 
+test("a thread goes on reading after it has answered that a stage is gone", async () => {
+  let died: (error: Error) => void = () => {};
+  const death = new Promise<Error>((done) => (died = done));
+  storage = await openStorageThreads({ threads: 1, context: {}, died });
+  plant(join(folder, "a"), { file: "x" });
+  const blocks = { files: ["file" as ByteString], offsets: [0], lengths: [1] };
+  for (const stage of ["gone", null, "gone", null]) {
+    const read = await Promise.race([run({ kind: "read_blocks", place, stage, ...blocks }), death]);
+    const bytes = stage === null ? Uint8Array.of(120) : new Uint8Array();
+    expect(read).toEqual({ ok: true, value: { kind: "bytes", bytes } });
+  }
+});
+
 test("a bug in a thread is told, for the process to end", async () => {
   await open(1);
   storage.run({ kind: "seal_index", tree: {} as never }, () => {});
   while (deaths.length === 0) await new Promise((done) => setTimeout(done, 5));
-  expect(deaths[0]?.message).toBe("planted bug");
+  await storage.close();
+  expect(deaths.map(({ message }) => message)).toEqual(["planted bug"]);
 });
 
 test("a module that does not load fails the start", async () => {

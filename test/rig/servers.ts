@@ -9,6 +9,7 @@ import { pause, type Running, start, type StartOptions } from "./process.ts";
 import { type Config, type DirectoryOptions, writeConfig } from "./server.ts";
 
 const START_MS_MAX = 55_000; // on a machine with twenty times as much to do as it has processors
+const CRASHED = 70; // exit status after a bug
 const LOOK_MS = 5;
 const PAGE_MS_MAX = 5_000;
 
@@ -150,10 +151,14 @@ export class Servers {
     }
   }
 
+  /** Fails with the log of a server that has crashed unnoticed: a test only sees that others wait for it. */
   async close(): Promise<void> {
+    const crashed = [...this.#running].find(([, running]) => running.end() === CRASHED);
     await Promise.all(this.started.map((each) => this.stop(each, "SIGKILL")));
     this.place.close();
     rmSync(this.folder, { recursive: true, force: true });
+    if (crashed !== undefined)
+      this.fail(`${this.nameOf(crashed[0])} has crashed`, crashed[1].log().slice(-2_000));
   }
 
   protected nameOf(server: number): string {
