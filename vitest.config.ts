@@ -10,7 +10,7 @@ const PURE = [
   ...["contract", "docs", "kernel", "programs/limits", "programs/manual", "recording", "retention", "sim", "storage"].map(
     (folder) => `test/${folder}/**/*.test.ts`,
   ),
-  "test/{bench,mutants/others,programs/gaps/gaps,tidy}.test.ts",
+  "test/{bench/bench,mutants/others,programs/gaps/gaps,tidy}.test.ts",
   "test/adapters/{blake2b,config-*,driver,keep-list,lent-indexes,live-folder,log,mask,open-files}.test.ts",
   "test/adapters/{operations-page,server-file,shared-room,sync-file-system}.test.ts",
   "test/bad-input/{catalog,files,frames,gossip,index,signatures}.test.ts",

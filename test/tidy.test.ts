@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { codeOf, type Source, violations } from "./tidy.ts";
 
 function readTree(): readonly Source[] {
-  const rooms = ["kernel", "adapters", "readers", "sim", "test", "bench"].filter((room) => existsSync(room));
+  const rooms = ["kernel", "adapters", "readers", "sim", "test"].filter((room) => existsSync(room));
   return rooms.flatMap((room) => {
     const names = readdirSync(room, { recursive: true, encoding: "utf8" }).filter((name) =>
       /\.ts$|reader\.js$/.test(name),

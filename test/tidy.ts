@@ -98,7 +98,7 @@ function importsOutOfBounds(source: Source): readonly Violation[] {
 function mayImportFile(from: string, to: string): boolean {
   const [room, second] = from.split("/");
   const [toRoom, toSecond] = to.split("/");
-  if (room === "test" || room === "bench") return true;
+  if (room === "test") return true;
   if (room === "kernel") {
     if (toRoom !== "kernel") return false;
     if (to.split("/").length === 2) return to !== "kernel/node.ts";
@@ -128,7 +128,7 @@ function mayImportFile(from: string, to: string): boolean {
 
 function mayImportPackage(from: string, name: string): boolean {
   const room = from.split("/")[0];
-  if (room === "test" || room === "bench") return true;
+  if (room === "test") return true;
   if (room === "kernel") return KERNEL_PACKAGES.some((allowed) => allowed.test(name));
   if (room === "readers") return name.startsWith("node:");
   if (room === "adapters") {

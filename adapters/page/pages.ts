@@ -4,7 +4,7 @@ import type { History } from "./history.ts";
 import type { LongPages } from "./long-pages.ts";
 import type { Relay } from "./relay.ts";
 
-/** Written by `esbuild.config.ts` beside the programs; a server that is run from its sources has none. */
+/** Written by `packaging/build.ts` beside the programs; a server that is run from its sources has none. */
 const DOCUMENT = new URL("./page.html", import.meta.url);
 const SEES_MAX = 200;
 const PATHS_MAX = 64;

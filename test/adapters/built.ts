@@ -15,7 +15,7 @@ export async function build(): Promise<void> {
   while (!locked()) await new Promise((done) => setTimeout(done, 50));
   try {
     if (newest(`${ROOT}kernel`) > built() || newest(`${ROOT}adapters`) > built())
-      execFileSync(process.execPath, ["node_modules/tsx/dist/cli.mjs", "esbuild.config.ts"], { cwd: ROOT });
+      execFileSync(process.execPath, ["node_modules/tsx/dist/cli.mjs", "packaging/build.ts"], { cwd: ROOT });
   } finally {
     rmdirSync(LOCK);
   }

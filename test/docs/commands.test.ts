@@ -66,7 +66,7 @@ test.each([
   ["npm run gaps -- --onyl B16", "no option --onyl"],
   ["npm run sim -- hunt --minute 10", "no option --minute"],
   ["npm run test:system -- test/missing", "no file test/missing"],
-  ["npx tsx bench/missing.ts 65", "no file bench/missing.ts"],
+  ["npx tsx test/bench/missing.ts 65", "no file test/bench/missing.ts"],
 ])("a mistake is found in a span and in a block: %s", (command, what) => {
   const [text, asSpan, asBlock] = [
     command.replace(/^npx /, ""),

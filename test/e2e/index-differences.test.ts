@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { openRelay, type Relay } from "../../bench/relay.ts";
+import { openRelay, type Relay } from "../bench/relay.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";

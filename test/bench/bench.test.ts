@@ -3,11 +3,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect, test } from "vitest";
-import { torrentOf } from "../bench/lines/torrent.ts";
-import { parseOptions } from "../bench/options.ts";
-import { measuredText, withMeasured } from "../bench/page.ts";
-import { targetsOf } from "../bench/print.ts";
-import { type Check, Costs, isReached, measuredOf, type Row } from "../bench/row.ts";
+import { torrentOf } from "./lines/torrent.ts";
+import { parseOptions } from "./options.ts";
+import { measuredText, withMeasured } from "./page.ts";
+import { targetsOf } from "./print.ts";
+import { type Check, Costs, isReached, measuredOf, type Row } from "./row.ts";
 
 const cost = (seconds: number) => ({
   seconds,

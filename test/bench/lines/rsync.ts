@@ -1,7 +1,7 @@
 /** The same files by `rsync`: a daemon on each server, and a process for each of them on the client. */
 import { closeSync, mkdirSync, openSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { pause } from "../../test/rig/process.ts";
+import { pause } from "../../rig/process.ts";
 import { commandOf } from "../cluster.ts";
 import { end, run, start } from "../process.ts";
 import { CLIENT, type Spread } from "./spread.ts";

@@ -1,6 +1,6 @@
 /** What TLS and keyed gossip cost: the same work in an open and in a closed cluster. */
 import { join } from "node:path";
-import { pause } from "../../test/rig/process.ts";
+import { pause } from "../../rig/process.ts";
 import { Cluster } from "../cluster.ts";
 import { allProcessorSeconds, Costs, type Group, memoryCheck, type Place, type Row } from "../row.ts";
 import { expectSame, makeLargeFile, makeSmallFiles, settle } from "../tree.ts";

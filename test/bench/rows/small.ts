@@ -1,7 +1,7 @@
 /** Tiny uploads to three warm servers, beside an empty Node: what a person or a script waits for. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { pause } from "../../test/rig/process.ts";
+import { pause } from "../../rig/process.ts";
 import { Cluster } from "../cluster.ts";
 import { run } from "../process.ts";
 import { costOf, Costs, type Group, memoryCheck, OURS, type Place, type Row } from "../row.ts";

@@ -6,9 +6,9 @@ import { createHash } from "node:crypto";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import { build, type Plugin } from "esbuild";
-import { billOf, licencesOf, packageAt, packagesIn } from "./packaging/contents.ts";
+import { billOf, licencesOf, packageAt, packagesIn } from "./contents.ts";
 
-const ROOT = import.meta.dirname;
+const ROOT = join(import.meta.dirname, "..");
 const DIST = join(ROOT, "dist");
 /** Files in `dist/` that are run or loaded by their names, and the code behind each. */
 const ENTRIES = {
@@ -135,7 +135,10 @@ await writeFile(join(young, "package.json"), `${JSON.stringify({ version, type: 
 await mkdir(join(young, "adapters/page"), { recursive: true });
 await writeFile(join(young, "adapters/page/page.html"), await peoplePage());
 const inside = await packagesIn(ROOT, Object.keys(metafile.inputs));
-const beside = await packagesIn(ROOT, NATIVE.map((name) => `node_modules/${name}`));
+const beside = await packagesIn(
+  ROOT,
+  NATIVE.map((name) => `node_modules/${name}`),
+);
 await writeFile(join(young, "LICENCES"), await licencesOf(inside));
 await writeFile(join(young, "sbom.cdx.json"), billOf(own, [...inside, ...beside]));
 await rm(DIST, { recursive: true, force: true });

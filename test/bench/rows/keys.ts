@@ -1,8 +1,8 @@
 /** A thousand keys that may upload, each in a file, beside ten: at an upload, at rest, and for a server that joins. */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { newKeyPair } from "../../adapters/keys/pair.ts";
-import { pause } from "../../test/rig/process.ts";
+import { newKeyPair } from "../../../adapters/keys/pair.ts";
+import { pause } from "../../rig/process.ts";
 import { Cluster } from "../cluster.ts";
 import { processorSecondsOf } from "../process.ts";
 import { type Check, type Cost, Costs, type Group, type Place, type Row, serverSeconds } from "../row.ts";

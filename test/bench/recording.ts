@@ -3,18 +3,18 @@
  * same events in this process, in turns with and without the recorder. The difference is compared with the processor time that the
  * server took for the uploads.
  *
- *   npx tsx bench/recording.ts [ROUNDS]
+ *   npx tsx test/bench/recording.ts [ROUNDS]
  */
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as letOthersRun } from "node:timers/promises";
 import { inflateRawSync } from "node:zlib";
-import { createRecorder } from "../adapters/recording/recorder.ts";
-import type { Machine } from "../adapters/port.ts";
-import { createNode, type NodeState, step, wakeAt } from "../kernel/node.ts";
-import { type Item, nothingBefore, readItems } from "../kernel/recording.ts";
-import { parseRecording } from "../sim/cli/recorded.ts";
-import { build } from "../test/adapters/built.ts";
+import { createRecorder } from "../../adapters/recording/recorder.ts";
+import type { Machine } from "../../adapters/port.ts";
+import { createNode, type NodeState, step, wakeAt } from "../../kernel/node.ts";
+import { type Item, nothingBefore, readItems } from "../../kernel/recording.ts";
+import { parseRecording } from "../../sim/cli/recorded.ts";
+import { build } from "../adapters/built.ts";
 import { Cluster } from "./cluster.ts";
 import { median } from "./row.ts";
 import { makeLargeFile, makeSmallFiles } from "./tree.ts";

@@ -1,7 +1,7 @@
 /** Small changes of a large directory, one after the other, on a server that has had the versions before. */
 import { mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { pause } from "../../test/rig/process.ts";
+import { pause } from "../../rig/process.ts";
 import { Cluster } from "../cluster.ts";
 import { end, run, start } from "../process.ts";
 import { openRelay } from "../relay.ts";

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
-const PAGE = fileURLToPath(new URL("../docs/performance.md", import.meta.url));
+const PAGE = fileURLToPath(new URL("../../docs/performance.md", import.meta.url));
 const BEGIN = "<!-- measured: written by `npm run bench -- --write-docs` -->\n";
 const END = "<!-- end of what is measured -->\n";
 

@@ -2,8 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { linkSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { VPath } from "../../kernel/ids.ts";
-import { decodeState, encodeState } from "../../kernel/wire/state-file.ts";
+import type { VPath } from "../../../kernel/ids.ts";
+import { decodeState, encodeState } from "../../../kernel/wire/state-file.ts";
 import { Cluster } from "../cluster.ts";
 import { allProcessorSeconds, Costs, type Group, type Place, type Row, serverSeconds } from "../row.ts";
 import { makeTinySources } from "../tree.ts";

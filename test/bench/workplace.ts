@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
-import { killAll } from "../test/rig/process.ts";
+import { killAll } from "../rig/process.ts";
 import { endAll } from "./process.ts";
 
 const STATUS_OF = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;

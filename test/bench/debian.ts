@@ -2,14 +2,14 @@
  * The Debian example of docs/usage.md, run for real: a repository of many packages on three servers gets a new package and
  * new index files by `ciruela patch`, and then a second one. What goes over the wire is counted by a relay in front of the first server.
  *
- *   npx tsx bench/debian.ts [PACKAGES] [MEAN_BYTES]
+ *   npx tsx test/bench/debian.ts [PACKAGES] [MEAN_BYTES]
  */
 import { createHash, randomFillSync } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { build } from "../test/adapters/built.ts";
-import { pause, until } from "../test/rig/process.ts";
-import { resultOf, Rig } from "../test/rig/rig.ts";
+import { build } from "../adapters/built.ts";
+import { pause, until } from "../rig/process.ts";
+import { resultOf, Rig } from "../rig/rig.ts";
 import { openRelay } from "./relay.ts";
 
 const [packages = 50_000, meanBytes = 24_000] = process.argv.slice(2).map(Number);

@@ -4,7 +4,7 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { wrongUsage } from "../test/usage.ts";
+import { wrongUsage } from "../usage.ts";
 import { GROUPS } from "./groups.ts";
 import { machineOf, missingPrograms } from "./machine.ts";
 import { HELP, MINUTES, type Options, parseOptions, ROUNDS, ROUNDS_LEAST } from "./options.ts";

@@ -1,6 +1,6 @@
 /** What each way of spreading a directory is given, and how its end is seen. */
 import { existsSync } from "node:fs";
-import { pause } from "../../test/rig/process.ts";
+import { pause } from "../../rig/process.ts";
 import type { Lines } from "./network.ts";
 
 export const CLIENT = "client";

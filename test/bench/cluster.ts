@@ -1,12 +1,12 @@
 /** Servers as processes with empty disks, on 127.0.0.1, 127.0.0.2 and so on or on a network of their own, and the client that uploads to them. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { basename, join, relative } from "node:path";
-import { freePort, type Place } from "../test/rig/place.ts";
-import { pause } from "../test/rig/process.ts";
-import { PROGRAMS } from "../test/adapters/built.ts";
-import { closeServer, CLUSTER } from "../test/rig/closed.ts";
-import { CLIENT, SERVER, serverCommand } from "../test/rig/server.ts";
-import { Servers } from "../test/rig/servers.ts";
+import { freePort, type Place } from "../rig/place.ts";
+import { pause } from "../rig/process.ts";
+import { PROGRAMS } from "../adapters/built.ts";
+import { closeServer, CLUSTER } from "../rig/closed.ts";
+import { CLIENT, SERVER, serverCommand } from "../rig/server.ts";
+import { Servers } from "../rig/servers.ts";
 import {
   type Command,
   ENVIRONMENT,

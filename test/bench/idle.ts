@@ -1,7 +1,7 @@
 /**
  * What a cluster costs that has nothing to do: three servers with ten images, at rest.
  *
- *   npx tsx bench/idle.ts [SECONDS]
+ *   npx tsx test/bench/idle.ts [SECONDS]
  *
  * Processor time is of the processes themselves, without anybody looking on; after that, for as long again, `strace`
  * counts datagrams and new connections. Prints, and asserts nothing.
@@ -9,9 +9,9 @@
 import { spawn } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { cpus, loadavg } from "node:os";
-import { build } from "../test/adapters/built.ts";
-import { pause, until } from "../test/rig/process.ts";
-import { plant, Rig } from "../test/rig/rig.ts";
+import { build } from "../adapters/built.ts";
+import { pause, until } from "../rig/process.ts";
+import { plant, Rig } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3];
 const IMAGES = 10;

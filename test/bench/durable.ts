@@ -1,7 +1,7 @@
 /**
  * What it costs that nothing acknowledged is lost: many small images, each of one file, to one server.
  *
- *   npx tsx bench/durable.ts [IMAGES]
+ *   npx tsx test/bench/durable.ts [IMAGES]
  *
  * Beside it, in the same run, the least that a disk can do for as many: a file written aside and synced, renamed, and
  * its directory synced, one after the other and several at once. Prints, and asserts nothing.
@@ -10,9 +10,9 @@ import { spawn } from "node:child_process";
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
-import { build } from "../test/adapters/built.ts";
-import { type Ended } from "../test/rig/process.ts";
-import { plant, Rig } from "../test/rig/rig.ts";
+import { build } from "../adapters/built.ts";
+import { type Ended } from "../rig/process.ts";
+import { plant, Rig } from "../rig/rig.ts";
 
 const [asked = "200"] = process.argv.slice(2);
 if (!/^[1-9][0-9]{0,4}$/.test(asked)) {

@@ -1,6 +1,6 @@
 /** A server without an image: how soon it answers, and what it keeps in memory at rest. */
 import { join } from "node:path";
-import { pause } from "../../test/rig/process.ts";
+import { pause } from "../../rig/process.ts";
 import { Cluster } from "../cluster.ts";
 import { Costs, type Group, type Place, type Row } from "../row.ts";
 

@@ -2,11 +2,11 @@
  * How long it takes until `ciruela --help` has ended, against a Node that does nothing. The two take turns, so that what
  * else the machine does meets both.
  *
- *   npx tsx bench/start.ts [ROUNDS]
+ *   npx tsx test/bench/start.ts [ROUNDS]
  */
 import { spawnSync } from "node:child_process";
 import { loadavg } from "node:os";
-import { build } from "../test/adapters/built.ts";
+import { build } from "../adapters/built.ts";
 
 const [rounds = 40] = process.argv.slice(2).map(Number);
 const COMMANDS: Readonly<Record<string, readonly string[]>> = {

@@ -1,7 +1,7 @@
 /** Reading all of a mounted directory once, beside `sshfs` without encryption and beside a download. Needs root. */
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { pause } from "../../test/rig/process.ts";
+import { pause } from "../../rig/process.ts";
 import { Cluster } from "../cluster.ts";
 import {
   type Command,

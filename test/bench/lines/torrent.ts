@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { chmodSync, closeSync, mkdirSync, openSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { basename, dirname, join } from "node:path";
-import { pause } from "../../test/rig/process.ts";
+import { pause } from "../../rig/process.ts";
 import { commandOf } from "../cluster.ts";
 import { end, memoryMiBOf, processorSecondsOf, start } from "../process.ts";
 import { CLIENT, type Spread, untilThere } from "./spread.ts";
