@@ -28,8 +28,8 @@ import type { TrustLine } from "./output/trust-news.ts";
 import { unreadableWord } from "./words/raw-words.ts";
 import { onSignal } from "./signals.ts";
 import { createTeller, type Teller } from "./output/teller.ts";
-import type { MountRun } from "./commands/mount-run.ts";
-import type { Ended } from "./commands/upload.ts";
+import type { MountRun } from "./mount/run.ts";
+import type { Ended } from "./work/upload.ts";
 import type { View } from "./output/view.ts";
 
 const STDOUT = 1;
@@ -191,7 +191,7 @@ async function runMount(command: MountCommand, version: string): Promise<number>
     });
     return opened.ok ? accepted(keys?.value ?? []) : opened;
   };
-  const { isBegunElsewhere } = await import("./commands/mount-run.ts");
+  const { isBegunElsewhere } = await import("./mount/run.ts");
   const { mount } = await import("./commands/mount.ts");
   const status = await mount(command, { tell, ...telling, stop: stop.signal, open }).catch(crashed);
   return isBegunElsewhere(command) ? status : told(tell, status);
@@ -314,7 +314,7 @@ async function perform(
   if (command.kind === "sync" && command.dryRun) {
     const opened = await access(null);
     if (!opened.ok) return refusedAs(opened);
-    const { dryRun } = await import("./commands/dry-run.ts");
+    const { dryRun } = await import("./work/dry-run.ts");
     return dryRun(command, tellerOf(command.json, version), view);
   }
   await readPipes(command.identityFiles);
@@ -348,7 +348,7 @@ async function perform(
   }
   if (command.kind !== "sync" && command.kind !== "upload")
     return change(command, { view, progressMs }, found.keys);
-  const { uploadSources } = await import("./commands/empty-source.ts");
+  const { uploadSources } = await import("./work/upload-sources.ts");
   if (command.kind === "upload") {
     const statuses: number[] = [];
     for (const { job, clusters } of command.parts) {
@@ -360,14 +360,14 @@ async function perform(
   }
   if (command.canary === null)
     return exitOf(await uploadSources(command.uploads, command, progressMs, found.keys, view));
-  const { withCanaries } = await import("./commands/canary.ts");
+  const { withCanaries } = await import("./work/canary.ts");
   const jobs = await withCanaries(command, command.canary, found.keys, view);
   if (!jobs.ok) {
     view.trouble(jobs.code, jobs.detail);
     return jobs.code === "usage" || jobs.code === "keys" ? EXIT.usage : EXIT.upload;
   }
   const released = await uploadSources(jobs.value, command, progressMs, found.keys, view);
-  const { endReleases } = await import("./commands/end-release.ts");
+  const { endReleases } = await import("./work/end-release.ts");
   await endReleases(released, command, found.keys, view);
   return exitOf(released);
 }
@@ -377,7 +377,7 @@ async function change(
   { view, progressMs }: Telling,
   keys: readonly SigningKey[],
 ): Promise<number> {
-  const { changeFile } = await import("./commands/change-file.ts");
+  const { changeFile } = await import("./work/change-file.ts");
   const changed = await changeFile(command, progressMs, keys, view);
   switch (changed.kind) {
     case "unchanged":

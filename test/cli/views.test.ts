@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { createBar } from "../../adapters/cli/output/bar.ts";
 import { createJson } from "../../adapters/cli/output/json.ts";
 import { createLines } from "../../adapters/cli/output/lines.ts";
-import { readingSentence } from "../../adapters/cli/commands/read.ts";
+import { readingSentence } from "../../adapters/cli/work/read.ts";
 import { createTeller } from "../../adapters/cli/output/teller.ts";
 import type { View } from "../../adapters/cli/output/view.ts";
 import type { Address } from "../../kernel/ids.ts";

@@ -20,13 +20,13 @@ import { isCutOff } from "../../../kernel/client/survey.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import type { AuditCommand } from "../words/audit-line.ts";
 import { SYSEXIT } from "../exit.ts";
-import { indexInFile, indexOfDirectory } from "./local-index.ts";
+import { indexInFile, indexOfDirectory } from "../work/local-index.ts";
 import { failed, lineOf, objectOf } from "./look.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originObject, originSentence } from "../output/origin.ts";
-import { mayNotRead, type Seen } from "./denials.ts";
-import { MAY_NOT_READ, patientSurvey, read, readingSentence } from "./read.ts";
-import { type Trust, trustOf } from "./trust.ts";
+import { mayNotRead, type Seen } from "../work/denials.ts";
+import { MAY_NOT_READ, patientSurvey, read, readingSentence } from "../work/read.ts";
+import { type Trust, trustOf } from "../work/trust.ts";
 import {
   nameOfServer,
   objectOfServer,

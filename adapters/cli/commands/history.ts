@@ -11,11 +11,11 @@ import { wordsOfReading } from "../output/unreachable.ts";
 import { namesOf } from "../output/servers.ts";
 import type { Teller } from "../output/teller.ts";
 import { formatBytes, printable, textOfPath } from "../output/text.ts";
-import { type Amounts, amountsOf, CHANGE_WORDS, type Changed, changesBetween } from "./changes.ts";
-import { byCause } from "./denials.ts";
+import { type Amounts, amountsOf, CHANGE_WORDS, type Changed, changesBetween } from "../work/changes.ts";
+import { byCause } from "../work/denials.ts";
 import { failed } from "./look.ts";
-import { read } from "./read.ts";
-import { NO_TRUST, type Trust, trustOf } from "./trust.ts";
+import { read } from "../work/read.ts";
+import { NO_TRUST, type Trust, trustOf } from "../work/trust.ts";
 import {
   acceptedIn,
   chosenIn,
@@ -25,7 +25,7 @@ import {
   signingSentence,
   type Versions,
   versionsAt,
-} from "./versions.ts";
+} from "../work/versions.ts";
 
 /** The exit status. */
 export async function history(command: HistoryCommand, tell: Teller): Promise<number> {

@@ -17,9 +17,9 @@ import type { LookCommand } from "../words/look-line.ts";
 import { originObject, originSentence } from "../output/origin.ts";
 import { type JsonObject, jsonObject, type Members, type Part } from "../output/objects.ts";
 import { createOutput } from "../output/output.ts";
-import { mayNotRead, type Seen } from "./denials.ts";
-import { MAY_NOT_READ, patientSurvey, read, readingSentence } from "./read.ts";
-import { trustedKeysSentence, type Trust, trustOf } from "./trust.ts";
+import { mayNotRead, type Seen } from "../work/denials.ts";
+import { MAY_NOT_READ, patientSurvey, read, readingSentence } from "../work/read.ts";
+import { trustedKeysSentence, type Trust, trustOf } from "../work/trust.ts";
 import {
   nameOfServer,
   objectOfServer,
@@ -32,7 +32,7 @@ import {
 import type { Teller } from "../output/teller.ts";
 import { formatBytes, printable, quoted, textOfPath } from "../output/text.ts";
 import { denialWords, reasonOfDenial } from "../output/unreachable.ts";
-import { beginsNowhere } from "./working-directory.ts";
+import { beginsNowhere } from "../work/working-directory.ts";
 
 const STDERR = 2;
 

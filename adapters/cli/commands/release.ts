@@ -7,7 +7,7 @@ import { EXIT } from "../exit.ts";
 import { namesOf } from "../output/servers.ts";
 import { printable } from "../output/text.ts";
 import type { ReleaseCommand } from "../words/release-line.ts";
-import { withCanaries } from "./canary.ts";
+import { withCanaries } from "../work/canary.ts";
 import { versionsSentence } from "./history.ts";
 import {
   failing,
@@ -17,8 +17,8 @@ import {
   situationOf,
   tellDryRun,
   type Telling,
-} from "./sign-again.ts";
-import { chosenIn, signedSentence } from "./versions.ts";
+} from "../work/sign-again.ts";
+import { chosenIn, signedSentence } from "../work/versions.ts";
 
 /** The exit status. */
 export async function release(

@@ -9,9 +9,9 @@ import type { SigningKey } from "../../keys/private.ts";
 import { namesOf } from "../output/servers.ts";
 import { printable } from "../output/text.ts";
 import type { RollbackCommand } from "../words/history-line.ts";
-import { amountsOf, changesBetween } from "./changes.ts";
+import { amountsOf, changesBetween } from "../work/changes.ts";
 import { amountsSentence, readVersion, tellChanges, versionsSentence } from "./history.ts";
-import { readingSentence } from "./read.ts";
+import { readingSentence } from "../work/read.ts";
 import {
   failing,
   refusedIn,
@@ -20,8 +20,8 @@ import {
   situationOf,
   tellDryRun,
   type Telling,
-} from "./sign-again.ts";
-import { acceptedIn, chosenIn, type ShownVersion, signedSentence } from "./versions.ts";
+} from "../work/sign-again.ts";
+import { acceptedIn, chosenIn, type ShownVersion, signedSentence } from "../work/versions.ts";
 
 /** The exit status. */
 export async function rollback(

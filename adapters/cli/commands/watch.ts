@@ -15,10 +15,10 @@ import type { Teller } from "../output/teller.ts";
 import { printable, quoted } from "../output/text.ts";
 import { lastingRefusal } from "../output/unreachable.ts";
 import type { WatchCommand } from "../words/watch-line.ts";
-import { type Answer, createVersionQuestion } from "./ask-version.ts";
-import { MAY_NOT_READ, readingSentence } from "./read.ts";
-import { runCommand } from "./run-command.ts";
-import { isLater, type There } from "./version-there.ts";
+import { type Answer, createVersionQuestion } from "../work/ask-version.ts";
+import { MAY_NOT_READ, readingSentence } from "../work/read.ts";
+import { runCommand } from "../work/run-command.ts";
+import { isLater, type There } from "../work/version-there.ts";
 
 /** Between two questions; and more where the answer is long. */
 const ASK_MS = 1_000;

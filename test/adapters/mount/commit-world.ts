@@ -3,9 +3,9 @@
  * that a commit writes or asks for; a fault ends it there.
  */
 import { mkdirSync } from "node:fs";
-import { createSourceStorage } from "../../../adapters/cli/commands/source-storage.ts";
-import { indexOfText, printTree } from "../../../adapters/cli/commands/local-index.ts";
-import { settleTree, type Versions } from "../../../adapters/cli/commands/mount-versions.ts";
+import { createSourceStorage } from "../../../adapters/cli/work/source-storage.ts";
+import { indexOfText, printTree } from "../../../adapters/cli/work/local-index.ts";
+import { settleTree, type Versions } from "../../../adapters/cli/mount/versions.ts";
 import type { View } from "../../../adapters/cli/output/view.ts";
 import { createBlake2b } from "../../../adapters/blake2b.ts";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";

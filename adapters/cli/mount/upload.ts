@@ -13,10 +13,10 @@ import type { Reason } from "../output/reasons.ts";
 import type { Teller } from "../output/teller.ts";
 import { quoted } from "../output/text.ts";
 import type { MountCommand } from "../words/mount-line.ts";
-import { indexOfText } from "./local-index.ts";
-import type { MountRun, Place } from "./mount-run.ts";
-import { refusalOfMounted } from "./mount-signer.ts";
-import { trustOf } from "./trust.ts";
+import { indexOfText } from "../work/local-index.ts";
+import type { MountRun, Place } from "./run.ts";
+import { refusalOfMounted } from "./signer.ts";
+import { trustOf } from "../work/trust.ts";
 
 export type Kept = {
   readonly record: MountRecord;

@@ -11,7 +11,7 @@ import type { Teller } from "../output/teller.ts";
 import { quoted } from "../output/text.ts";
 import type { View } from "../output/view.ts";
 import type { MountCommand, MountWanted } from "../words/mount-line.ts";
-import type { Versions } from "./mount-versions.ts";
+import type { Versions } from "./versions.ts";
 
 export type MountRun = {
   readonly tell: Teller;

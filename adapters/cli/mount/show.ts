@@ -1,7 +1,7 @@
 /**
  * A version at a directory of this machine, until it is unmounted.
  *
- *   attached -> told, and alone from then on -> gone -> changes uploaded, or kept (`mount-end.ts`)
+ *   attached -> told, and alone from then on -> gone -> changes uploaded, or kept (`end.ts`)
  */
 import type { ImageId } from "../../../kernel/ids.ts";
 import { goOnAlone } from "../../mount/background.ts";
@@ -17,12 +17,12 @@ import { originSentence } from "../output/origin.ts";
 import { READING_REASONS } from "../output/reasons.ts";
 import type { Teller } from "../output/teller.ts";
 import { quoted } from "../output/text.ts";
-import { noteArrival } from "./mount-arrived.ts";
-import { follow, type Follower } from "./mount-follow.ts";
-import { endOf } from "./mount-end.ts";
-import { failState, recordOf, type Shown } from "./mount-run.ts";
-import { type Signed, signedOf } from "./mount-signer.ts";
-import { newestSoon, settleTree } from "./mount-versions.ts";
+import { noteArrival } from "./arrived.ts";
+import { follow, type Follower } from "./follow.ts";
+import { endOf } from "./end.ts";
+import { failState, recordOf, type Shown } from "./run.ts";
+import { type Signed, signedOf } from "./signer.ts";
+import { newestSoon, settleTree } from "./versions.ts";
 
 export async function show(first: Version, signed: Signed, shown: Shown): Promise<number> {
   const { command, others, uploading, wanted, run, place, versions } = shown;

@@ -1,4 +1,6 @@
 /**
+ * Uploads local directories: the way of every `sync` and `upload`.
+ *
  * A source without files often comes from a failed build. It replaces an image with files only if the user agrees: with
  * --allow-empty, or at the terminal. The first upload to a path needs no agreement.
  */

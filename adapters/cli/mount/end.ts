@@ -6,9 +6,9 @@ import type { Version } from "../../mount/version.ts";
 import { SYSEXIT } from "../exit.ts";
 import { WHY_WORDS } from "../output/reasons.ts";
 import { quoted } from "../output/text.ts";
-import type { MountRun, Shown } from "./mount-run.ts";
-import { keysFor, uploadChanges } from "./mount-upload.ts";
-import { settleTree } from "./mount-versions.ts";
+import type { MountRun, Shown } from "./run.ts";
+import { keysFor, uploadChanges } from "./upload.ts";
+import { settleTree } from "./versions.ts";
 
 /** The exit status. */
 export async function endOf(

@@ -7,7 +7,7 @@ import type { MountRecord } from "../../mount/folder.ts";
 import { SYSEXIT } from "../exit.ts";
 import { quoted } from "../output/text.ts";
 import type { MountCommand } from "../words/mount-line.ts";
-import { failed } from "./look.ts";
+import { failed } from "../commands/look.ts";
 import {
   type Begin,
   failState,
@@ -16,13 +16,13 @@ import {
   type Place,
   placeFor,
   withOthers,
-} from "./mount-run.ts";
-import { show } from "./mount-show.ts";
-import { refusalOfMounted, signedOf } from "./mount-signer.ts";
-import { changesIn, failDamaged } from "./mount-upload.ts";
-import { versionsOf } from "./mount-versions.ts";
-import { trustOf } from "./trust.ts";
-import { serversBeside } from "./servers-beside.ts";
+} from "./run.ts";
+import { show } from "./show.ts";
+import { refusalOfMounted, signedOf } from "./signer.ts";
+import { changesIn, failDamaged } from "./upload.ts";
+import { versionsOf } from "./versions.ts";
+import { trustOf } from "../work/trust.ts";
+import { serversBeside } from "../work/servers-beside.ts";
 
 /** For a mount that was taken away just now, and may still upload. */
 const LOCK_MS = 10_000;

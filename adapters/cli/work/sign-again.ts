@@ -11,7 +11,7 @@ import type { View } from "../output/view.ts";
 import type { ClusterOptions } from "../words/cluster-options.ts";
 import { refusalOf } from "./build-on.ts";
 import { endReleases } from "./end-release.ts";
-import { versionsSentence } from "./history.ts";
+import { versionsSentence } from "../commands/history.ts";
 import { NO_SIGNER } from "./signer.ts";
 import { scopeOf, type Trust, trustOf } from "./trust.ts";
 import { upload } from "./upload.ts";

@@ -6,9 +6,9 @@ import { allFolders } from "../../mount/folder.ts";
 import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import { printable, quoted, textOfPath } from "../output/text.ts";
-import { CHANGE_WORDS } from "./changes.ts";
-import { type MountRun, placeFor } from "./mount-run.ts";
-import { changesIn, failDamaged, type Kept } from "./mount-upload.ts";
+import { CHANGE_WORDS } from "../work/changes.ts";
+import { type MountRun, placeFor } from "./run.ts";
+import { changesIn, failDamaged, type Kept } from "./upload.ts";
 
 export async function list({ tell }: MountRun): Promise<number> {
   for (const folder of allFolders()) {

@@ -6,7 +6,7 @@ import type { Result } from "../../../kernel/result.ts";
 import type { Version } from "../../mount/version.ts";
 import type { Teller } from "../output/teller.ts";
 import type { MountCommand } from "../words/mount-line.ts";
-import { createVersionQuestion } from "./ask-version.ts";
+import { createVersionQuestion } from "../work/ask-version.ts";
 
 export type Following = {
   readonly command: MountCommand;

@@ -3,9 +3,9 @@ import type { MountRecord } from "../../mount/folder.ts";
 import type { Version } from "../../mount/version.ts";
 import type { View } from "../output/view.ts";
 import type { MountCommand } from "../words/mount-line.ts";
-import { refusalOf } from "./build-on.ts";
-import { signerAt } from "./signer.ts";
-import { scopeOf, type Trust } from "./trust.ts";
+import { refusalOf } from "../work/build-on.ts";
+import { signerAt } from "../work/signer.ts";
+import { scopeOf, type Trust } from "../work/trust.ts";
 
 export type Signed = Pick<MountRecord, "signedMs" | "unproved">;
 
