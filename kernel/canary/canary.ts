@@ -7,12 +7,11 @@
  */
 import { getEntry } from "../catalog/catalog.ts";
 import { areMarksKnown, hasFailed, isOwing } from "../hooks/owed.ts";
-import type { Effect } from "../effect.ts";
 import { speaksFeature } from "../features/feature.ts";
 import { sendTo } from "../gossip/rounds.ts";
 import { type Peer, peersOf } from "../gossip/view.ts";
 import { stateOf } from "../catalog/version.ts";
-import { keyOf, type MachineId, type Now, type VPath } from "../ids.ts";
+import { keyOf, type MachineId, type VPath } from "../ids.ts";
 import { happened } from "../node/facts.ts";
 import { type NodeState, disk } from "../node/state.ts";
 import { sampleOf } from "../prng.ts";
@@ -30,7 +29,7 @@ const RETREAT_MS = 5_000;
 type Told = Extract<GossipMessage, { type: "Canary" }>;
 
 /** After each event: what has happened to versions here. Then others hear of it. */
-export function lookAtCanaries(node: NodeState, now: Now, out: Effect[]): void {
+export function lookAtCanaries(node: NodeState): void {
   const { running } = node.canary;
   if (running.size === 0) return;
   for (const [key, canary] of running) {
@@ -41,13 +40,12 @@ export function lookAtCanaries(node: NodeState, now: Now, out: Effect[]): void {
     const isStoring = [...node.publish.storing.values()].some(
       (each) => each.kind === "promised" && each.promised.image === version.image,
     );
-    if (isHere) judgeOwn(node, canary, out);
-    if (canary.failed !== null) takeBack(node, canary, now, out);
-    if (canary.failed !== null && plan.retreat === null && !isHere)
-      leave(node, canary, canary.failed, now, out);
-    if (canary.isNews) tell(node, canary, out);
+    if (isHere) judgeOwn(node, canary);
+    if (canary.failed !== null) takeBack(node, canary);
+    if (canary.failed !== null && plan.retreat === null && !isHere) leave(node, canary, canary.failed);
+    if (canary.isNews) tell(node, canary);
     const isOver = isHere && plan.steps.flat().every((machine) => canary.done.has(machine));
-    if ((isOver && forgetPlan(node, path, out)) || (!isHere && !isComing && !isStoring)) running.delete(key);
+    if ((isOver && forgetPlan(node, path)) || (!isHere && !isComing && !isStoring)) running.delete(key);
   }
 }
 
@@ -55,61 +53,61 @@ export function lookAtCanaries(node: NodeState, now: Now, out: Effect[]): void {
  * The version is where it belongs: its state loses the plan, so that no server waits for those of the plan again. False while
  * something else is written at the path.
  */
-function forgetPlan(node: NodeState, path: VPath, out: Effect[]): boolean {
+function forgetPlan(node: NodeState, path: VPath): boolean {
   const { committed, promised, work } = getEntry(node.catalog, path);
   const directory = node.config.directories.find(({ key }) => key === keyOf(path));
   if (committed === null || promised !== null || work !== "none" || directory === undefined) return false;
   if (node.publish.turns.has(path) || isOwing(node, path, committed.image)) return false;
   const place = { path, root: directory.root };
   const state = stateOf(committed);
-  disk(node, { kind: "plan_over" }, { kind: "put_state", place, state, supersedes: null }, out);
+  disk(node, { kind: "plan_over" }, { kind: "put_state", place, state, supersedes: null });
   return true;
 }
 
 /** Its hooks have ended here, well or not. */
-function judgeOwn(node: NodeState, canary: Canary, out: Effect[]): void {
+function judgeOwn(node: NodeState, canary: Canary): void {
   const { path, version, plan, done } = canary;
   const { machine } = node.config;
   if (done.has(machine) || canary.failed !== null || !plan.steps.flat().includes(machine)) return;
   if (isOwing(node, path, version.image) || !areMarksKnown(node, path)) return;
-  if (hasFailed(node, path, version)) return canaryFailed(canary, machine, out);
+  if (hasFailed(node, path, version)) return canaryFailed(node, canary, machine);
   canaryDone(canary, machine);
 }
 
 /** The version before is signed already, for a moment later: it wins everywhere like any upload. */
-function takeBack(node: NodeState, canary: Canary, now: Now, out: Effect[]): void {
+function takeBack(node: NodeState, canary: Canary): void {
   const { path, plan, retreatAt } = canary;
-  if (plan.retreat === null || (retreatAt !== null && now.mono - retreatAt < RETREAT_MS)) return;
-  canary.retreatAt = now.mono;
+  if (plan.retreat === null || (retreatAt !== null && node.now.mono - retreatAt < RETREAT_MS)) return;
+  canary.retreatAt = node.now.mono;
   const [peer] = peersOf(node.gossip.view);
   if (peer === undefined) return;
   const origin = { kind: "peer", address: peer.address, listing: OF_FOLLOWER } as const;
   const arrival = { origin, path, mode: "replace", version: plan.retreat } as const;
-  perform(node, receive(node.publish, arrival, publishView(node, now)), now, out);
+  perform(node, receive(node.publish, arrival, publishView(node)));
 }
 
 /** There is no version before: the directory stays as it is, without the image. */
-function leave(node: NodeState, canary: Canary, machine: MachineId, now: Now, out: Effect[]): void {
+function leave(node: NodeState, canary: Canary, machine: MachineId): void {
   const { path, version } = canary;
-  if (endedBy(node, path, version) === null) tell(node, canary, out);
+  if (endedBy(node, path, version) === null) tell(node, canary);
   canaryEnded(node, path, version, machine);
   const download = node.downloads.running.get(path);
   if (download?.promised.image !== version.image || download.promised.timestamp !== version.timestamp) return;
-  happened<"given_up">(node, { kind: "given_up", download, reason: CANARY_FAILED }, now, out);
+  happened<"given_up">(node, { kind: "given_up", download, reason: CANARY_FAILED });
 }
 
 /** Once a round, since a packet may be lost. What is over is told to servers that ask. */
-export function tellCanaries(node: NodeState, out: Effect[]): void {
+export function tellCanaries(node: NodeState): void {
   for (const canary of node.canary.running.values())
-    if (canary.failed === null || canary.plan.retreat !== null) tell(node, canary, out);
+    if (canary.failed === null || canary.plan.retreat !== null) tell(node, canary);
 }
 
-function tell(node: NodeState, canary: Canary, out: Effect[]): void {
+function tell(node: NodeState, canary: Canary): void {
   canary.isNews = false;
   const { view } = node.gossip;
   const speaks = (peer: Peer): boolean => speaksFeature(peer, "canary");
   for (const peer of sampleOf(node.life.prng, peersOf(view), node.config.limits.gossipFanout, speaks))
-    sendTo(view, peer, messageOf(canary), out);
+    sendTo(view, peer, messageOf(canary), node.out);
 }
 
 function messageOf({ path, version, plan, done, failed }: Canary): Told {
@@ -120,23 +118,28 @@ function messageOf({ path, version, plan, done, failed }: Canary): Told {
 }
 
 /** Another server says how far a version is. */
-export function canaryHeard(node: NodeState, peer: Peer, message: Told, out: Effect[]): void {
+export function canaryHeard(node: NodeState, peer: Peer, message: Told): void {
   const { path, image, timestamp, done, over, failed } = message;
   const canary = canaryOf(node, path, { image, timestamp });
   const trouble = canary?.failed ?? endedBy(node, path, { image, timestamp });
   if (trouble !== null && failed === null && !over) {
     const done = canary === null ? new Uint8Array() : messageOf(canary).done;
-    sendTo(node.gossip.view, peer, { ...message, done, failed: trouble }, out);
+    sendTo(node.gossip.view, peer, { ...message, done, failed: trouble }, node.out);
   }
   if (canary === null) {
     // It was everywhere before this server forgot its plan; the other one may have been off since.
     const { committed } = getEntry(node.catalog, path);
     const isHere = committed?.image === image && committed.timestamp === timestamp;
     if (!over && isHere)
-      sendTo(node.gossip.view, peer, { ...message, done: new Uint8Array(), over: true, failed: null }, out);
+      sendTo(
+        node.gossip.view,
+        peer,
+        { ...message, done: new Uint8Array(), over: true, failed: null },
+        node.out,
+      );
     return;
   }
   for (const [at, machine] of canary.plan.steps.flat().entries())
     if (over || ((done[at >> 3] ?? 0) & (1 << (at & 7))) !== 0) canaryDone(canary, machine);
-  if (failed !== null) canaryFailed(canary, failed, out);
+  if (failed !== null) canaryFailed(node, canary, failed);
 }

@@ -1,7 +1,6 @@
 /** Which plan a version has, and whether this server may take it yet. */
 import { type Rank, versionOf } from "../catalog/version.ts";
-import type { Effect } from "../effect.ts";
-import { joinVPath, type MachineId, type MonoMs, nameOf, parentOf, type VPath } from "../ids.ts";
+import { joinVPath, type MachineId, nameOf, parentOf, type VPath } from "../ids.ts";
 import { type NodeState, trace } from "../node/state.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
 import type { Canaries } from "../wire/message.ts";
@@ -128,32 +127,32 @@ export function canariesIn({ canary, catalog }: NodeState, base: VPath): Canarie
 }
 
 /** A server of the plan has had trouble: no further step begins. */
-export function canaryFailed(canary: Canary, machine: MachineId, out: Effect[]): void {
+export function canaryFailed(node: NodeState, canary: Canary, machine: MachineId): void {
   if (canary.failed !== null || canary.done.has(machine)) return;
   canary.failed = machine;
   canary.isNews = true;
-  trace(out, "canary_failed", { path: canary.path, image: canary.version.image, machine });
+  trace(node, "canary_failed", { path: canary.path, image: canary.version.image, machine });
 }
 
 /** Another server offers a version that the check of this one has refused: the others may not have heard of that, or of its end. */
-export function refusedOffered(node: NodeState, path: VPath, version: Rank, out: Effect[]): void {
+export function refusedOffered(node: NodeState, path: VPath, version: Rank): void {
   const plan = offeredPlan(node, path, version);
   if (plan === undefined || !plan.steps.flat().includes(node.config.machine)) return;
   beginCanary(node, path, version, plan);
-  canaryGivenUp(node, path, version, out);
+  canaryGivenUp(node, path, version);
 }
 
 /** This server has given a version up. Of the last step that stops nothing. */
-export function canaryGivenUp(node: NodeState, path: VPath, version: Rank, out: Effect[]): void {
+export function canaryGivenUp(node: NodeState, path: VPath, version: Rank): void {
   const canary = canaryOf(node, path, version);
   const { machine } = node.config;
-  if (canary !== null && canary.plan.steps.flat().includes(machine)) canaryFailed(canary, machine, out);
+  if (canary !== null && canary.plan.steps.flat().includes(machine)) canaryFailed(node, canary, machine);
 }
 
 /** Whether a version has waited there for so long that this server may not hear of the others: no peer may list it. */
-export function hasWaited({ canary }: NodeState, base: VPath, now: MonoMs): boolean {
+export function hasWaited({ canary, now }: NodeState, base: VPath): boolean {
   for (const { path, since } of canary.running.values())
-    if (now - since > WAITED_MS && parentOf(path) === base) return true;
+    if (now.mono - since > WAITED_MS && parentOf(path) === base) return true;
   return false;
 }
 const WAITED_MS = 30_000;

@@ -10,12 +10,11 @@
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import { avoidFor } from "../downloads/avoided.ts";
-import type { Effect } from "../effect.ts";
 import type { Space } from "../event.ts";
 import { countOf } from "../fetch/slots.ts";
 import type { Download } from "../fetch/state.ts";
 import { makeRoom } from "../history/history.ts";
-import type { MonoMs, Now } from "../ids.ts";
+import type { MonoMs } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import type { NodeState } from "../node/state.ts";
 import { endSeen, tellSeen } from "../problems/sightings.ts";
@@ -34,11 +33,11 @@ const DELETING_MS = 1_000;
 const UNFIT_MS = 120_000;
 
 /** A look at the disks has all that was written so far. Images that fit now are taken again. */
-export function grantsAnew(node: NodeState, places: readonly Space[], now: Now): void {
+export function grantsAnew(node: NodeState, places: readonly Space[]): void {
   const { room } = node.chores;
   const running = new Map(Array.from(node.downloads.running.values(), (each) => [each.promised.stage, each]));
   room.places = new Map(places.map((place) => [place.root, place]));
-  room.lookedAt = now.mono;
+  room.lookedAt = node.now.mono;
   room.granted.clear();
   for (const stage of room.awaited.keys()) if (!running.has(stage)) room.awaited.delete(stage);
   for (const [stage, blockBytes] of room.grants) {
@@ -54,10 +53,10 @@ export function grantsAnew(node: NodeState, places: readonly Space[], now: Now):
   for (const [path, { version, root, bytes, at }] of room.unfit) {
     const fits = bytes <= roomIn(node, root).spare;
     if (fits) {
-      avoidFor(node.downloads, path, version, now.mono);
+      avoidFor(node.downloads, path, version, node.now.mono);
       endSeen(node, `download ${path}`);
     }
-    if (fits || now.mono - at >= UNFIT_MS) room.unfit.delete(path);
+    if (fits || node.now.mono - at >= UNFIT_MS) room.unfit.delete(path);
   }
 }
 
@@ -71,20 +70,14 @@ export function withRoom(node: NodeState, download: Download, request: DiskReque
 }
 
 /** Whether a download may fill its stage. `never`: a problem says why. */
-export function grant(
-  node: NodeState,
-  download: Download,
-  stage: Stage,
-  now: Now,
-  out: Effect[],
-): "now" | "later" | "never" {
+export function grant(node: NodeState, download: Download, stage: Stage): "now" | "later" | "never" {
   const { index, path, promised, directory } = download;
   const { root } = directory;
   const { room, fullRoots } = node.chores;
   if (index === null || isExempt(node, download)) return "now";
   const awaited = room.awaited.get(promised.stage);
   const copied = (awaited?.copied ?? 0) + stage.reusedBytes;
-  const later = (after = (now.mono + DELETING_MS) as MonoMs): "later" => {
+  const later = (after = (node.now.mono + DELETING_MS) as MonoMs): "later" => {
     room.awaited.set(promised.stage, { after, copied });
     return "later";
   };
@@ -101,17 +94,17 @@ export function grant(
     return "now";
   }
   const isSure = awaited !== undefined || fullRoots.has(root) || fullRoots.has(null);
-  if (bytes <= most && (makeRoom(node, root, now, out) || !isSure)) return later();
+  if (bytes <= most && (makeRoom(node, root) || !isSure)) return later();
   room.unfit.set(path, {
     version: { image: promised.image, timestamp: promised.timestamp },
     root,
     bytes,
-    at: now.mono,
+    at: node.now.mono,
   });
   const needs = `the image needs ${Math.ceil(bytes / 2 ** 20)} MiB, and ${Math.floor(spare / 2 ** 20)} MiB are free beyond the reserve`;
   const remedy = "make room; the server then fetches the image, if another server has it";
   endSeen(node, `download ${path}`);
-  tellSeen(node, `download ${path}`, `${needs} (no_space): ${remedy}`, now.mono);
+  tellSeen(node, `download ${path}`, `${needs} (no_space): ${remedy}`);
   return "never";
 }
 

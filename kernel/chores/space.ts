@@ -1,9 +1,8 @@
 /** Room on the disks: a reserve stays free, so that downloads that have begun can end. */
 import type { About } from "../about.ts";
 import { basesOf } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
 import type { Space } from "../event.ts";
-import { type Now, keyOf } from "../ids.ts";
+import { keyOf } from "../ids.ts";
 import { makeRoom } from "../history/history.ts";
 import { scrubBases } from "../scrub/scrub.ts";
 import type { NodeState } from "../node/state.ts";
@@ -24,10 +23,10 @@ export function reserveOf(totalBytes: number): number {
 }
 
 /** Replaced versions go first: how much is free then, the next look says. */
-export function spaceFound(node: NodeState, places: readonly Space[], now: Now, out: Effect[]): void {
+export function spaceFound(node: NodeState, places: readonly Space[]): void {
   const before = node.chores.fullRoots;
   const short = places.filter(isShort).map(({ root }) => root);
-  const freed = new Set(short.filter((root) => makeRoom(node, root, now, out)));
+  const freed = new Set(short.filter((root) => makeRoom(node, root)));
   node.chores.fullRoots = new Set(short.filter((root) => !freed.has(root)));
   for (const root of before) if (!node.chores.fullRoots.has(root)) problem(node, aboutSpace(root), null);
   for (const { root, totalBytes } of places) {

@@ -9,9 +9,8 @@
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import type { DirectoryConfig } from "../config.ts";
-import type { Effect } from "../effect.ts";
 import type { Download } from "../fetch/state.ts";
-import type { MonoMs, Now, VPath } from "../ids.ts";
+import type { MonoMs, VPath } from "../ids.ts";
 import { disk, type NodeState } from "../node/state.ts";
 import { AGE_MAX, NOTHING_INHERITED, type Present, type Spare } from "../storage/descent.ts";
 import type { DiskRequest, DiskResult } from "../storage/request.ts";
@@ -23,12 +22,12 @@ const LINEAGES_MAX = 1_000;
 const SUPERSEDED_MS = 5_000;
 
 /** The request of a download, with what its stage can inherit. */
-export function withSpare(node: NodeState, download: Download, request: DiskRequest, now: Now): DiskRequest {
+export function withSpare(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
   const { path, promised } = download;
   const { heirs } = node.chores;
   const heir = heirs.get(path);
   if (request.kind === "prepare_stage") {
-    if (!isLarge(node, download) || isInDoubt(node, download)) forgetLineage(node, path, now);
+    if (!isLarge(node, download) || isInDoubt(node, download)) forgetLineage(node, path);
     if (!isLarge(node, download)) return request;
     // A stage that is prepared again is resumed: what was settled in it is not any more.
     const lineage = heir?.stage === promised.stage ? undefined : node.chores.lineages.get(path);
@@ -39,7 +38,7 @@ export function withSpare(node: NodeState, download: Download, request: DiskRequ
     });
     if (lineage === undefined) return request;
     // A version that comes back is linked from its own tree.
-    const spare = request.kept === undefined ? takeSpare(node, path, lineage, now) : null;
+    const spare = request.kept === undefined ? takeSpare(node, path, lineage) : null;
     return { ...request, heritage: { present: presentOf(lineage), spare } };
   }
   if ((request.kind !== "ready_stage" && request.kind !== "commit") || heir?.stage !== promised.stage)
@@ -48,7 +47,7 @@ export function withSpare(node: NodeState, download: Download, request: DiskRequ
   // It counts once: after a failure, or a check that may have written, the whole tree is read.
   const inherited = isInDoubt(node, download) || heir.inherited === "awaited" ? null : heir.inherited;
   heirs.set(path, { ...heir, inherited: null, ready: null });
-  if (inherited === null) forgetLineage(node, path, now);
+  if (inherited === null) forgetLineage(node, path);
   // A check would see a file that another program has changed, and be blamed for it: such a tree is read before.
   const unsettled = request.kind === "ready_stage" ? { settled: NOTHING_INHERITED.settled } : {};
   return { ...request, inherited: { ...(inherited ?? NOTHING_INHERITED), ...unsettled } };
@@ -72,14 +71,19 @@ function presentOf({ image, descent }: Lineage): Present {
 }
 
 /** The one that would go soonest, or an old tree whose time is just over. Its rest is deleted behind the request that takes it. */
-function takeSpare(node: NodeState, path: VPath, lineage: Lineage, now: Now): Spare | null {
+function takeSpare(node: NodeState, path: VPath, lineage: Lineage): Spare | null {
   const taken = lineage.spares.shift();
   if (taken !== undefined) {
-    node.chores.oldTrees.push({ path, directory: lineage.directory, stage: taken.spare.stage, at: now.mono });
+    node.chores.oldTrees.push({
+      path,
+      directory: lineage.directory,
+      stage: taken.spare.stage,
+      at: node.now.mono,
+    });
     return taken.spare;
   }
   const over = node.chores.oldTrees.find(
-    (each) => each.path === path && each.at <= now.mono && lineage.replaced.has(each.stage),
+    (each) => each.path === path && each.at <= node.now.mono && lineage.replaced.has(each.stage),
   );
   return over === undefined ? null : release(lineage, over.stage);
 }
@@ -102,13 +106,13 @@ export function heirAnswered({ chores: { heirs } }: NodeState, download: Downloa
 }
 
 /** The image of a download is visible, and the tree before it has the name of its stage. */
-export function heirCommitted(node: NodeState, { path, directory, promised }: Download, now: Now): void {
+export function heirCommitted(node: NodeState, { path, directory, promised }: Download): void {
   const { heirs, lineages } = node.chores;
   const { stage, image } = promised;
   const heir = heirs.get(path);
   heirs.delete(path);
   const descent = heir?.stage === stage ? heir.ready : null;
-  if (descent === null) return forgetLineage(node, path, now);
+  if (descent === null) return forgetLineage(node, path);
   const before = lineages.get(path);
   const older = (spare: Spare): Spare => ({ ...spare, behind: spare.behind + 1 });
   const displaced = before === undefined ? [] : [{ stage, behind: 0, stamps: before.descent.stamps }];
@@ -118,24 +122,24 @@ export function heirCommitted(node: NodeState, { path, directory, promised }: Do
   lineages.delete(path);
   lineages.set(path, { image, directory, descent, replaced, spares });
   const [oldest] = lineages.keys();
-  if (oldest !== undefined && lineages.size > LINEAGES_MAX) forgetLineage(node, oldest, now);
+  if (oldest !== undefined && lineages.size > LINEAGES_MAX) forgetLineage(node, oldest);
 }
 
 /**
  * A download ends without a commit. True when its stage stays as a spare: it has taken one, and a newer download is about to begin.
  * The folders that it has moved are those of the present version.
  */
-export function heirEnded(node: NodeState, download: Download, isSuperseded: boolean, now: Now): boolean {
+export function heirEnded(node: NodeState, download: Download, isSuperseded: boolean): boolean {
   const { path, promised, phase } = download;
   const heir = node.chores.heirs.get(path);
   node.chores.heirs.delete(path);
-  if (phase.kind === "held" && phase.isTouched) forgetLineage(node, path, now); // a check may have written into shared files
+  if (phase.kind === "held" && phase.isTouched) forgetLineage(node, path); // a check may have written into shared files
   const lineage = node.chores.lineages.get(path);
   const inherited = heir?.stage === promised.stage && heir.inherited !== "awaited" ? heir.inherited : null;
   if (!isSuperseded || lineage === undefined || inherited === null || inherited.stamps.length === 0)
     return false;
   const spare = { stage: promised.stage, behind: 0, stamps: inherited.stamps };
-  lineage.spares.unshift({ spare, until: (now.mono + SUPERSEDED_MS) as MonoMs });
+  lineage.spares.unshift({ spare, until: (node.now.mono + SUPERSEDED_MS) as MonoMs });
   return true;
 }
 
@@ -143,22 +147,22 @@ export function heirEnded(node: NodeState, download: Download, isSuperseded: boo
  * The time of an old tree is over. True when it stays as a spare. The spare before it stays for one more such time: where versions
  * come about as often as trees end, two trees may end between two versions, and none between the next two.
  */
-export function becomesSpare(node: NodeState, { path, stage }: OldTree, now: Now, out: Effect[]): boolean {
+export function becomesSpare(node: NodeState, { path, stage }: OldTree): boolean {
   const lineage = node.chores.lineages.get(path);
   if (lineage === undefined || !lineage.replaced.has(stage)) return false;
   const spare = release(lineage, stage);
   const isUseful = spare !== null && 2 * sharedBy(lineage, spare) >= node.config.limits.spareEntriesMin;
   if (isUseful) {
     const last = lineage.spares.at(-1);
-    dropSpares(node, path, now, (each) => each !== last);
-    if (last !== undefined) last.until ??= (now.mono + node.config.limits.oldTreeGraceMs) as MonoMs;
+    dropSpares(node, path, (each) => each !== last);
+    if (last !== undefined) last.until ??= (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs;
     lineage.spares.push({ spare, until: null });
-  } else dropSpares(node, path, now, () => true);
+  } else dropSpares(node, path, () => true);
   // An older spare has files of this tree, too.
   const place = { path, root: lineage.directory.root };
   for (const { spare: each } of lineage.spares) {
     const request = { kind: "trim_spare", place, spare: each, present: presentOf(lineage) } as const;
-    disk(node, { kind: "trim_spare", path, stage: each.stage }, request, out);
+    disk(node, { kind: "trim_spare", path, stage: each.stage }, request);
   }
   return isUseful;
 }
@@ -175,25 +179,23 @@ export function spareTrimmed(
   node: NodeState,
   { path, stage }: Extract<ChoresWaiting, { kind: "trim_spare" }>,
   result: DiskResult,
-  now: Now,
 ): void {
   const held = node.chores.lineages.get(path)?.spares.find(({ spare }) => spare.stage === stage);
   if (held === undefined) return;
   if (result.ok && result.value.kind === "trimmed")
     held.spare = { ...held.spare, stamps: result.value.stamps };
-  else dropSpares(node, path, now, (each) => each === held);
+  else dropSpares(node, path, (each) => each === held);
 }
 
 /** Spares that were to stay for a while only. */
-export function expireSpares(node: NodeState, now: Now): void {
+export function expireSpares(node: NodeState): void {
   for (const [path, { spares }] of node.chores.lineages)
-    if (spares.length > 0) dropSpares(node, path, now, ({ until }) => until !== null && until <= now.mono);
+    if (spares.length > 0) dropSpares(node, path, ({ until }) => until !== null && until <= node.now.mono);
 }
 
 function dropSpares(
-  { chores }: NodeState,
+  { chores, now }: NodeState,
   path: VPath,
-  now: Now,
   isMeant: (held: Lineage["spares"][number]) => boolean,
 ): void {
   const lineage = chores.lineages.get(path);
@@ -204,20 +206,16 @@ function dropSpares(
   }
 }
 
-export function forgetLineage(node: NodeState, path: VPath, now: Now): void {
-  dropSpares(node, path, now, () => true);
+export function forgetLineage(node: NodeState, path: VPath): void {
+  dropSpares(node, path, () => true);
   node.chores.lineages.delete(path);
 }
 
 /** Whether these directories had any spares. */
-export function forgetLineages(
-  node: NodeState,
-  now: Now,
-  isMeant: (directory: DirectoryConfig) => boolean,
-): boolean {
+export function forgetLineages(node: NodeState, isMeant: (directory: DirectoryConfig) => boolean): boolean {
   const meant = [...node.chores.lineages].filter(([, { directory }]) => isMeant(directory));
   const hadSpares = meant.some(([, { spares }]) => spares.length > 0);
-  for (const [path] of meant) forgetLineage(node, path, now);
+  for (const [path] of meant) forgetLineage(node, path);
   return hadSpares;
 }
 

@@ -11,7 +11,6 @@
 import type { About } from "../about.ts";
 import { basesOf, setHidden } from "../catalog/catalog.ts";
 import type { DirectoryConfig, KeyRing } from "../config.ts";
-import type { Effect } from "../effect.ts";
 import { askLongListsAgain } from "../gossip/view.ts";
 import { type MonoMs, type Now, type VPath, keyOf } from "../ids.ts";
 import { indexesKnown } from "../chores/state.ts";
@@ -38,19 +37,14 @@ import { type NodeState, disk, enter, pollSoon, sweepBy, trace } from "../node/s
 import { problem } from "../problems/state.ts";
 import { perform, publishView } from "../uploads/uploads.ts";
 
-export function configChanged(
-  node: NodeState,
-  wanted: readonly DirectoryConfig[],
-  now: Now,
-  out: Effect[],
-): void {
+export function configChanged(node: NodeState, wanted: readonly DirectoryConfig[]): void {
   if (node.life.phase === "stopping" || node.life.phase === "failed") return;
   const { directories } = node;
   forgetKeepLists(node, directories.wanted ?? node.config.directories, wanted);
   for (const key of directories.refused.keys()) problem(node, aboutDirectory(key), null);
   directories.refused.clear();
   directories.wanted = wanted;
-  if (node.life.phase === "running") change(node, wanted, now, out); // a start ends first with what it has begun with
+  if (node.life.phase === "running") change(node, wanted); // a start ends first with what it has begun with
 }
 
 /**
@@ -69,7 +63,7 @@ function forgetKeepLists(
   }
 }
 
-function change(node: NodeState, wanted: readonly DirectoryConfig[], now: Now, out: Effect[]): void {
+function change(node: NodeState, wanted: readonly DirectoryConfig[]): void {
   const before = new Map(node.config.directories.map((each) => [each.key, each]));
   const stay = wanted.filter((each) => isSamePlace(each, before.get(each.key)));
   const staying = new Set(stay.map(({ key }) => key));
@@ -77,14 +71,14 @@ function change(node: NodeState, wanted: readonly DirectoryConfig[], now: Now, o
   for (const [key, { directory }] of scans)
     if (!wanted.some((each) => isSamePlace(each, directory))) scans.delete(key);
   setDirectories(node, stay);
-  for (const each of before.values()) if (!staying.has(each.key)) drop(node, each, now, out);
+  for (const each of before.values()) if (!staying.has(each.key)) drop(node, each);
   leaveCleanups(node);
   for (const each of stay) {
     const old = before.get(each.key);
     if (old !== undefined && JSON.stringify(old) !== JSON.stringify(each)) newRules(node, each);
   }
   const removed = before.size - stay.length;
-  trace(out, "config_changed", { directories: wanted.length, added: wanted.length - stay.length, removed });
+  trace(node, "config_changed", { directories: wanted.length, added: wanted.length - stay.length, removed });
 }
 
 function isSamePlace(a: DirectoryConfig, b: DirectoryConfig | undefined): boolean {
@@ -101,11 +95,10 @@ function setDirectories(node: NodeState, directories: readonly DirectoryConfig[]
   askLongListsAgain(node.gossip.view);
 }
 
-function drop(node: NodeState, directory: DirectoryConfig, now: Now, out: Effect[]): void {
-  happened<"directory_gone">(node, { kind: "directory_gone", directory }, now, out);
+function drop(node: NodeState, directory: DirectoryConfig): void {
+  happened<"directory_gone">(node, { kind: "directory_gone", directory });
   for (const path of node.publish.turns.keys())
-    if (keyOf(path) === directory.key)
-      perform(node, commitEnded(node.publish, path, publishView(node, now)), now, out);
+    if (keyOf(path) === directory.key) perform(node, commitEnded(node.publish, path, publishView(node)));
 }
 
 function newRules(node: NodeState, { key, ...rules }: DirectoryConfig): void {
@@ -119,19 +112,19 @@ function newRules(node: NodeState, { key, ...rules }: DirectoryConfig): void {
 }
 
 /** Asks the disk for the next directory that is to be served, once nothing else is under way there. */
-export function adoptNext(node: NodeState, now: Now, out: Effect[]): void {
+export function adoptNext(node: NodeState): void {
   const { refused, scans } = node.directories;
   const coming = comingOf(node).filter(({ key }) => !refused.has(key));
   if (coming.length === 0 && refused.size === 0 && node.life.phase === "running")
     node.directories.wanted = null;
   // One after the other: two of one place would try its exchange at once.
   if (coming.length === 0 || isLooking(node)) return;
-  const isDue = (key: string): boolean => now.mono >= (scans.get(key)?.at ?? 0);
+  const isDue = (key: string): boolean => node.now.mono >= (scans.get(key)?.at ?? 0);
   const directory = coming.find(({ key }) => isDue(key) && !isBusy(node, key));
   if (directory === undefined) return;
   const { key, root, numLevels } = directory;
   const tag = next(node.life.prng).toString(16);
-  disk(node, { kind: "adopt", directory }, { kind: "adopt", key, root, numLevels, tag }, out);
+  disk(node, { kind: "adopt", directory }, { kind: "adopt", key, root, numLevels, tag });
 }
 
 export function isLooking({ life }: NodeState): boolean {
@@ -155,13 +148,7 @@ function isBusy(node: NodeState, key: string): boolean {
   return node.chores.oldTrees.some(isOfKey);
 }
 
-export function adopted(
-  node: NodeState,
-  asked: DirectoryConfig,
-  result: DiskResult,
-  now: Now,
-  out: Effect[],
-): void {
+export function adopted(node: NodeState, asked: DirectoryConfig, result: DiskResult): void {
   const { wanted, refused, scans, paths } = node.directories;
   const directory = comingOf(node).find((each) => isSamePlace(each, asked));
   if (directory === undefined) return; // it was changed again meanwhile
@@ -171,30 +158,30 @@ export function adopted(
   if (after === undefined) {
     const why = failureOf(result);
     refused.set(key, why);
-    if (node.life.phase === "starting") return begin(node, now, out);
+    if (node.life.phase === "starting") return begin(node);
     return problem(node, aboutDirectory(key), `${root} is not served: ${wordsOfDisk(why)}`);
   }
   const inventory = before === undefined ? after : mergeScans(before.inventory, after);
   const count = before?.scans ?? 0;
-  const at = againAt(inventory, count, now, out);
+  const at = againAt(node, inventory, count);
   scans.set(key, { directory, inventory, scans: count + 1, at });
-  if (node.life.phase === "starting") return begin(node, now, out);
+  if (node.life.phase === "starting") return begin(node);
   if (at !== SEEN || wanted === null) return;
   const isServed = ({ key: each }: DirectoryConfig): boolean =>
     each === key || paths.has(`/${each}` as VPath);
   setDirectories(node, wanted.filter(isServed));
-  const images = serve(node, [directory], now, out);
+  const images = serve(node, [directory]);
   indexesKnown(node.chores, directory);
   // Other programs may have copied or changed the images while no server served them.
   scrubBases(
     node.scrub,
     basesOf(node.catalog).filter((base) => keyOf(base) === key),
   );
-  trace(out, "directory_added", { directory: key, images });
+  trace(node, "directory_added", { directory: key, images });
 }
 
 /** Serves all directories at once, when each was looked at: peers would take the others for not configured. */
-export function begin(node: NodeState, now: Now, out: Effect[]): void {
+export function begin(node: NodeState): void {
   const { wasClean, wanted, refused, scans } = node.directories;
   const { directories } = node.config;
   const isOpen = (key: string): boolean => !refused.has(key) && scans.get(key)?.at !== SEEN;
@@ -202,19 +189,19 @@ export function begin(node: NodeState, now: Now, out: Effect[]): void {
   const reasons = directories.flatMap(({ key }) => refused.get(key) ?? []);
   const [first] = reasons;
   if (first !== undefined)
-    return startFailed(node, { ...first, detail: reasons.map(({ detail }) => detail).join("; ") }, out);
+    return startFailed(node, { ...first, detail: reasons.map(({ detail }) => detail).join("; ") });
   enter(node.life, "running");
-  const images = serve(node, directories, now, out);
-  if (wasClean === false && images > 0) trace(out, "last_run_cut", { images });
-  sweepBy(node.life, now.mono);
-  tellProblems(node, now, out); // what was found comes before it
-  trace(out, "recovered", { images: node.catalog.images, downloads: node.downloads.running.size });
-  if (node.trust.quiet === null) out.push({ kind: "ready" }); // a new server asks the others first
-  if (wanted !== null) change(node, wanted, now, out); // what has changed meanwhile
+  const images = serve(node, directories);
+  if (wasClean === false && images > 0) trace(node, "last_run_cut", { images });
+  sweepBy(node.life, node.now.mono);
+  tellProblems(node); // what was found comes before it
+  trace(node, "recovered", { images: node.catalog.images, downloads: node.downloads.running.size });
+  if (node.trust.quiet === null) node.out.push({ kind: "ready" }); // a new server asks the others first
+  if (wanted !== null) change(node, wanted); // what has changed meanwhile
 }
 
 /** How many images the disk has there. */
-function serve(node: NodeState, coming: readonly DirectoryConfig[], now: Now, out: Effect[]): number {
+function serve(node: NodeState, coming: readonly DirectoryConfig[]): number {
   const found: FoundImage[] = [];
   const kept: KeptTree[] = [];
   for (const { key } of coming) {
@@ -222,15 +209,15 @@ function serve(node: NodeState, coming: readonly DirectoryConfig[], now: Now, ou
     if (scan === undefined) continue;
     node.directories.scans.delete(key);
     tellFound(node, scan.inventory);
-    noteUnread(node, key, scan.inventory, now);
+    noteUnread(node, key, scan.inventory, node.now);
     // Of another key there may be downloads that run.
     found.push(...scan.inventory.found.filter(({ path }) => keyOf(path) === key));
     kept.push(...scan.inventory.kept.filter(({ path }) => keyOf(path) === key));
   }
-  takeAll(node, found, now, out);
-  takeKept(node, kept, now, out);
-  roundSoon(node.gossip, now);
-  pollSoon(node.life, now); // a peer may have more
+  takeAll(node, found);
+  takeKept(node, kept);
+  roundSoon(node.gossip, node.now);
+  pollSoon(node.life, node.now); // a peer may have more
   return found.length;
 }
 
@@ -250,19 +237,19 @@ const LOOK_MS_MAX = 600_000;
  * Once a round: a directory of which the disk has shown no image is taken out, and comes back with what the disk shows now. Nothing
  * may be known of it: of a directory in use a part would be taken for left over.
  */
-export function lookAgain(node: NodeState, now: Now): void {
+export function lookAgain(node: NodeState): void {
   const { partlyRead, scans, wanted } = node.directories;
   if (partlyRead.size === 0 || wanted !== null) return;
   const { directories } = node.config;
   for (const directory of directories) {
     const { key } = directory;
     const known = partlyRead.get(key);
-    if (known === undefined || now.mono < known.againAt || isBusy(node, key)) continue;
+    if (known === undefined || node.now.mono < known.againAt || isBusy(node, key)) continue;
     if (basesOf(node.catalog).some((base) => keyOf(base) === key)) continue;
     keyForgotten(node, key);
     node.directories.wanted = directories;
     const inventory = { found: [], kept: [], problems: [], unread: known.unread, complete: true };
-    scans.set(key, { directory, inventory, scans: SCANS_AGAIN_MAX, at: now.mono });
+    scans.set(key, { directory, inventory, scans: SCANS_AGAIN_MAX, at: node.now.mono });
     return setDirectories(
       node,
       directories.filter((each) => each !== directory),

@@ -7,8 +7,7 @@
  *
  * Nothing of such a key is in use meanwhile, so that a later look finds all that an earlier one has left there.
  */
-import type { Effect } from "../effect.ts";
-import type { MonoMs, Now } from "../ids.ts";
+import type { MonoMs } from "../ids.ts";
 import type { Inventory } from "../storage/request.ts";
 import { keepAllIndexes } from "../chores/state.ts";
 import { partOfRoot, tellStart } from "../problems/texts.ts";
@@ -20,12 +19,12 @@ export const SCANS_AGAIN_MAX = 4;
 const AGAIN_MS = 500;
 
 /** @param scans  how often it was looked at before */
-export function againAt({ unread }: Inventory, scans: number, now: Now, out: Effect[]): MonoMs {
+export function againAt(node: NodeState, { unread }: Inventory, scans: number): MonoMs {
   const [first] = unread;
   if (first === undefined || scans >= SCANS_AGAIN_MAX) return SEEN;
   const ms = AGAIN_MS * 2 ** scans;
-  trace(out, "looks_again", { what: first.what, ms });
-  return (now.mono + ms) as MonoMs;
+  trace(node, "looks_again", { what: first.what, ms });
+  return (node.now.mono + ms) as MonoMs;
 }
 
 /** A later look takes the place of an earlier one; what that has set aside stays said. */

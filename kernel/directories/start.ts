@@ -10,8 +10,7 @@ import {
 } from "../catalog/catalog.ts";
 import { beginCanary, planOf } from "../canary/plans.ts";
 import type { DirectoryConfig } from "../config.ts";
-import type { Effect } from "../effect.ts";
-import { type Now, type VPath, keyOf, levelOf } from "../ids.ts";
+import { type VPath, keyOf, levelOf } from "../ids.ts";
 import { next } from "../prng.ts";
 import { rfc3339 } from "../rfc3339.ts";
 import { lastRunKnown } from "../retention/clock.ts";
@@ -33,14 +32,14 @@ import { tellAborted } from "../receipts/receipts.ts";
 import { type NodeState, type Waiting, disk, enter, trace } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 
-export function recovered(node: NodeState, result: DiskResult, now: Now, out: Effect[]): void {
+export function recovered(node: NodeState, result: DiskResult): void {
   if (node.life.phase !== "starting") return; // it is to stop
-  if (!result.ok || result.value.kind !== "recovered") return startFailed(node, failureOf(result), out);
+  if (!result.ok || result.value.kind !== "recovered") return startFailed(node, failureOf(result));
   const { transfer, wasClean, ranUntil, listed, problems, complete } = result.value;
   transferRead(node.chores, transfer);
-  if (!wasClean) scrubAtOnce(node.scrub, now.mono);
+  if (!wasClean) scrubAtOnce(node.scrub, node.now.mono);
   for (const key of listed) namesKnown(node.retention, key);
-  const clock = lastRunKnown(node.retention.clock, ranUntil, now);
+  const clock = lastRunKnown(node.retention.clock, ranUntil, node.now);
   if (clock !== null) problem(node, "clock", clock);
   tellFound(node, { found: [], kept: [], problems, unread: [], complete });
   node.directories.wasClean = wasClean;
@@ -50,16 +49,16 @@ export function failureOf(result: DiskResult): Failure {
   return result.ok ? { code: "unexpected", detail: "" } : { code: result.code, detail: result.detail };
 }
 
-export function startFailed(node: NodeState, why: Failure, out: Effect[]): void {
+export function startFailed(node: NodeState, why: Failure): void {
   enter(node.life, "failed");
-  trace(out, "start_failed", why);
-  out.push({ kind: "failed", ...why });
+  trace(node, "start_failed", why);
+  node.out.push({ kind: "failed", ...why });
 }
 
-export function takeAll(node: NodeState, all: readonly FoundImage[], now: Now, out: Effect[]): void {
+export function takeAll(node: NodeState, all: readonly FoundImage[]): void {
   // Two promises at one path would be two downloads into one stage, each with the other's answers.
   const found = [...new Map(all.map((each) => [each.path, each])).values()];
-  for (const each of found) takeFound(node, each, now, out);
+  for (const each of found) takeFound(node, each);
   scrubFirst(node.scrub, othersOf(node, found));
   const counts = new Map<string, { images: number; gone: number }>();
   for (const { path, committed } of found) {
@@ -92,7 +91,7 @@ function directoryOf(node: NodeState, path: VPath): DirectoryConfig | undefined 
   );
 }
 
-function takeFound(node: NodeState, found: FoundImage, now: Now, out: Effect[]): void {
+function takeFound(node: NodeState, found: FoundImage): void {
   const directory = directoryOf(node, found.path);
   if (directory === undefined) return;
   if (found.floor !== null) {
@@ -118,7 +117,7 @@ function takeFound(node: NodeState, found: FoundImage, now: Now, out: Effect[]):
       found.promised === null &&
       compareVersions(committed, found.floor) <= 0
     )
-      return removeOn(node, { path: found.path, directory, version: committed }, now);
+      return removeOn(node, { path: found.path, directory, version: committed });
     if (
       isRemoved(rareAt(node.catalog.rare, found.path), committed, () => isListed(node.retention, found.path))
     ) {
@@ -131,7 +130,7 @@ function takeFound(node: NodeState, found: FoundImage, now: Now, out: Effect[]):
   if (committed !== null && found.missing) putRare(node.catalog.rare, found.path, { isMissing: true });
   if (committed !== null && found.missing && found.promised === null) {
     // The state is a promise, not proof: the tree is fetched again under it.
-    trace(out, "image_missing", { path: found.path, image: committed.image });
+    trace(node, "image_missing", { path: found.path, image: committed.image });
     const promised: Promised = { ...committed, stage: next(node.life.prng).toString(16), mode: "append" };
     const place = { path: found.path, root: directory.root };
     const request: DiskRequest = {
@@ -143,7 +142,7 @@ function takeFound(node: NodeState, found: FoundImage, now: Now, out: Effect[]):
       ...planOf(node, found.path, promised),
     };
     putPromise(node.catalog, found.path, promised);
-    return disk(node, { kind: "restore", path: found.path, directory, promised }, request, out);
+    return disk(node, { kind: "restore", path: found.path, directory, promised }, request);
   }
   const version = found.promised === null ? null : versionOf(found.promised.state);
   if (found.promised === null || version === null) return;
@@ -151,12 +150,12 @@ function takeFound(node: NodeState, found: FoundImage, now: Now, out: Effect[]):
     // It lost, and the power went before it was dropped.
     const place = { path: found.path, root: directory.root };
     const { stage } = found.promised;
-    return cleanUp(node, "stale_promise", { kind: "abort", place, stage }, out);
+    return cleanUp(node, "stale_promise", { kind: "abort", place, stage });
   }
   const promised = { ...version, stage: found.promised.stage, mode: found.promised.mode };
   putPromise(node.catalog, found.path, promised);
   if (found.promised.canary !== undefined) beginCanary(node, found.path, version, found.promised.canary);
-  startFetch(node, found.path, directory, now, out);
+  startFetch(node, found.path, directory);
 }
 
 /** The stored image is the floor of its path, unless a greater one was published. */
@@ -181,13 +180,11 @@ export function restored(
   node: NodeState,
   { path, directory, promised }: Extract<Waiting, { kind: "restore" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   if (getEntry(node.catalog, path).promised?.stage !== promised.stage) return; // an upload has taken its place
-  if (result.ok) return startFetch(node, path, directory, now, out);
-  trace(out, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
+  if (result.ok) return startFetch(node, path, directory);
+  trace(node, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
   abortPromise(node.catalog, path, promised.stage);
   forgetMissing(node, path);
-  tellAborted(node, path, promised.image, result.code, out);
+  tellAborted(node, path, promised.image, result.code);
 }

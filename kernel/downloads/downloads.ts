@@ -4,7 +4,6 @@ import { assert, unreachable } from "../assert.ts";
 import { getEntry, newestIn, setWork } from "../catalog/catalog.ts";
 import type { Rank } from "../catalog/version.ts";
 import type { DirectoryConfig, Limits } from "../config.ts";
-import type { Effect } from "../effect.ts";
 import {
   askFailed,
   diskDone,
@@ -39,16 +38,7 @@ import {
   talkersOf,
   watchersOf,
 } from "../gossip/view.ts";
-import {
-  type Address,
-  type ConnId,
-  type ImageId,
-  type MonoMs,
-  type Now,
-  type VPath,
-  parentOf,
-  keyOf,
-} from "../ids.ts";
+import { type Address, type ConnId, type ImageId, type MonoMs, type VPath, parentOf, keyOf } from "../ids.ts";
 import { sample, sampleOf } from "../prng.ts";
 import { isUploader, partOf, servers } from "../receipts/watchers.ts";
 import { ask, connectionTo, isFull, isOpen, mayDial, speaks } from "../rpc/links.ts";
@@ -71,13 +61,13 @@ export const SWEEP_MS = 250;
 const REUSE_IMAGES_MAX = 37; // 0.6.12's
 
 /** @param blocks  a download with a bound of bandwidth may have so many on the way; without it, it requests none now */
-export function fetchView(node: NodeState, now: Now, blocks = 0): FetchView {
+export function fetchView(node: NodeState, blocks = 0): FetchView {
   return {
     limits: node.config.settings.downloadRate === null ? fetchLimits(node) : pacedLimits(node, blocks),
-    now: now.mono,
-    wall: now.wall,
+    now: node.now.mono,
+    wall: node.now.wall,
     prng: node.life.prng,
-    candidates: (download) => candidatesFor(node, download, now),
+    candidates: (download) => candidatesFor(node, download),
     takesBytes: () => allTakeBytes(node),
     takesMany: (holder) => holderSpeaks(node, holder, "many-blocks"),
     answersLong: (holder) => holderSpeaks(node, holder, "long-answers"),
@@ -118,11 +108,11 @@ function pacedLimits(node: NodeState, blocks: number): Limits {
  * Holders of the image first, then servers that may have it: at most `sourcesMax`, chosen anew each time. A client that has
  * announced the image without uploading it is asked only if there is no other source, or any client could fill the places.
  */
-function candidatesFor(node: NodeState, download: Download, now: Now): readonly Candidate[] {
+function candidatesFor(node: NodeState, download: Download): readonly Candidate[] {
   const { path, promised } = download;
   const { image } = promised;
   const mayBeConfigured = mayBeFor(path);
-  const mayAsk = ({ address }: Peer | ListedAddress): boolean => mayDial(node.links, address, now.mono);
+  const mayAsk = ({ address }: Peer | ListedAddress): boolean => mayDial(node.links, address, node.now.mono);
   const has = (peer: Peer): boolean => (maskAt(peer, path, image) ?? 0) > 0;
   const isFollowed = ({ address }: Peer | ListedAddress): boolean => download.neighbours.all.has(address);
   const known = talkersOf(
@@ -175,13 +165,7 @@ function maskAt(peer: Peer, path: VPath, image: ImageId): number | null {
   return progress?.image === image ? progress.mask : null;
 }
 
-export function startFetch(
-  node: NodeState,
-  path: VPath,
-  directory: DirectoryConfig,
-  now: Now,
-  out: Effect[],
-): void {
+export function startFetch(node: NodeState, path: VPath, directory: DirectoryConfig): void {
   const { promised } = getEntry(node.catalog, path);
   assert(promised !== null, "a download begins with a promise");
   const early = node.downloads.early.get(path);
@@ -189,10 +173,10 @@ export function startFetch(
   if (early?.promised.stage === promised.stage) {
     node.downloads.running.set(path, early);
     setWork(node.catalog, path, "fetching");
-    shareLines(node, now);
-    return fetchOuts(node, recordStored(early, fetchView(node, now)), now, out);
+    shareLines(node);
+    return fetchOuts(node, recordStored(early, fetchView(node)));
   }
-  const view = fetchView(node, now);
+  const view = fetchView(node);
   const { download, out: outs } = startDownload(
     path,
     directory,
@@ -202,8 +186,8 @@ export function startFetch(
   );
   node.downloads.running.set(path, download);
   setWork(node.catalog, path, "fetching");
-  shareLines(node, now);
-  fetchOuts(node, outs, now, out);
+  shareLines(node);
+  fetchOuts(node, outs);
 }
 
 /**
@@ -228,18 +212,11 @@ export function reuseFor(node: NodeState, path: VPath, image: ImageId): Download
 }
 
 /** The download of this stage loses to another version. What is still on its way to it comes too late. */
-export function cancelDownload(
-  node: NodeState,
-  path: VPath,
-  stage: string,
-  by: Rank,
-  now: Now,
-  out: Effect[],
-): void {
+export function cancelDownload(node: NodeState, path: VPath, stage: string, by: Rank): void {
   const download = node.downloads.running.get(path);
   if (download === undefined || download.promised.stage !== stage) return;
-  happened<"superseded">(node, { kind: "superseded", download, by }, now, out);
-  sweepBy(node.life, now.mono + SWEEP_MS);
+  happened<"superseded">(node, { kind: "superseded", download, by });
+  sweepBy(node.life, node.now.mono + SWEEP_MS);
 }
 
 /** The disk has answered a download. After a failed commit either of two images may be at the path. */
@@ -248,36 +225,34 @@ export function diskAnswered(
   download: Download,
   purpose: DiskPurpose,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
-  const outs = diskDone(download, purpose, result, fetchView(node, now));
+  const outs = diskDone(download, purpose, result, fetchView(node));
   if (isRunning(node, download))
     setWork(node.catalog, download.path, commitOf(download) === "failed" ? "unsure" : "fetching");
-  fetchOuts(node, outs, now, out);
+  fetchOuts(node, outs);
 }
 
-export function fetchOuts(node: NodeState, outs: readonly FetchOut[], now: Now, out: Effect[]): void {
+export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
   for (const each of outs) {
     switch (each.kind) {
       case "disk": {
         const { path, promised } = each.download;
-        const sourced = withSpare(node, each.download, withKept(node, path, each.request), now);
+        const sourced = withSpare(node, each.download, withKept(node, path, each.request));
         const request = withRoom(node, each.download, sourced);
         keepWritten(node.downloads.recent, each.download, request);
-        disk(node, { kind: "fetch", path, stage: promised.stage, purpose: each.purpose }, request, out);
+        disk(node, { kind: "fetch", path, stage: promised.stage, purpose: each.purpose }, request);
         if (each.purpose.kind === "commit") setWork(node.catalog, path, "committing");
         break;
       }
       case "ask":
-        askHolder(node, each.download, each.purpose, each.request, now, out);
+        askHolder(node, each.download, each.purpose, each.request);
         break;
       case "indexed":
-        tellIndex(node, each.download, out);
+        tellIndex(node, each.download);
         break;
       case "follow":
-        followNeighbours(node, each.download, now, out);
-        fetchOuts(node, followsNow(each.download, fetchView(node, now)), now, out);
+        followNeighbours(node, each.download);
+        fetchOuts(node, followsNow(each.download, fetchView(node)));
         break;
       case "progress": {
         const { path, promised } = each.download;
@@ -297,29 +272,28 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[], now: Now, 
           source,
           watches: watches.slice(0, 16),
         };
-        sendWave(node.gossip.view, path, message, node.life.prng, out);
+        sendWave(node.gossip.view, path, message, node.life.prng, node.out);
         break;
       }
       case "stored_many":
-        tellStored(node, each.download, out);
+        tellStored(node, each.download);
         break;
       case "moved":
-        node.downloads.following.tellAt = now.mono;
+        node.downloads.following.tellAt = node.now.mono;
         countMoved(node.chores, each.amount);
         break;
       case "trace":
-        out.push(each);
+        node.out.push(each);
         break;
       case "held":
         if (isRunning(node, each.download)) checkDue(node, each.download);
         break;
       case "done":
         if (isRunning(node, each.download))
-          happened<"committed">(node, { kind: "committed", download: each.download }, now, out);
+          happened<"committed">(node, { kind: "committed", download: each.download });
         break;
       case "aborted":
-        if (isRunning(node, each.download))
-          happened<"given_up">(node, { ...each, kind: "given_up" }, now, out);
+        if (isRunning(node, each.download)) happened<"given_up">(node, { ...each, kind: "given_up" });
         break;
       default:
         unreachable(each);
@@ -338,25 +312,19 @@ function holderSpeaks(node: NodeState, holder: Holder, feature: Feature): boolea
   return conn !== null && speaks(node.links, conn, feature);
 }
 
-function askHolder(
-  node: NodeState,
-  download: Download,
-  purpose: AskPurpose,
-  request: Request,
-  now: Now,
-  out: Effect[],
-): void {
+function askHolder(node: NodeState, download: Download, purpose: AskPurpose, request: Request): void {
   const tag: Tag = { kind: "fetch", path: download.path, stage: download.promised.stage, purpose };
   const conn =
-    connOf(node, purpose.holder) ?? connectionTo(node.links, purpose.holder as Address, now.mono, out);
+    connOf(node, purpose.holder) ??
+    connectionTo(node.links, purpose.holder as Address, node.now.mono, node.out);
   const wait = purpose.kind === "index" ? node.config.limits.indexFetchMs : node.config.limits.requestMs;
-  const until = (now.mono + wait) as MonoMs;
-  if (conn !== null && ask(node.links, conn, request, until, tag, out))
+  const until = (node.now.mono + wait) as MonoMs;
+  if (conn !== null && ask(node.links, conn, request, until, tag, node.out))
     return beginBytes(node.downloads.pacing.pace, purpose.kind === "blocks" ? purpose.bytes : 0);
   const isHeldBack =
-    conn === null ? mayDial(node.links, purpose.holder as Address, now.mono) : isFull(node.links, conn);
+    conn === null ? mayDial(node.links, purpose.holder as Address, node.now.mono) : isFull(node.links, conn);
   const why = isHeldBack ? "unsent" : "lost";
-  fetchOuts(node, askFailed(download, purpose, why, fetchView(node, now)), now, out);
+  fetchOuts(node, askFailed(download, purpose, why, fetchView(node)));
 }
 
 /** Another one may have taken its place. */
@@ -364,9 +332,9 @@ function isRunning({ downloads }: NodeState, download: Download): boolean {
   return downloads.running.get(download.path) === download;
 }
 
-export function sourcesNews(node: NodeState, paths: Iterable<VPath>, now: Now, out: Effect[]): void {
+export function sourcesNews(node: NodeState, paths: Iterable<VPath>): void {
   for (const path of paths) {
     const download = node.downloads.running.get(path);
-    if (download !== undefined) fetchOuts(node, sourcesChanged(download, fetchView(node, now)), now, out);
+    if (download !== undefined) fetchOuts(node, sourcesChanged(download, fetchView(node)));
   }
 }

@@ -1,10 +1,9 @@
 /** Downloads that begin while their upload records are being written, and indexes that clients send with their uploads. */
 import type { Promised } from "../catalog/catalog.ts";
 import type { DirectoryConfig } from "../config.ts";
-import type { Effect } from "../effect.ts";
 import { indexGiven, startDownload } from "../fetch/download.ts";
 import type { Download } from "../fetch/state.ts";
-import type { ConnId, Now, VPath } from "../ids.ts";
+import type { ConnId, VPath } from "../ids.ts";
 import { isUploader } from "../receipts/watchers.ts";
 import { compareVersions, type Rank } from "../catalog/version.ts";
 import type { Notification } from "../wire/message.ts";
@@ -28,10 +27,8 @@ export function startEarly(
     promised,
   }: { readonly path: VPath; readonly directory: DirectoryConfig; readonly promised: Promised },
   client: ConnId | null,
-  now: Now,
-  out: Effect[],
 ): void {
-  const view = fetchView(node, now);
+  const view = fetchView(node);
   const { download, out: outs } = startDownload(
     path,
     directory,
@@ -41,12 +38,11 @@ export function startEarly(
     false,
   );
   node.downloads.early.set(path, download);
-  shareLines(node, now);
-  if (client === null) followNeighbours(node, download, now, out);
-  fetchOuts(node, outs, now, out);
+  shareLines(node);
+  if (client === null) followNeighbours(node, download);
+  fetchOuts(node, outs);
   const sent = client === null ? undefined : node.downloads.sentIndexes.get(client);
-  if (client !== null && sent?.image === promised.image)
-    giveIndex(node, download, client, sent.text, now, out);
+  if (client !== null && sent?.image === promised.image) giveIndex(node, download, client, sent.text);
 }
 
 /** A client sends the index behind its upload: it is of use once the signature holds. */
@@ -54,33 +50,24 @@ export function indexSent(
   node: NodeState,
   conn: ConnId,
   { image, text }: Extract<Notification, { type: "Index" }>,
-  now: Now,
-  out: Effect[],
 ): void {
   for (const download of node.downloads.early.values())
     if (download.promised.image === image && isUploader(node.watch, conn, image))
-      return giveIndex(node, download, conn, text, now, out);
+      return giveIndex(node, download, conn, text);
   for (const { origin, version } of node.publish.uploads.values())
     if (origin.kind === "client" && origin.conn === conn && version.image === image)
       node.downloads.sentIndexes.set(conn, { image, text });
 }
 
-function giveIndex(
-  node: NodeState,
-  download: Download,
-  conn: ConnId,
-  text: Uint8Array,
-  now: Now,
-  out: Effect[],
-): void {
+function giveIndex(node: NodeState, download: Download, conn: ConnId, text: Uint8Array): void {
   node.downloads.sentIndexes.delete(conn);
-  fetchOuts(node, indexGiven(download, `conn:${conn}`, text), now, out);
+  fetchOuts(node, indexGiven(download, `conn:${conn}`, text));
 }
 
 /** The upload was refused after all. */
-export function endEarly(node: NodeState, path: VPath, version: Rank, out: Effect[]): void {
+export function endEarly(node: NodeState, path: VPath, version: Rank): void {
   const download = node.downloads.early.get(path);
   if (download === undefined || compareVersions(download.promised, version) !== 0) return;
   node.downloads.early.delete(path);
-  endFollowing(node, download, false, out);
+  endFollowing(node, download, false);
 }

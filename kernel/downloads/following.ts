@@ -10,13 +10,12 @@ import { speaksFeature } from "../features/feature.ts";
 import { canaryOf } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
-import type { Effect } from "../effect.ts";
 import { announcements } from "../fetch/announcing.ts";
 import { newNeighbour, removeNeighbour } from "../fetch/neighbours.ts";
 import type { Download } from "../fetch/state.ts";
 import { around, setPart } from "../fetch/zones.ts";
 import { isPeersHost, peersFor } from "../gossip/view.ts";
-import type { Address, ConnId, ImageId, Now } from "../ids.ts";
+import type { Address, ConnId, ImageId } from "../ids.ts";
 import { CREDIT_SHARED_MAX } from "../rpc/credit.ts";
 import { connectionTo, isOpen, send, speaks } from "../rpc/links.ts";
 import { BLOCKS_ASKED_MAX } from "../wire/limits.ts";
@@ -32,7 +31,7 @@ const BITS_BYTES_MAX = 64 * 1024;
 const INDEX_ONLY: Have = { kind: "bits", from: 0, bits: new Uint8Array(0) };
 
 /** Follows new neighbours. For a neighbour without a connection, `Follow` goes out when that is open. */
-export function followNeighbours(node: NodeState, download: Download, now: Now, out: Effect[]): void {
+export function followNeighbours(node: NodeState, download: Download): void {
   if (!node.config.features.includes("follow")) return;
   const { path, promised, neighbours } = download;
   const members = peersFor(node.gossip.view, path).filter((peer) => speaksFeature(peer, "follow"));
@@ -42,23 +41,23 @@ export function followNeighbours(node: NodeState, download: Download, now: Now, 
   for (const peer of [...near, ...far]) {
     const { address } = peer;
     if (neighbours.all.has(address)) continue;
-    const conn = connectionTo(node.links, address, now.mono, out);
+    const conn = connectionTo(node.links, address, node.now.mono, node.out);
     if (conn === null || (isOpen(node.links, conn) && !speaks(node.links, conn, "follow"))) continue;
     const number = node.downloads.following.next;
     node.downloads.following.next += 1;
     const { image, stage } = promised;
     node.downloads.following.own.set(number, { conn, address, path, image, stage });
     neighbours.all.set(address, newNeighbour(far.includes(peer)));
-    if (isOpen(node.links, conn)) tell(node, conn, followOf(node, conn, number, download), out);
+    if (isOpen(node.links, conn)) tell(node, conn, followOf(node, conn, number, download));
   }
 }
 
 /** A dialled connection is open. A server without this feature is not followed. */
-export function followingOpened(node: NodeState, conn: ConnId, out: Effect[]): void {
+export function followingOpened(node: NodeState, conn: ConnId): void {
   if (!speaks(node.links, conn, "follow")) return followingClosed(node, conn);
   for (const [number, { conn: other, path, stage }] of node.downloads.following.own) {
     const download = other === conn ? downloadInto(node.downloads, path, stage) : undefined;
-    if (download !== undefined) tell(node, conn, followOf(node, conn, number, download), out);
+    if (download !== undefined) tell(node, conn, followOf(node, conn, number, download));
   }
 }
 
@@ -70,13 +69,13 @@ function followOf(node: NodeState, conn: ConnId, number: number, { path, promise
 }
 
 /** Follows neighbours that have come back since the download began. */
-export function followAgain(node: NodeState, download: Download, now: Now, out: Effect[]): void {
+export function followAgain(node: NodeState, download: Download): void {
   if (download.phase.kind === "blocks" && (download.slots?.count ?? 0) > node.config.limits.followBlocksMin)
-    followNeighbours(node, download, now, out);
+    followNeighbours(node, download);
 }
 
-function tell(node: NodeState, conn: ConnId, notification: Notification, out: Effect[]): void {
-  send(node.links, conn, { kind: "notification", notification }, out);
+function tell(node: NodeState, conn: ConnId, notification: Notification): void {
+  send(node.links, conn, { kind: "notification", notification }, node.out);
 }
 
 /** Another server follows an image here: it gets all blocks so far, and later the new ones. */
@@ -84,7 +83,6 @@ export function followed(
   node: NodeState,
   conn: ConnId,
   { number, path, image }: Extract<Notification, { type: "Follow" }>,
-  out: Effect[],
 ): void {
   const address = node.links.conns.get(conn)?.address;
   if (address === undefined || !isPeersHost(node.gossip.view, address) || !speaks(node.links, conn, "follow"))
@@ -94,7 +92,7 @@ export function followed(
   if (count >= FOLLOWED_MAX) return;
   const isHere =
     getEntry(node.catalog, path).committed?.image === image && !rareAt(node.catalog.rare, path).isMissing;
-  if (isHere) return tell(node, conn, { type: "Have", number, have: { kind: "whole" } }, out);
+  if (isHere) return tell(node, conn, { type: "Have", number, have: { kind: "whole" } });
   const followers = others.get(image) ?? new Map<ConnId, number>();
   followers.set(conn, number);
   others.set(image, followers);
@@ -103,12 +101,11 @@ export function followed(
   );
   if (download === undefined || download.index === null) return;
   const { stored } = download;
-  if (stored.every((byte) => byte === 0))
-    return tell(node, conn, { type: "Have", number, have: INDEX_ONLY }, out);
+  if (stored.every((byte) => byte === 0)) return tell(node, conn, { type: "Have", number, have: INDEX_ONLY });
   for (let at = 0; at < stored.length; at += BITS_BYTES_MAX) {
     const bits = stored.slice(at, at + BITS_BYTES_MAX);
     if (bits.some((byte) => byte !== 0))
-      tell(node, conn, { type: "Have", number, have: { kind: "bits", from: at * 8, bits } }, out);
+      tell(node, conn, { type: "Have", number, have: { kind: "bits", from: at * 8, bits } });
   }
 }
 
@@ -121,8 +118,8 @@ export function unfollowed(node: NodeState, conn: ConnId, number: number): void 
 }
 
 /** The index of a download has arrived: followers may ask for it. */
-export function tellIndex(node: NodeState, { promised }: Download, out: Effect[]): void {
-  tellAll(node, promised.image, INDEX_ONLY, out);
+export function tellIndex(node: NodeState, { promised }: Download): void {
+  tellAll(node, promised.image, INDEX_ONLY);
 }
 
 /** The download that an announcement belongs to, and the address of the server that sent it. */
@@ -138,19 +135,19 @@ export function followedFor(
 }
 
 /** Announces new blocks that are due. */
-export function tellFollowers(node: NodeState, now: Now, out: Effect[]): void {
+export function tellFollowers(node: NodeState): void {
   const { following } = node.downloads;
   const { credit } = node.serving;
   following.tellAt = null;
   const isBusy = credit.shared >= CREDIT_SHARED_MAX || node.serving.isHeld;
   for (const download of node.downloads.running.values()) {
     const followers = [...(following.others.get(download.promised.image) ?? [])];
-    const { told, nextAt } = announcements(download, followers.length, isBusy, now.mono);
+    const { told, nextAt } = announcements(download, followers.length, isBusy, node.now.mono);
     for (const [at, [conn, number]] of followers.entries()) {
       const own = told[at] ?? [];
       for (let from = 0; from < own.length; from += BLOCKS_ASKED_MAX) {
         const have: Have = { kind: "blocks", blocks: own.slice(from, from + BLOCKS_ASKED_MAX) };
-        tell(node, conn, { type: "Have", number, have }, out);
+        tell(node, conn, { type: "Have", number, have });
       }
     }
     if (nextAt !== null && (following.tellAt === null || nextAt < following.tellAt))
@@ -158,9 +155,9 @@ export function tellFollowers(node: NodeState, now: Now, out: Effect[]): void {
   }
 }
 
-function tellAll(node: NodeState, image: ImageId, have: Have, out: Effect[]): void {
+function tellAll(node: NodeState, image: ImageId, have: Have): void {
   for (const [conn, number] of node.downloads.following.others.get(image) ?? [])
-    tell(node, conn, { type: "Have", number, have }, out);
+    tell(node, conn, { type: "Have", number, have });
 }
 
 /** A download has ended; with `isWhole` its image is complete. */
@@ -168,15 +165,14 @@ export function endFollowing(
   node: NodeState,
   { path, promised }: Pick<Download, "path" | "promised">,
   isWhole: boolean,
-  out: Effect[],
 ): void {
   const { own, others } = node.downloads.following;
-  if (isWhole) tellAll(node, promised.image, { kind: "whole" }, out);
+  if (isWhole) tellAll(node, promised.image, { kind: "whole" });
   others.delete(promised.image);
   for (const [number, each] of own) {
     if (each.path !== path || each.stage !== promised.stage) continue;
     own.delete(number);
-    if (isOpen(node.links, each.conn)) tell(node, each.conn, { type: "Unfollow", number }, out);
+    if (isOpen(node.links, each.conn)) tell(node, each.conn, { type: "Unfollow", number });
   }
 }
 

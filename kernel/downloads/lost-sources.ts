@@ -4,9 +4,8 @@
  *
  *   fed <-> lost (what meets it waits) -> gone (what is newer takes its place)
  */
-import type { Effect } from "../effect.ts";
 import type { Download } from "../fetch/state.ts";
-import { type Now, parentOf } from "../ids.ts";
+import { parentOf } from "../ids.ts";
 import { commitEnded, waitingPaths } from "../publish/publish.ts";
 import { forgetContained } from "../reconcile/reconcile.ts";
 import type { NodeState } from "../node/state.ts";
@@ -14,12 +13,12 @@ import { perform, publishView } from "../uploads/uploads.ts";
 import { giversOf } from "./givers.ts";
 
 /** Notes of each download since when it cannot end unless its uploader comes back. */
-export function watchSources(node: NodeState, now: Now): void {
+export function watchSources(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     const { path } = download;
     if (isFed(node, download)) download.aloneSince = null;
     else if (download.aloneSince === null) {
-      download.aloneSince = now.mono;
+      download.aloneSince = node.now.mono;
       const base = parentOf(path);
       // Another image of a listing was refused for the sake of this one.
       if (base !== null && node.reconcile.conflicts.has(path)) forgetContained(node.reconcile, base);
@@ -36,7 +35,7 @@ function isFed(node: NodeState, download: Download): boolean {
 }
 
 /** Once a round: uploads that have met such a promise are judged again. */
-export function judgeAgain(node: NodeState, now: Now, out: Effect[]): void {
+export function judgeAgain(node: NodeState): void {
   for (const path of waitingPaths(node.publish))
-    perform(node, commitEnded(node.publish, path, publishView(node, now)), now, out);
+    perform(node, commitEnded(node.publish, path, publishView(node)));
 }

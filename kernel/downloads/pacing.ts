@@ -4,11 +4,10 @@
  * Uploads: answers with indexes and blocks begin while the bound has room, and wait as they do for credit (`serving.ts`). Downloads: all
  * of them share one bound, so they request blocks in turn here, after each event, and not as they go.
  */
-import type { Effect } from "../effect.ts";
 import { tick } from "../fetch/download.ts";
 import { lackingIn } from "../fetch/giving-way.ts";
 import type { AskPurpose, Download } from "../fetch/state.ts";
-import type { MonoMs, Now } from "../ids.ts";
+import type { MonoMs } from "../ids.ts";
 import { endBytes, roomAt, roomIn } from "../rpc/pace.ts";
 import { CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import { fetchOuts, fetchView } from "./downloads.ts";
@@ -17,7 +16,7 @@ import type { NodeState } from "../node/state.ts";
 const TURN_OF_LARGEST = 4;
 
 /** Downloads request blocks, as far as the bound has room. */
-export function downloadPaced(node: NodeState, now: Now, out: Effect[]): void {
+export function downloadPaced(node: NodeState): void {
   const { pacing, running, early } = node.downloads;
   const { downloadRate } = node.config.settings;
   if (downloadRate === null || !pacing.isDue) return;
@@ -26,16 +25,16 @@ export function downloadPaced(node: NodeState, now: Now, out: Effect[]): void {
   pacing.turns += 1;
   if (pacing.turns % TURN_OF_LARGEST === 0) all.reverse();
   for (const download of all) {
-    const room = roomIn(pacing.pace, downloadRate, now.mono);
+    const room = roomIn(pacing.pace, downloadRate, node.now.mono);
     if (room <= 0) {
-      pacing.heldSince ??= now.mono;
+      pacing.heldSince ??= node.now.mono;
       return;
     }
-    if (pacing.heldSince !== null) notIdle(all, pacing.heldSince, now.mono);
+    if (pacing.heldSince !== null) notIdle(all, pacing.heldSince, node.now.mono);
     pacing.heldSince = null;
     const onWay = download.slots?.onWayBytes ?? 0;
-    const view = fetchView(node, now, Math.ceil((onWay + room) / CREDIT_UNIT_BYTES));
-    fetchOuts(node, tick(download, view), now, out);
+    const view = fetchView(node, Math.ceil((onWay + room) / CREDIT_UNIT_BYTES));
+    fetchOuts(node, tick(download, view));
   }
   pacing.isDue = false;
 }
@@ -52,9 +51,9 @@ function notIdle(downloads: readonly Download[], since: MonoMs, now: MonoMs): vo
 }
 
 /** A request has its answer, with so many bytes, or will have none. */
-export function requestEnded(node: NodeState, purpose: AskPurpose, moved: number, now: Now): void {
+export function requestEnded(node: NodeState, purpose: AskPurpose, moved: number): void {
   const begun = purpose.kind === "blocks" ? purpose.bytes : 0;
-  endBytes(node.downloads.pacing.pace, node.config.settings.downloadRate, begun, moved, now.mono);
+  endBytes(node.downloads.pacing.pace, node.config.settings.downloadRate, begun, moved, node.now.mono);
 }
 
 /** When something that waits for a bound can go on; infinite if nothing does. */

@@ -23,9 +23,8 @@ import {
 import { endGrace, keepOldTree } from "../chores/old-trees.ts";
 import { forgetLineages } from "../chores/spares.ts";
 import { type DirectoryConfig, settingsOf } from "../config.ts";
-import type { Effect } from "../effect.ts";
 import type { Download } from "../fetch/state.ts";
-import { compareVPath, keyOf, levelOf, type Now, parentOf, type VPath } from "../ids.ts";
+import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../ids.ts";
 import { type NodeState, disk, trace } from "../node/state.ts";
 import { scrubFirst } from "../scrub/scrub.ts";
 import type { RootName } from "../storage/call.ts";
@@ -33,17 +32,12 @@ import type { DiskResult, KeptTree } from "../storage/request.ts";
 import { type HistoryWaiting, type KeptVersion, keptAt, putKept } from "./state.ts";
 
 /** An image is visible, and the catalog still has the version that it has replaced. */
-export function keepReplaced(
-  node: NodeState,
-  { path, directory, promised }: Download,
-  now: Now,
-  out: Effect[],
-): void {
+export function keepReplaced(node: NodeState, { path, directory, promised }: Download): void {
   const isBack = ({ version }: KeptVersion): boolean => version.image === promised.image;
   const comesBack = keptAt(node.history, path).some(isBack);
   if (comesBack) {
     scrubFirst(node.scrub, [path]); // it was linked without being read
-    dropVersions(node, path, isBack, now, out);
+    dropVersions(node, path, isBack);
   }
   const { committed } = getEntry(node.catalog, path);
   // After a failed commit of something between them the replaced tree may be of that one.
@@ -55,37 +49,32 @@ export function keepReplaced(
     const isTakenBack = isGivenUp || (comesBack && takesBack(promised, committed));
     const trouble = hasFailed(node, path, committed) ? ({ hasFailed: true } as const) : {};
     const { stage } = promised;
-    keep(node, path, { version: committed, directory, stage, isTakenBack, ...trouble }, out);
+    keep(node, path, { version: committed, directory, stage, isTakenBack, ...trouble });
   }
-  limit(node, path, promised, now, out);
+  limit(node, path, promised);
 }
 
 /**
  * A version that has waited for others is taken back, or a check has refused it. Its tree is complete, and nothing was written there: it
  * stays, so that it can be released again without its uploader.
  */
-export function keepUnreleased(
-  node: NodeState,
-  { path, directory, promised, phase }: Download,
-  now: Now,
-  out: Effect[],
-): void {
+export function keepUnreleased(node: NodeState, { path, directory, promised, phase }: Download): void {
   const { committed } = getEntry(node.catalog, path);
   if (phase.kind !== "held" || phase.isTouched || committed?.image === promised.image) return;
   const { stage, mode: _, ...version } = promised;
-  dropVersions(node, path, (each) => each.version.image === version.image, now, out);
-  keep(node, path, { version, directory, stage, isTakenBack: true }, out);
-  limit(node, path, committed, now, out);
+  dropVersions(node, path, (each) => each.version.image === version.image);
+  keep(node, path, { version, directory, stage, isTakenBack: true });
+  limit(node, path, committed);
 }
 
-function keep(node: NodeState, path: VPath, kept: KeptVersion, out: Effect[]): void {
+function keep(node: NodeState, path: VPath, kept: KeptVersion): void {
   const isKnown = keptAt(node.history, path).some(({ version }) => version.image === kept.version.image);
   if (isKnown || versionsMax(node, path, null) === 0) return;
   const { version, directory, ...record } = kept;
   put(node, path, [...keptAt(node.history, path), kept]);
   const place = { path, root: directory.root };
   const request = { kind: "keep_version", place, state: stateOf(version), ...record } as const;
-  disk(node, { kind: "keep_version", path, stage: record.stage }, request, out);
+  disk(node, { kind: "keep_version", path, stage: record.stage }, request);
 }
 
 /** Without a record the next start would not know the version, so it goes now. */
@@ -93,16 +82,14 @@ export function versionKept(
   node: NodeState,
   { path, stage }: Extract<HistoryWaiting, { kind: "keep_version" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   if (result.ok) return;
-  trace(out, "disk_failed", { what: "keep_version", path, code: result.code, detail: result.detail });
-  dropVersions(node, path, (each) => each.stage === stage, now, out);
+  trace(node, "disk_failed", { what: "keep_version", path, code: result.code, detail: result.detail });
+  dropVersions(node, path, (each) => each.stage === stage);
 }
 
 /** What a start has found. The trees of a directory with other levels stay, as its images do. */
-export function takeKept(node: NodeState, trees: readonly KeptTree[], now: Now, out: Effect[]): void {
+export function takeKept(node: NodeState, trees: readonly KeptTree[]): void {
   for (const { path, state, ...record } of trees) {
     const directory = node.config.directories.find(({ key }) => key === keyOf(path));
     const version = versionOf(state);
@@ -115,22 +102,20 @@ export function takeKept(node: NodeState, trees: readonly KeptTree[], now: Now, 
     // Of a record that came back with a power cut, the version is here or kept already.
     const isAgain = (each: KeptVersion, at: number): boolean =>
       each.version.image === committed?.image || images.indexOf(each.version.image) < at;
-    dropVersions(node, path, isAgain, now, out);
+    dropVersions(node, path, isAgain);
   }
 }
 
 /** Once a round: bounds may have changed, and so may the number of images beside them. */
-export function limitVersions(node: NodeState, now: Now, out: Effect[]): void {
+export function limitVersions(node: NodeState): void {
   const paths = [...node.history.kept.keys()].toSorted(compareVPath);
-  const mayLower = now.mono >= node.history.lowerFrom;
-  for (const path of mayLower ? paths : [])
-    limit(node, path, getEntry(node.catalog, path).committed, now, out);
-  for (const directory of node.config.directories)
-    if (directory.autoClean) limitBases(node, directory, now, out);
+  const mayLower = node.now.mono >= node.history.lowerFrom;
+  for (const path of mayLower ? paths : []) limit(node, path, getEntry(node.catalog, path).committed);
+  for (const directory of node.config.directories) if (directory.autoClean) limitBases(node, directory);
 }
 
 /** With `auto-clean` images and kept versions of a base directory together are at most as many as it may keep. */
-function limitBases(node: NodeState, { key, keepMax }: DirectoryConfig, now: Now, out: Effect[]): void {
+function limitBases(node: NodeState, { key, keepMax }: DirectoryConfig): void {
   const bases = new Map<VPath, Placed[]>();
   for (const each of placedIn(node, ({ path }) => keyOf(path) === key)) {
     const base = parentOf(each.path) ?? each.path;
@@ -138,7 +123,7 @@ function limitBases(node: NodeState, { key, keepMax }: DirectoryConfig, now: Now
   }
   for (const [base, kept] of bases) {
     const images = node.catalog.bases.get(base)?.entries.size ?? 0;
-    dropFirst(node, kept, images + kept.length - keepMax, now, out);
+    dropFirst(node, kept, images + kept.length - keepMax);
   }
 }
 
@@ -146,8 +131,6 @@ export function dropVersions(
   node: NodeState,
   path: VPath,
   isMeant: (kept: KeptVersion, at: number) => boolean,
-  now: Now,
-  out: Effect[],
 ): void {
   const before = keptAt(node.history, path);
   const dropped = before.filter(isMeant);
@@ -159,8 +142,8 @@ export function dropVersions(
   );
   for (const { directory, stage } of dropped) {
     const place = { path, root: directory.root };
-    disk(node, { kind: "forget_version" }, { kind: "forget_version", place, stage }, out);
-    keepOldTree(node, { path, directory, stage }, now);
+    disk(node, { kind: "forget_version" }, { kind: "forget_version", place, stage });
+    keepOldTree(node, { path, directory, stage });
   }
 }
 
@@ -174,14 +157,14 @@ export function forgetVersions(node: NodeState, key: string): void {
  * is none of these.
  * @param root  null for the database, which may be on the disk of any directory
  */
-export function makeRoom(node: NodeState, root: RootName | null, now: Now, out: Effect[]): boolean {
+export function makeRoom(node: NodeState, root: RootName | null): boolean {
   const isThere = ({ directory }: Pick<KeptVersion, "directory">): boolean =>
     root === null || directory.root === root;
-  if (forgetLineages(node, now, (directory) => isThere({ directory }))) return true;
-  if (endGrace(node, now, isThere)) return true;
+  if (forgetLineages(node, (directory) => isThere({ directory }))) return true;
+  if (endGrace(node, isThere)) return true;
   const kept = placedIn(node, isThere);
-  dropFirst(node, kept, Math.ceil(kept.length / 2), now, out);
-  return endGrace(node, now, isThere);
+  dropFirst(node, kept, Math.ceil(kept.length / 2));
+  return endGrace(node, isThere);
 }
 
 type Placed = KeptVersion & { readonly path: VPath };
@@ -199,9 +182,9 @@ function compareKept(a: KeptVersion, b: KeptVersion): number {
   return Number(a.isTakenBack) - Number(b.isTakenBack) || compareVersions(b.version, a.version);
 }
 
-function dropFirst(node: NodeState, kept: readonly Placed[], count: number, now: Now, out: Effect[]): void {
+function dropFirst(node: NodeState, kept: readonly Placed[], count: number): void {
   for (const { path, stage } of kept.slice(0, Math.max(0, count)))
-    dropVersions(node, path, (each) => each.stage === stage, now, out);
+    dropVersions(node, path, (each) => each.stage === stage);
 }
 
 function put(node: NodeState, path: VPath, versions: readonly KeptVersion[]): void {
@@ -217,11 +200,9 @@ function limit(
   node: NodeState,
   path: VPath,
   present: Pick<Version, "timestamp" | "image" | "first"> | null,
-  now: Now,
-  out: Effect[],
 ): void {
   const max = versionsMax(node, path, present);
-  if (max === 0 && now.mono < node.history.lowerFrom) return;
+  if (max === 0 && node.now.mono < node.history.lowerFrom) return;
   const all = keptAt(node.history, path).toSorted(compareKept);
   const staying = all.slice(0, max);
   const lastBack = all.find(({ isTakenBack }) => isTakenBack);
@@ -229,7 +210,7 @@ function limit(
   // It can be released again until a newer upload comes.
   const stays = (each: KeptVersion): boolean =>
     staying.includes(each) || (each === lastBack && each.version.timestamp > cameAt);
-  dropVersions(node, path, (each) => !stays(each), now, out);
+  dropVersions(node, path, (each) => !stays(each));
 }
 
 /** While the present version is tried, one more stays: if it is taken back, it has pushed none out. */

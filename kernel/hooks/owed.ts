@@ -3,7 +3,6 @@ import { canaryOf } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import { compareVersions, type Rank } from "../catalog/version.ts";
 import { type DirectoryConfig, type DirectorySettings, settingsOf } from "../config.ts";
-import type { Effect } from "../effect.ts";
 import { type Download, placeOf } from "../fetch/state.ts";
 import { type ImageId, keyOf, type VPath } from "../ids.ts";
 import { type NodeState, type Waiting, disk } from "../node/state.ts";
@@ -67,14 +66,13 @@ export function putMark(
   about: Omit<Extract<Waiting, { kind: "hook_marked" }>, "kind">,
   mark: HookMark,
   { root }: DirectoryConfig,
-  out: Effect[],
 ): void {
   const place = { path: about.path, root };
-  disk(node, { kind: "hook_marked", ...about }, { kind: "put_mark", place, mark }, out);
+  disk(node, { kind: "hook_marked", ...about }, { kind: "put_mark", place, mark });
 }
 
 /** Signed again, a version has the command run once more that had failed for it: its cause may be mended. */
-export function afterAgain(node: NodeState, path: VPath, { timestamp, image }: Rank, out: Effect[]): void {
+export function afterAgain(node: NodeState, path: VPath, { timestamp, image }: Rank): void {
   const mark = node.hooks.marks.get(path) ?? NO_MARK;
   const { failed } = mark;
   const directory = node.config.directories.find(({ key }) => key === keyOf(path));
@@ -83,7 +81,7 @@ export function afterAgain(node: NodeState, path: VPath, { timestamp, image }: R
   const owed = { timestamp, image, old: null };
   const next = { ...mark, owed: [...mark.owed, owed], failed: null };
   remember(node, path, next);
-  putMark(node, { path, image, stage: null }, next, directory, out);
+  putMark(node, { path, image, stage: null }, next, directory);
   node.hooks.due.push({ kind: "after", path, ...owed });
 }
 
@@ -140,20 +138,20 @@ export function forgetReport(
 }
 
 /** A download has ended without its image: a check that still runs is of no use. Called before its tree is deleted. */
-export function endCheck(node: NodeState, download: Download, out: Effect[]): void {
+export function endCheck(node: NodeState, download: Download): void {
   const running = node.hooks.running.get(download.path);
   if (running?.due.kind !== "check" || running.op === null) return;
-  out.push({ kind: "end_hook", op: running.op });
-  findWritten(node, download, null, out);
+  node.out.push({ kind: "end_hook", op: running.op });
+  findWritten(node, download, null);
 }
 
 /** A check has ended, however it did: what has it written into the tree? */
-export function findWritten(node: NodeState, download: Download, end: HookEnd | null, out: Effect[]): void {
+export function findWritten(node: NodeState, download: Download, end: HookEnd | null): void {
   if (download.phase.kind !== "held") return;
   const { since } = download.phase;
   const { image, stage } = download.promised;
   const request = { kind: "find_written", place: placeOf(download), image, stage, since } as const;
-  disk(node, { kind: "hook_written", download, since, end }, request, out);
+  disk(node, { kind: "hook_written", download, since, end }, request);
 }
 
 /** What a server gives up a version with that its check keeps out. */
@@ -162,7 +160,7 @@ export function refusalOf({ phase }: Download): string {
 }
 
 /** A directory is not served any more. What is owed stays on its disk for the next server of it. */
-export function forgetHooks({ hooks }: NodeState, key: string, out: Effect[]): void {
+export function forgetHooks({ hooks, out }: NodeState, key: string): void {
   const isOfKey = (path: VPath): boolean => keyOf(path) === key;
   for (const running of hooks.running.values()) {
     if (!isOfKey(running.due.path)) continue;

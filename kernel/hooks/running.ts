@@ -13,10 +13,9 @@ import { getEntry } from "../catalog/catalog.ts";
 import { mayTake } from "../canary/plans.ts";
 import type { DirectoryConfig } from "../config.ts";
 import { fetchOuts, fetchView } from "../downloads/downloads.ts";
-import type { Effect } from "../effect.ts";
 import { letGo } from "../fetch/download.ts";
 import type { Download } from "../fetch/state.ts";
-import { compareVPath, type ImageId, keyOf, type Now, type OpId, type VPath } from "../ids.ts";
+import { compareVPath, type ImageId, keyOf, type OpId, type VPath } from "../ids.ts";
 import { happened } from "../node/facts.ts";
 import { type NodeState, type Waiting, disk, trace } from "../node/state.ts";
 import { operation } from "../operations.ts";
@@ -59,12 +58,12 @@ type Subject = {
 };
 
 /** Once a round: directories with hooks whose marks are not known. */
-export function readMarks(node: NodeState, out: Effect[]): void {
+export function readMarks(node: NodeState): void {
   for (const { key } of node.config.directories) {
     const { check, after } = hooksAt(node, `/${key}` as VPath);
     if ((check === null && after === null) || node.hooks.keys.has(key)) continue;
     node.hooks.keys.set(key, "asked");
-    disk(node, { kind: "hook_marks", key }, { kind: "read_marks", key }, out);
+    disk(node, { kind: "hook_marks", key }, { kind: "read_marks", key });
   }
 }
 
@@ -72,7 +71,6 @@ export function marksRead(
   node: NodeState,
   { key }: Extract<Waiting, { kind: "hook_marks" }>,
   result: DiskResult,
-  out: Effect[],
 ): void {
   if (!node.hooks.keys.has(key)) return; // the directory has gone
   const about = `hooks of /${key}` as const;
@@ -93,26 +91,26 @@ export function marksRead(
     const owed = mark.owed.find((each) => isSame(getEntry(node.catalog, path).committed, each));
     if (owed !== undefined) node.hooks.due.push({ kind: "after", path, ...owed });
   }
-  tellWaiting(node, key, out);
+  tellWaiting(node, key);
 }
 
 /** Clients that have uploaded since the start what was here already. */
-function tellWaiting(node: NodeState, key: string, out: Effect[]): void {
+function tellWaiting(node: NodeState, key: string): void {
   for (const path of [...node.watch.paths.keys()].toSorted(compareVPath)) {
     const { committed } = getEntry(node.catalog, path);
     if (keyOf(path) === key && committed !== null && !isOwing(node, path, committed.image))
-      tellHooks(node, path, committed.image, out);
+      tellHooks(node, path, committed.image);
   }
 }
 
 /** Begins what may run now. */
-export function runHooks(node: NodeState, now: Now, out: Effect[]): void {
+export function runHooks(node: NodeState): void {
   const { hooks } = node;
   if (hooks.due.length === 0) return;
   for (const due of hooks.due.splice(0)) {
     const isFree = hooks.running.size < AT_ONCE_MAX && !hooks.running.has(due.path);
     if (!isFree || !areMarksKnown(node, due.path) || !isItsTurn(node, due)) hooks.due.push(due);
-    else begin(node, due, now, out);
+    else begin(node, due);
   }
 }
 
@@ -122,20 +120,20 @@ function isItsTurn(node: NodeState, due: Due): boolean {
   return download === null || mayTake(node, due.path, download.promised);
 }
 
-function begin(node: NodeState, due: Due, now: Now, out: Effect[]): void {
+function begin(node: NodeState, due: Due): void {
   const { path, kind } = due;
   const subject = subjectOf(node, due);
   if (subject === null) return; // it was replaced before its turn came
   const download = due.kind === "check" ? heldBy(node, due) : null;
   if (download !== null && isRefused(node, path, download.promised))
-    return giveUp(node, download, CHECK_REFUSED, now, out);
+    return giveUp(node, download, CHECK_REFUSED);
   if (hooksAt(node, path)[kind] === null) {
-    if (download !== null) return goOn(node, download, now, out);
-    return due.kind === "after" ? afterEnded(node, due, null, out) : undefined;
+    if (download !== null) return goOn(node, download);
+    return due.kind === "after" ? afterEnded(node, due, null) : undefined;
   }
   node.hooks.running.set(path, { due, op: null, isForgotten: false });
   const { image, old: before } = subject;
-  disk(node, { kind: "hook_changes", due }, { kind: "list_changes", image, before }, out);
+  disk(node, { kind: "hook_changes", due }, { kind: "list_changes", image, before });
 }
 
 /** Null when nothing waits for the hook any more. */
@@ -158,7 +156,6 @@ export function changesListed(
   node: NodeState,
   { due }: Extract<Waiting, { kind: "hook_changes" }>,
   result: DiskResult,
-  out: Effect[],
 ): void {
   const { path, kind } = due;
   const running = node.hooks.running.get(path);
@@ -178,7 +175,7 @@ export function changesListed(
   running.op = op;
   const changes = result.ok && result.value.kind === "bytes" ? result.value.bytes : new Uint8Array();
   const place = { path, root: directory.root };
-  out.push({ kind: "run_hook", op, event: kind, hook, place, stage, image, old, changes });
+  node.out.push({ kind: "run_hook", op, event: kind, hook, place, stage, image, old, changes });
 }
 
 export function hookEnded(
@@ -186,50 +183,48 @@ export function hookEnded(
   op: OpId,
   { due }: Extract<Waiting, { kind: "hook" }>,
   end: HookEnd,
-  _: Now,
-  out: Effect[],
 ): void {
   const { path } = due;
   const running = node.hooks.running.get(path);
   if (running?.op !== op) return;
   node.hooks.running.delete(path);
   if (running.isForgotten) return;
-  if (due.kind === "after") return afterEnded(node, due, end, out);
+  if (due.kind === "after") return afterEnded(node, due, end);
   const download = heldBy(node, due);
-  if (download !== null) findWritten(node, download, end, out);
+  if (download !== null) findWritten(node, download, end);
 }
 
-export function checkEnded(node: NodeState, download: Download, end: HookEnd, now: Now, out: Effect[]): void {
+export function checkEnded(node: NodeState, download: Download, end: HookEnd): void {
   const { path, promised, directory } = download;
   const { timestamp, image, stage } = promised;
   const { kind, how, output } = end;
   if (kind === "ok") {
     keepReport(node, path, promised, { check: "passed", after: null, how: "", output: "" });
-    return goOn(node, download, now, out);
+    return goOn(node, download);
   }
   const reason = kind === "failed" ? CHECK_FAILED : refusalOf(download);
   keepReport(node, path, promised, { check: "refused", after: null, how, output }, reason);
-  trace(out, "hook_failed", { hook: "check", path, image, how, output });
+  trace(node, "hook_failed", { hook: "check", path, image, how, output });
   const refused = { timestamp, image, why: wordsOf(end) };
   problem(node, `hooks of ${path}`, refusedSentence(refused));
   // It has not come to its end: that may pass, and the version is tried again when a server offers it.
-  if (kind === "failed") return giveUp(node, download, reason, now, out);
+  if (kind === "failed") return giveUp(node, download, reason);
   const mark = { ...(node.hooks.marks.get(path) ?? NO_MARK), refused };
   remember(node, path, mark);
-  putMark(node, { path, image, stage }, mark, directory, out);
+  putMark(node, { path, image, stage }, mark, directory);
 }
 
-function goOn(node: NodeState, download: Download, now: Now, out: Effect[]): void {
-  fetchOuts(node, letGo(download, fetchView(node, now)), now, out);
+function goOn(node: NodeState, download: Download): void {
+  fetchOuts(node, letGo(download, fetchView(node)));
 }
 
-function giveUp(node: NodeState, download: Download, reason: string, now: Now, out: Effect[]): void {
-  happened<"given_up">(node, { kind: "given_up", download, reason }, now, out);
-  tellRefusals(node, download.path, out);
+function giveUp(node: NodeState, download: Download, reason: string): void {
+  happened<"given_up">(node, { kind: "given_up", download, reason });
+  tellRefusals(node, download.path);
 }
 
 /** @param end  null: the operator has taken the hook away */
-function afterEnded(node: NodeState, due: After, end: HookEnd | null, out: Effect[]): void {
+function afterEnded(node: NodeState, due: After, end: HookEnd | null): void {
   const { path, image, timestamp } = due;
   const isDone = end === null || end.kind === "ok";
   const failed = isDone ? null : { timestamp, image, why: wordsOf(end) };
@@ -237,7 +232,7 @@ function afterEnded(node: NodeState, due: After, end: HookEnd | null, out: Effec
     const check = reportOf(node, path, image)?.check ?? null;
     const { how, output } = isDone ? { how: "", output: "" } : end;
     keepReport(node, path, due, { check, after: isDone ? "done" : "failed", how, output });
-    if (!isDone) trace(out, "hook_failed", { hook: "after", path, image, how, output });
+    if (!isDone) trace(node, "hook_failed", { hook: "after", path, image, how, output });
   }
   const { owed, refused } = node.hooks.marks.get(path) ?? NO_MARK;
   const mark = { owed: owed.filter((each) => !isSame(due, each)), refused, failed };
@@ -245,13 +240,13 @@ function afterEnded(node: NodeState, due: After, end: HookEnd | null, out: Effec
   assert(directory !== undefined, "hooks of a directory that has gone are forgotten");
   remember(node, path, mark);
   tellTrouble(node, path);
-  putMark(node, { path, image, stage: null }, mark, directory, out);
+  putMark(node, { path, image, stage: null }, mark, directory);
   // The version before may be back sooner than the disk answers.
-  if (failed !== null) tellEnd(node, path, image, out);
+  if (failed !== null) tellEnd(node, path, image);
 }
 
-function tellEnd(node: NodeState, path: VPath, image: ImageId, out: Effect[]): void {
-  if (getEntry(node.catalog, path).committed?.image === image) tellHooks(node, path, image, out);
+function tellEnd(node: NodeState, path: VPath, image: ImageId): void {
+  if (getEntry(node.catalog, path).committed?.image === image) tellHooks(node, path, image);
 }
 
 /** What a hook has said is on the disk: a start will not run it again. */
@@ -259,14 +254,12 @@ export function marked(
   node: NodeState,
   { path, image, stage }: Extract<Waiting, { kind: "hook_marked" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   if (!result.ok)
-    trace(out, "disk_failed", { what: "put_mark", path, code: result.code, detail: result.detail });
-  if (stage === null) return tellEnd(node, path, image, out);
+    trace(node, "disk_failed", { what: "put_mark", path, code: result.code, detail: result.detail });
+  if (stage === null) return tellEnd(node, path, image);
   const download = heldBy(node, { kind: "check", path, stage });
-  if (download !== null) giveUp(node, download, refusalOf(download), now, out);
+  if (download !== null) giveUp(node, download, refusalOf(download));
 }
 
 function wordsOf({ how, output }: HookEnd): string {

@@ -5,17 +5,16 @@
 import type { ServerSettings } from "../config.ts";
 import { settingsOf } from "../config.ts";
 import { forgetAvoided } from "../downloads/avoided.ts";
-import type { Effect } from "../effect.ts";
 import { versionsWait } from "../history/state.ts";
-import { keyOf, type Now, parentOf, type VPath } from "../ids.ts";
+import { keyOf, parentOf, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { forgetContained } from "../reconcile/reconcile.ts";
 import { putMark, remember } from "./owed.ts";
 
-export function settingsChanged(node: NodeState, settings: ServerSettings, now: Now, out: Effect[]): void {
+export function settingsChanged(node: NodeState, settings: ServerSettings): void {
   const before = node.config.settings;
-  versionsWait(node, now);
+  versionsWait(node, node.now);
   node.config = { ...node.config, settings };
   const hasOther = (path: VPath): boolean => {
     const [one, other] = [before, settings].map((each) => settingsOf(each, keyOf(path)).check);
@@ -29,7 +28,7 @@ export function settingsChanged(node: NodeState, settings: ServerSettings, now: 
       const left = { ...mark, refused: null };
       remember(node, path, left);
       problem(node, `hooks of ${path}`, null);
-      putMark(node, { path, image: mark.refused.image, stage: null }, left, directory, out);
+      putMark(node, { path, image: mark.refused.image, stage: null }, left, directory);
       const base = parentOf(path);
       if (base !== null) forgetContained(node.reconcile, base); // others may still offer it
     }

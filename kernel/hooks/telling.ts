@@ -1,6 +1,5 @@
 /** Who hears what hooks have said: clients that wait for the image here, and servers where some wait. */
 import { getEntry } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
 import { speaksFeature } from "../features/feature.ts";
 import { sendTo, sendWave } from "../gossip/rounds.ts";
 import { watchersOf } from "../gossip/view.ts";
@@ -18,10 +17,10 @@ const OUTPUT_LENGTH_MAX = 300;
 const REPEATED_MAX = 8;
 
 /** The hooks of the image that is here have ended. */
-export function tellHooks(node: NodeState, path: VPath, image: ImageId, out: Effect[]): void {
+export function tellHooks(node: NodeState, path: VPath, image: ImageId): void {
   if (isOwing(node, path, image)) return; // signed again, it has the command run once more
-  sendReceipts(node, path, image, out);
-  sendWave(node.gossip.view, path, completeOf(node, path, image), node.life.prng, out);
+  sendReceipts(node, path, image);
+  sendWave(node.gossip.view, path, completeOf(node, path, image), node.life.prng, node.out);
 }
 
 export function completeOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
@@ -38,7 +37,7 @@ export function completeOf(node: NodeState, path: VPath, image: ImageId): Gossip
  *
  * @param only  null: all paths
  */
-export function tellRefusals(node: NodeState, only: VPath | null, out: Effect[]): void {
+export function tellRefusals(node: NodeState, only: VPath | null): void {
   let told = 0;
   for (const [path, reports] of node.hooks.reports) {
     if (only !== null && path !== only) continue;
@@ -51,7 +50,7 @@ export function tellRefusals(node: NodeState, only: VPath | null, out: Effect[])
         if (told === REPEATED_MAX) return;
         if (!speaksFeature(peer, "hooks")) continue;
         told += 1;
-        sendTo(node.gossip.view, peer, { type: "Refused", path, image, timestamp, reason, hooks }, out);
+        sendTo(node.gossip.view, peer, { type: "Refused", path, image, timestamp, reason, hooks }, node.out);
       }
     }
   }

@@ -3,10 +3,8 @@
  * again. Its unchanged files are those of visible images too, so these are compared at once, and fetched again where they are damaged.
  */
 import { getEntry } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
 import type { Download } from "../fetch/state.ts";
 import type { HookEnd } from "../hook-report.ts";
-import type { Now } from "../ids.ts";
 import { type NodeState, type Waiting, disk, trace } from "../node/state.ts";
 import { writtenByCheck } from "../repairs/repairs.ts";
 import { scrubFirst } from "../scrub/scrub.ts";
@@ -19,8 +17,6 @@ export function treeLookedAt(
   node: NodeState,
   { download, since, end }: Extract<Waiting, { kind: "hook_written" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   const { path, promised } = download;
   const { files, others } =
@@ -30,9 +26,9 @@ export function treeLookedAt(
     // Where the disk could not say, the commit compares the tree itself.
     const isTouched = names.length > 0 || (!result.ok && end.kind === "ok");
     download.phase = { kind: "held", since, isTouched };
-    checkEnded(node, download, names.length > 0 ? refusedFor(names, end) : end, now, out);
+    checkEnded(node, download, names.length > 0 ? refusedFor(names, end) : end);
   }
-  if (files.length > 0) lookBeside(node, download, since, out);
+  if (files.length > 0) lookBeside(node, download, since);
 }
 
 function refusedFor(names: readonly ByteString[], { how, output }: HookEnd): HookEnd {
@@ -44,7 +40,7 @@ function refusedFor(names: readonly ByteString[], { how, output }: HookEnd): Hoo
  * After the requests that end the version, so that a repair may begin with the answer. A check that a restart has cut off may have
  * written before: after the version was signed.
  */
-function lookBeside(node: NodeState, download: Download, since: number, out: Effect[]): void {
+function lookBeside(node: NodeState, download: Download, since: number): void {
   const { path, promised, reuse, directory } = download;
   const first = Math.min(since, promised.timestamp);
   for (const each of new Set([path, ...reuse.map((source) => source.path)])) {
@@ -52,7 +48,7 @@ function lookBeside(node: NodeState, download: Download, since: number, out: Eff
     if (image === undefined) continue;
     const place = { path: each, root: directory.root };
     const request = { kind: "find_written", place, image, stage: null, since: first } as const;
-    disk(node, { kind: "written_beside", path: each, image }, request, out);
+    disk(node, { kind: "written_beside", path: each, image }, request);
   }
 }
 
@@ -60,14 +56,12 @@ export function besideLookedAt(
   node: NodeState,
   waiting: Extract<Waiting, { kind: "written_beside" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   const { path, image } = waiting;
   if (!result.ok) {
-    trace(out, "disk_failed", { what: "find_written", path, code: result.code, detail: result.detail });
+    trace(node, "disk_failed", { what: "find_written", path, code: result.code, detail: result.detail });
     return scrubFirst(node.scrub, [path]);
   }
   const files = result.value.kind === "written" ? result.value.files : [];
-  if (files.length > 0) writtenByCheck(node, { path, image }, files, now, out);
+  if (files.length > 0) writtenByCheck(node, { path, image }, files);
 }

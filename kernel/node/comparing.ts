@@ -2,7 +2,6 @@
 import { unreachable } from "../assert.ts";
 import { revisionOf, takeDirty, takeReceded } from "../catalog/catalog.ts";
 import { listingBytes } from "../catalog/listings.ts";
-import type { Effect } from "../effect.ts";
 import { speaksFeature } from "../features/feature.ts";
 import { agree } from "../gossip/state.ts";
 import { sendTo, sendWave, watchesWithin } from "../gossip/rounds.ts";
@@ -11,7 +10,6 @@ import {
   type Address,
   type Digest,
   type MonoMs,
-  type Now,
   type VPath,
   keyOf,
   parentOf,
@@ -54,32 +52,21 @@ const POLLS_AT_ONCE = 3;
 const PAGE_AT_ONCE_BYTES = 1024 * 1024;
 
 /** Asks configured peers for their base directories: at the start, when no peer is heard, and now and then. */
-export function poll(node: NodeState, silent: boolean, now: Now, out: Effect[]): void {
+export function poll(node: NodeState, silent: boolean): void {
   const { limits } = node.config;
-  node.life.pollAt = (now.mono + (silent ? limits.silenceMs : limits.listingIntervalMs)) as MonoMs;
+  node.life.pollAt = (node.now.mono + (silent ? limits.silenceMs : limits.listingIntervalMs)) as MonoMs;
   const places = [...strangersOf(node.gossip.view), ...peersOf(node.gossip.view)];
   const addresses = places.map((place) => place.address);
   for (const address of sample(node.life.prng, addresses, POLLS_AT_ONCE)) {
     const op = operation(node.life.operations, { kind: "page", address });
-    out.push({ kind: "http_get", op, address, path: "/base-dirs/" });
+    node.out.push({ kind: "http_get", op, address, path: "/base-dirs/" });
   }
 }
 
 /** `{"/dir": {"hash": "..."}, ...}` */
-export function readBaseDirsPage(
-  node: NodeState,
-  address: Address,
-  body: Uint8Array,
-  now: Now,
-  out: Effect[],
-): void {
+export function readBaseDirsPage(node: NodeState, address: Address, body: Uint8Array): void {
   for (const [path, digest] of parseBaseDirsPage(body)) {
-    reconcileOuts(
-      node,
-      heardDigest(node.reconcile, path, digest, address, reconcileView(node, now)),
-      now,
-      out,
-    );
+    reconcileOuts(node, heardDigest(node.reconcile, path, digest, address, reconcileView(node)));
   }
 }
 
@@ -94,19 +81,18 @@ export function parseBaseDirsPage(body: Uint8Array): readonly (readonly [VPath, 
   return found;
 }
 
-export function refreshDigests(node: NodeState, now: Now, out: Effect[]): void {
+export function refreshDigests(node: NodeState): void {
   for (const base of takeDirty(node.catalog)) {
     if (!node.directories.paths.has(`/${keyOf(base)}` as VPath)) continue; // of a directory that has gone
     const revision = revisionOf(node.catalog, base);
     const { bytes, sameSince } = listingBytes(node.catalog, base, node.config.limits.longListingEntries);
     const known = node.reconcile.digests.get(base);
     // A commit leaves the listing as it was.
-    if (known?.revision === sameSince) setOwnDigest(node, base, known.digest, revision, now, out);
-    else if (bytes.length <= DIGEST_INLINE_BYTES)
-      setOwnDigest(node, base, digestOf(bytes), revision, now, out);
+    if (known?.revision === sameSince) setOwnDigest(node, base, known.digest, revision);
+    else if (bytes.length <= DIGEST_INLINE_BYTES) setOwnDigest(node, base, digestOf(bytes), revision);
     // These bytes change only with the revision, and the digest of an old revision is dropped.
     else
-      out.push({
+      node.out.push({
         kind: "digest",
         op: operation(node.life.operations, { kind: "own_digest", base, revision }),
         bytes,
@@ -114,27 +100,26 @@ export function refreshDigests(node: NodeState, now: Now, out: Effect[]): void {
   }
 }
 
-export function setOwnDigest(
-  node: NodeState,
-  base: VPath,
-  digest: Digest,
-  revision: number,
-  now: Now,
-  out: Effect[],
-): void {
+export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revision: number): void {
   if (revisionOf(node.catalog, base) !== revision) return; // a newer one is on its way
   const before = node.reconcile.digests.get(base);
-  putDigest(node.reconcile, base, { digest, revision, at: now.wall });
+  putDigest(node.reconcile, base, { digest, revision, at: node.now.wall });
   agree(node.gossip, null);
   const receded = takeReceded(node.catalog, base);
   if (before?.digest === digest) return;
   if (receded) {
     forgetContained(node.reconcile, base); // what we had is news again
   } else if (before !== undefined) {
-    ownDigestChanged(node.reconcile, base, before.digest, now.mono, node.config.limits.containedMs);
+    ownDigestChanged(node.reconcile, base, before.digest, node.now.mono, node.config.limits.containedMs);
   }
   const watches = watchesWithin(node.gossip.view, base, node.watch.paths.keys());
-  sendWave(node.gossip.view, base, { type: "Reconcile", path: base, digest, watches }, node.life.prng, out);
+  sendWave(
+    node.gossip.view,
+    base,
+    { type: "Reconcile", path: base, digest, watches },
+    node.life.prng,
+    node.out,
+  );
 }
 
 export function ownDigest(node: NodeState, base: VPath): Digest | null {
@@ -145,18 +130,18 @@ export function ownDigest(node: NodeState, base: VPath): Digest | null {
 
 const EMPTY_DIGEST = digestOfListing([]);
 
-export function reconcileView(node: NodeState, now: Now): ReconcileView {
+export function reconcileView(node: NodeState): ReconcileView {
   return {
     config: node.config,
     catalog: node.catalog,
-    now,
+    now: node.now,
     ownDigest: (base) => ownDigest(node, base),
     isAlone: (path) => (node.downloads.running.get(path)?.aloneSince ?? null) !== null,
     isListed: (path) => isListed(node.retention, path),
-    hasWaited: (base) => hasWaited(node, base, now.mono),
+    hasWaited: (base) => hasWaited(node, base),
     givesNewest: (address) => givesNewest(node, address),
     keptWith: (base, directory, offered) =>
-      keptIn(node.retention, base, directory, { catalog: node.catalog, now }, offered),
+      keptIn(node.retention, base, directory, { catalog: node.catalog, now: node.now }, offered),
   };
 }
 
@@ -168,20 +153,20 @@ function givesNewest({ links, gossip, config }: NodeState, address: Address): bo
   return speaksFeature(config, "short-listings") && speaksFeature(side, "short-listings");
 }
 
-export function reconcileOuts(node: NodeState, outs: readonly ReconcileOut[], now: Now, out: Effect[]): void {
+export function reconcileOuts(node: NodeState, outs: readonly ReconcileOut[]): void {
   for (const each of outs) {
     switch (each.kind) {
       case "ask_listing": {
-        const conn = connectionTo(node.links, each.address, now.mono, out);
-        const until = (now.mono + node.config.limits.requestMs) as MonoMs;
+        const conn = connectionTo(node.links, each.address, node.now.mono, node.out);
+        const until = (node.now.mono + node.config.limits.requestMs) as MonoMs;
         const tag: Tag = { kind: "listing", key: each.key };
         const part = each.newest === null ? {} : { part: { newest: each.newest } };
         if (
           conn === null ||
-          !ask(node.links, conn, { type: "GetBaseDir", path: each.base, ...part }, until, tag, out)
+          !ask(node.links, conn, { type: "GetBaseDir", path: each.base, ...part }, until, tag, node.out)
         ) {
-          reconcileOuts(node, listingFailed(node.reconcile, each.key), now, out);
-        } else trace(out, "listing_asked", { base: each.base, address: each.address });
+          reconcileOuts(node, listingFailed(node.reconcile, each.key));
+        } else trace(node, "listing_asked", { base: each.base, address: each.address });
         break;
       }
       case "tell_behind": {
@@ -192,12 +177,12 @@ export function reconcileOuts(node: NodeState, outs: readonly ReconcileOut[], no
           node.gossip.view,
           peer,
           { type: "Reconcile", path: each.base, digest, watches: new Map() },
-          out,
+          node.out,
         );
         break;
       }
       case "other_levels":
-        levelsDiffer(node, each.directory, each, now.mono);
+        levelsDiffer(node, each.directory, each);
         break;
       default:
         unreachable(each);
@@ -206,9 +191,9 @@ export function reconcileOuts(node: NodeState, outs: readonly ReconcileOut[], no
 }
 
 /** What was given up a while ago may be offered again: listings that were covered without it are not. */
-export function takeAgain(node: NodeState, now: Now): void {
+export function takeAgain(node: NodeState): void {
   const bases = new Set<VPath>();
-  for (const path of takeUnavoided(node.downloads, now.mono)) {
+  for (const path of takeUnavoided(node.downloads, node.now.mono)) {
     // If it is so still, it is told again.
     if (!node.downloads.running.has(path) && !node.problems.sightings.has(`download ${path}`))
       problem(node, `download ${path}`, null);
@@ -226,7 +211,7 @@ const IDLE_OF_KEY_MAX = 128;
  * otherwise a few signed images without a holder, a peer that lists them and gives none, or a client that does not answer,
  * would hold up newer images for minutes each.
  */
-export function admitTakes(node: NodeState, now: Now, out: Effect[]): void {
+export function admitTakes(node: NodeState): void {
   if (node.reconcile.backlog.length === 0) return;
   // Ten thousand may wait: they are looked at only when something has come or ended since the last look.
   const { admitted } = node.reconcile;
@@ -234,7 +219,8 @@ export function admitTakes(node: NodeState, now: Now, out: Effect[]): void {
   const ended = node.publish.nextTicket - node.publish.uploads.size;
   const { downloadsInflightMax, downloadsPerBaseMax, pendingUploadsMax, requestMs } = node.config.limits;
   const idle = new Set<Download>();
-  for (const each of node.downloads.running.values()) if (isIdle(each, now.mono - requestMs)) idle.add(each);
+  for (const each of node.downloads.running.values())
+    if (isIdle(each, node.now.mono - requestMs)) idle.add(each);
   const isOld = admitted.backlog !== node.reconcile.backlog || admitted.catalog !== catalog;
   if (!isOld && admitted.ended === ended && admitted.idle === idle.size) return;
   const idleOfKey = new Map<string, number>();
@@ -256,7 +242,7 @@ export function admitTakes(node: NodeState, now: Now, out: Effect[]): void {
     return (ofBase.get(parentOf(path)) ?? 0) < downloadsPerBaseMax;
   };
   const isUnwanted = ({ path, version }: Take): boolean =>
-    isAvoided(node.downloads, path, version, now.mono) ||
+    isAvoided(node.downloads, path, version, node.now.mono) ||
     isRefused(node, path, version) ||
     endedBy(node, path, version) !== null;
   let pending = node.publish.uploads.size;
@@ -267,7 +253,7 @@ export function admitTakes(node: NodeState, now: Now, out: Effect[]): void {
     const needsPlace = !take.light && !node.downloads.running.has(take.path);
     if (needsPlace && !hasPlace(take.path)) return false;
     // No download would end for it, so nothing would give its place to the next offer.
-    if (isRefusedAtOnce(arrivalOf(node, take), publishView(node, now))) return true;
+    if (isRefusedAtOnce(arrivalOf(node, take), publishView(node))) return true;
     if (needsPlace) count(take.path);
     pending += 1;
     return true;
@@ -277,11 +263,11 @@ export function admitTakes(node: NodeState, now: Now, out: Effect[]): void {
   for (const take of takes) {
     const { path, version, key } = take;
     if (isUnwanted(take)) {
-      decided(node.reconcile, key, now.mono, node.config.limits.containedMs);
-      if (isRefused(node, path, version)) refusedOffered(node, path, version, out);
+      decided(node.reconcile, key, node.now.mono, node.config.limits.containedMs);
+      if (isRefused(node, path, version)) refusedOffered(node, path, version);
       continue;
     }
-    perform(node, receive(node.publish, arrivalOf(node, take), publishView(node, now)), now, out);
+    perform(node, receive(node.publish, arrivalOf(node, take), publishView(node)));
   }
 }
 

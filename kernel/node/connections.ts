@@ -3,7 +3,6 @@ import { unreachable } from "../assert.ts";
 import { downloadInto, forgetSentIndex } from "../downloads/state.ts";
 import { plansListed } from "../canary/plans.ts";
 import { type NodeState, type Tag, trace } from "./state.ts";
-import type { Effect } from "../effect.ts";
 import {
   answeredWith,
   answeredWithDifference,
@@ -12,7 +11,7 @@ import {
   haveCame,
   sourcesChanged,
 } from "../fetch/download.ts";
-import type { ConnId, Now } from "../ids.ts";
+import type { ConnId } from "../ids.ts";
 import { dataIn } from "../serving/answers.ts";
 import { DIGEST_INLINE_BYTES, reconcileOuts, reconcileView } from "./comparing.ts";
 import { fetchOuts, fetchView } from "../downloads/downloads.ts";
@@ -35,143 +34,132 @@ import { BUSY, type Response, type Notification } from "../wire/message.ts";
 import { digestOfListing, encodeListing } from "../wire/state-file.ts";
 import { operation } from "../operations.ts";
 
-export function connClosed(node: NodeState, conn: ConnId, now: Now, out: Effect[]): void {
+export function connClosed(node: NodeState, conn: ConnId): void {
   const line = node.links.conns.get(conn);
-  doubtDialects(node, line?.address, now);
-  if (line?.side === "dialled" && (!line.open || line.calls.size > 0)) suspect(node, line.address, now.mono);
-  const tags = closed(node.links, conn, now.mono);
+  doubtDialects(node, line?.address);
+  if (line?.side === "dialled" && (!line.open || line.calls.size > 0)) suspect(node, line.address);
+  const tags = closed(node.links, conn, node.now.mono);
   ended(node.serving.credit, conn);
   followingClosed(node, conn);
   forgetSentIndex(node.downloads, conn);
-  const { images } = connectionEnded(node.watch, conn, now.mono);
-  for (const tag of tags) tagFailed(node, tag, "lost", now, out);
+  const { images } = connectionEnded(node.watch, conn, node.now.mono);
+  for (const tag of tags) tagFailed(node, tag, "lost");
   for (const download of node.downloads.running.values()) {
     if (images.includes(download.promised.image)) {
       download.toldMask = null; // whether a client feeds it is told with that
-      fetchOuts(node, [{ kind: "progress", download }], now, out);
-      fetchOuts(node, sourcesChanged(download, fetchView(node, now)), now, out);
+      fetchOuts(node, [{ kind: "progress", download }]);
+      fetchOuts(node, sourcesChanged(download, fetchView(node)));
     }
   }
-  if (images.length > 0) watchSources(node, now);
+  if (images.length > 0) watchSources(node);
 }
 
-export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array, now: Now, out: Effect[]): void {
+export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
   // A server that is about to end takes no more frames: it may have reported already that nothing is on its way.
   if (node.life.phase !== "running" || !isOpen(node.links, conn)) return;
   if (isResponse(bytes) && !awaitsAnswer(node.links, conn)) return; // it would cost as much as an index
   const decoded = decodeFrame(bytes);
   if (!decoded.ok) {
-    trace(out, "frame_refused", { code: decoded.code, detail: decoded.detail });
-    countRefusal(node.links, conn, out);
+    trace(node, "frame_refused", { code: decoded.code, detail: decoded.detail });
+    countRefusal(node.links, conn, node.out);
     if (decoded.about?.kind === "request") {
       const response: Response = { type: "Error", text: decoded.code };
-      send(node.links, conn, { kind: "response", id: decoded.about.id, response }, out);
+      send(node.links, conn, { kind: "response", id: decoded.about.id, response }, node.out);
       return;
     }
     const tag = decoded.about === null ? null : answered(node.links, conn, decoded.about.id);
     const address = node.links.conns.get(conn)?.address;
     if (tag?.kind === "listing" && address !== undefined)
-      listingUnreadable(node, baseOfKey(tag.key), { address, code: decoded.code }, now.mono);
-    if (tag !== null) tagFailed(node, tag, "refused", now, out);
+      listingUnreadable(node, baseOfKey(tag.key), { address, code: decoded.code });
+    if (tag !== null) tagFailed(node, tag, "refused");
     return;
   }
   const { message } = decoded;
   switch (message.kind) {
     case "request":
-      return request(node, conn, message.id, message.request, now, out);
+      return request(node, conn, message.id, message.request);
     case "response": {
       answerCame(node, conn, bytes.length);
       const tag = answered(node.links, conn, message.id);
-      if (tag !== null) response(node, tag, message.response, now, out);
+      if (tag !== null) response(node, tag, message.response);
       return;
     }
     case "notification":
-      return notified(node, conn, message.notification, now, out);
+      return notified(node, conn, message.notification);
     default:
       return unreachable(message);
   }
 }
 
-function notified(node: NodeState, conn: ConnId, notification: Notification, now: Now, out: Effect[]): void {
+function notified(node: NodeState, conn: ConnId, notification: Notification): void {
   if (notification.type === "Follow") {
     if (!seesAll(node, proofOf(node.links, conn))) return; // a client of a closed cluster
-    followed(node, conn, notification, out);
-    return newsCame(node, conn, notification, now);
+    followed(node, conn, notification);
+    return newsCame(node, conn, notification);
   }
-  if (notification.type === "Index") return indexSent(node, conn, notification, now, out);
+  if (notification.type === "Index") return indexSent(node, conn, notification);
   if (notification.type === "Unfollow") return unfollowed(node, conn, notification.number);
   if (notification.type === "Have") {
     const { number, have } = notification;
     const known = followedFor(node, conn, number);
     if (known === null) return;
-    const outs = haveCame(known.download, known.address, have, fetchView(node, now));
-    return fetchOuts(node, outs, now, out);
+    const outs = haveCame(known.download, known.address, have, fetchView(node));
+    return fetchOuts(node, outs);
   }
   if (notification.type !== "PublishImage") return;
   const { image, part } = notification;
   if (!declareImage(node.watch, conn, image, node.config.limits, part)) {
-    trace(out, "frame_refused", { code: "too_many_watches", detail: "too many images on one connection" });
-    out.push({ kind: "close", conn });
+    trace(node, "frame_refused", { code: "too_many_watches", detail: "too many images on one connection" });
+    node.out.push({ kind: "close", conn });
     return;
   }
   for (const download of [...node.downloads.running.values(), ...node.downloads.early.values()]) {
     if (download.promised.image !== notification.image) continue;
-    fetchOuts(node, sourcesChanged(download, fetchView(node, now)), now, out);
+    fetchOuts(node, sourcesChanged(download, fetchView(node)));
   }
 }
 
-function response(node: NodeState, tag: Tag, message: Response, now: Now, out: Effect[]): void {
+function response(node: NodeState, tag: Tag, message: Response): void {
   if (tag.kind === "listing") {
-    if (message.type !== "GetBaseDir") return tagFailed(node, tag, "refused", now, out);
+    if (message.type !== "GetBaseDir") return tagFailed(node, tag, "refused");
     const { listing, canaries } = message;
     if (canaries !== undefined) plansListed(node, baseOfKey(tag.key), listing, canaries);
     const bytes = encodeListing(listing);
     if (bytes.length > DIGEST_INLINE_BYTES) {
-      out.push({
+      node.out.push({
         kind: "digest",
         op: operation(node.life.operations, { kind: "listing_digest", key: tag.key, listing }),
         bytes,
       });
       return;
     }
-    const outs = listingCame(
-      node.reconcile,
-      tag.key,
-      listing,
-      digestOfListing(listing),
-      reconcileView(node, now),
-    );
-    return reconcileOuts(node, outs, now, out);
+    const outs = listingCame(node.reconcile, tag.key, listing, digestOfListing(listing), reconcileView(node));
+    return reconcileOuts(node, outs);
   }
   const { purpose } = tag;
   const download = downloadInto(node.downloads, tag.path, tag.stage);
-  if (download === undefined) return requestEnded(node, purpose, dataIn(message), now);
+  if (download === undefined) return requestEnded(node, purpose, dataIn(message));
   if (purpose.kind === "sums") {
-    if (message.type !== "GetSums") return tagFailed(node, tag, "refused", now, out);
-    return fetchOuts(node, answeredWithSums(download, purpose, message, fetchView(node, now)), now, out);
+    if (message.type !== "GetSums") return tagFailed(node, tag, "refused");
+    return fetchOuts(node, answeredWithSums(download, purpose, message, fetchView(node)));
   }
   const isNumbered = purpose.kind === "blocks" && purpose.isNumbered;
   const wanted = purpose.kind === "index" ? "GetIndex" : isNumbered ? "GetBlocks" : "GetBlock";
   if (message.type !== wanted || !("data" in message) || message.data === null) {
     const isBusy = message.type === "Error" && message.text === BUSY;
-    return tagFailed(node, tag, isBusy ? "lost" : "refused", now, out);
+    return tagFailed(node, tag, isBusy ? "lost" : "refused");
   }
-  requestEnded(node, purpose, message.data.length, now);
+  requestEnded(node, purpose, message.data.length);
   if (purpose.kind === "index" && "isDifference" in message)
-    return fetchOuts(
-      node,
-      answeredWithDifference(download, purpose, message.data, fetchView(node, now)),
-      now,
-      out,
-    );
+    return fetchOuts(node, answeredWithDifference(download, purpose, message.data, fetchView(node)));
   const given = "given" in message ? message.given : null;
-  fetchOuts(node, answeredWith(download, purpose, message.data, fetchView(node, now), given), now, out);
+  fetchOuts(node, answeredWith(download, purpose, message.data, fetchView(node), given));
 }
 
-export function tagFailed(node: NodeState, tag: Tag, why: "refused" | "lost", now: Now, out: Effect[]): void {
-  if (tag.kind === "listing") return reconcileOuts(node, listingFailed(node.reconcile, tag.key), now, out);
-  requestEnded(node, tag.purpose, 0, now);
+export function tagFailed(node: NodeState, tag: Tag, why: "refused" | "lost"): void {
+  if (tag.kind === "listing") return reconcileOuts(node, listingFailed(node.reconcile, tag.key));
+  requestEnded(node, tag.purpose, 0);
   const download = downloadInto(node.downloads, tag.path, tag.stage);
   if (download === undefined) return;
-  fetchOuts(node, askFailed(download, tag.purpose, why, fetchView(node, now)), now, out);
+  fetchOuts(node, askFailed(download, tag.purpose, why, fetchView(node)));
 }

@@ -4,9 +4,8 @@ import { problem } from "../problems/state.ts";
 import { changesListed, marked, marksRead } from "../hooks/running.ts";
 import { besideLookedAt, treeLookedAt } from "../hooks/written.ts";
 import { type NodeState, trace } from "./state.ts";
-import type { Effect } from "../effect.ts";
 import { isRefusal } from "../fetch/download.ts";
-import type { Now, OpId } from "../ids.ts";
+import type { OpId } from "../ids.ts";
 import { diskAnswered, fetchOuts } from "../downloads/downloads.ts";
 import { askDialects, wordsOfNoText } from "../peers/dialect.ts";
 import { collected, removed } from "../chores/removals.ts";
@@ -32,35 +31,34 @@ const NOT_OF_THE_DISK: readonly string[] = ["index_missing", "index_invalid", "b
 
 const NO_ROOM = { ok: false, code: "no_space", detail: "the reserve would not stay free" } as const;
 
-export function diskAnswer(node: NodeState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
+export function diskAnswer(node: NodeState, op: OpId, result: DiskResult): void {
   const waiting = takeWaiting(node.life.operations, op);
   if (waiting === null) return;
-  if (!result.ok && result.code === "no_space") makeRoom(node, null, now, out);
+  if (!result.ok && result.code === "no_space") makeRoom(node, null);
   switch (waiting.kind) {
     case "recover":
-      recovered(node, result, now, out);
-      return begin(node, now, out);
+      recovered(node, result);
+      return begin(node);
     case "adopt":
-      return adopted(node, waiting.directory, result, now, out);
+      return adopted(node, waiting.directory, result);
     case "store": {
       const code = result.ok ? null : result.code;
       // Another entry has the name of the image, so the upload is refused. The disk works.
       if (!result.ok && result.code !== "already_exists")
-        trace(out, "disk_failed", { what: "store", code: result.code, detail: result.detail });
-      return perform(node, stored(node.publish, waiting.ticket, code, publishView(node, now)), now, out);
+        trace(node, "disk_failed", { what: "store", code: result.code, detail: result.detail });
+      return perform(node, stored(node.publish, waiting.ticket, code, publishView(node)));
     }
     case "fetch": {
       const download = downloadInto(node.downloads, waiting.path, waiting.stage);
       if (download === undefined) return;
       heirAnswered(node, download, result);
       const granted =
-        result.ok && result.value.kind === "stage" ? grant(node, download, result.value, now, out) : "now";
-      if (granted === "never")
-        return fetchOuts(node, [{ kind: "aborted", download, reason: NO_ROOM.code }], now, out);
-      if (granted === "later") return diskAnswered(node, download, waiting.purpose, NO_ROOM, now, out);
+        result.ok && result.value.kind === "stage" ? grant(node, download, result.value) : "now";
+      if (granted === "never") return fetchOuts(node, [{ kind: "aborted", download, reason: NO_ROOM.code }]);
+      if (granted === "later") return diskAnswered(node, download, waiting.purpose, NO_ROOM);
       const isOver = !result.ok && isRefusal(download, waiting.purpose, result.code);
       if (!result.ok && result.code === "index_not_text") {
-        askDialects(node, now, out);
+        askDialects(node);
         if (isOver)
           problem(node, `download ${waiting.path}`, wordsOfNoText(node, waiting.path, result.detail));
       } else if (!result.ok && !NOT_OF_THE_DISK.includes(result.code)) {
@@ -70,60 +68,60 @@ export function diskAnswer(node: NodeState, op: OpId, result: DiskResult, now: N
         problem(node, `download ${waiting.path}`, `${wordsOfDisk(result)}; ${next}`);
       } else if (result.ok && waiting.purpose.kind === "commit")
         problem(node, `download ${waiting.path}`, null);
-      diskAnswered(node, download, waiting.purpose, result, now, out);
+      diskAnswered(node, download, waiting.purpose, result);
       if (waiting.purpose.kind === "commit")
-        perform(node, commitEnded(node.publish, waiting.path, publishView(node, now)), now, out);
+        perform(node, commitEnded(node.publish, waiting.path, publishView(node)));
       return;
     }
     case "hook_marks":
-      return marksRead(node, waiting, result, out);
+      return marksRead(node, waiting, result);
     case "hook_changes":
-      return changesListed(node, waiting, result, out);
+      return changesListed(node, waiting, result);
     case "hook_written":
-      return treeLookedAt(node, waiting, result, now, out);
+      return treeLookedAt(node, waiting, result);
     case "written_beside":
-      return besideLookedAt(node, waiting, result, now, out);
+      return besideLookedAt(node, waiting, result);
     case "hook_marked":
-      return marked(node, waiting, result, now, out);
+      return marked(node, waiting, result);
     case "serve_index":
-      return indexRead(node, waiting, result, now, out);
+      return indexRead(node, waiting, result);
     case "serve_load": {
       const index = result.ok && result.value.kind === "index" ? result.value.index : null;
-      return indexLoaded(node, waiting.image, index, now, out);
+      return indexLoaded(node, waiting.image, index);
     }
     case "serve_blocks":
-      return blocksRead(node, waiting, result, now, out);
+      return blocksRead(node, waiting, result);
     case "serve_sums":
-      return sumsRead(node, waiting, result, now, out);
+      return sumsRead(node, waiting, result);
     case "serve_times":
-      return timesRead(node, waiting, result, now, out);
+      return timesRead(node, waiting, result);
     case "restore":
-      return restored(node, waiting, result, now, out);
+      return restored(node, waiting, result);
     case "scrub":
-      return scrubAnswered(node, waiting.path, result, now, out);
+      return scrubAnswered(node, waiting.path, result);
     case "recheck":
-      return recheckAnswered(node, waiting, result, now, out);
+      return recheckAnswered(node, waiting, result);
     case "list_index_folders":
     case "list_indexes":
     case "drop_index":
-      return collected(node, waiting, result, now, out);
+      return collected(node, waiting, result);
     case "remove":
-      return removed(node, waiting, result, now, out);
+      return removed(node, waiting, result);
     case "cleanup":
-      return cleaned(node, waiting, result, now, out);
+      return cleaned(node, waiting, result);
     case "trim_spare":
-      return spareTrimmed(node, waiting, result, now);
+      return spareTrimmed(node, waiting, result);
     case "keep_version":
-      versionKept(node, waiting, result, now, out);
-      return endWhenSaved(node, out);
+      versionKept(node, waiting, result);
+      return endWhenSaved(node);
     case "save":
-      return endWhenSaved(node, out);
+      return endWhenSaved(node);
     default:
       return;
   }
 }
 
-function endWhenSaved({ life }: NodeState, out: Effect[]): void {
+function endWhenSaved({ life, out }: NodeState): void {
   const isSaving = [...life.operations.waiting.values()].some(
     ({ kind }) => kind === "save" || kind === "keep_version",
   );

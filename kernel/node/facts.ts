@@ -25,7 +25,6 @@ import { avoid, forgetAvoided } from "../downloads/avoided.ts";
 import { endDownload } from "../downloads/state.ts";
 import { endFollowing } from "../downloads/following.ts";
 import { shareLines } from "../downloads/lines.ts";
-import type { Effect } from "../effect.ts";
 import { commitOf, type Download, placeOf } from "../fetch/state.ts";
 import { sendWave } from "../gossip/rounds.ts";
 import { forgetDeleted, tellDeleted } from "../gossip/state.ts";
@@ -36,7 +35,7 @@ import { CHECK_FAILED, CHECK_REFUSED } from "../hook-report.ts";
 import { afterAgain, afterDue, endCheck, forgetHooks, forgetReport, isOwing } from "../hooks/owed.ts";
 import { completeOf } from "../hooks/telling.ts";
 import { tellTrouble } from "../hooks/trouble.ts";
-import { keyOf, type Now, parentOf, type VPath } from "../ids.ts";
+import { keyOf, parentOf, type VPath } from "../ids.ts";
 import { cacheIndex } from "../index/cache.ts";
 import { problem } from "../problems/state.ts";
 import { directoryMended, keyForgotten, missingOver, startMended } from "../problems/texts.ts";
@@ -65,7 +64,7 @@ export type Fact =
   | { readonly kind: "directory_gone"; readonly directory: DirectoryConfig };
 
 type Of<Kind extends Fact["kind"]> = Extract<Fact, { kind: Kind }>;
-type Hears<Kind extends Fact["kind"]> = (node: NodeState, fact: Of<Kind>, now: Now, out: Effect[]) => void;
+type Hears<Kind extends Fact["kind"]> = (node: NodeState, fact: Of<Kind>) => void;
 
 const HEARS: { readonly [Kind in Fact["kind"]]: readonly Hears<Kind>[] } = {
   committed: [
@@ -89,78 +88,64 @@ const HEARS: { readonly [Kind in Fact["kind"]]: readonly Hears<Kind>[] } = {
   directory_gone: [hooks, history, chores, downloads, catalog, reconcile, retention, problems, gossip],
 };
 
-export function happened<Kind extends Fact["kind"]>(
-  node: NodeState,
-  fact: Of<Kind>,
-  now: Now,
-  out: Effect[],
-): void {
-  for (const hears of HEARS[fact.kind]) hears(node, fact, now, out);
+export function happened<Kind extends Fact["kind"]>(node: NodeState, fact: Of<Kind>): void {
+  for (const hears of HEARS[fact.kind]) hears(node, fact);
 }
 
 /** Clients that still wait for other servers hear that these will not take the version before any more. */
-function overtaken(
-  node: NodeState,
-  { download: { path, promised } }: Of<"committed">,
-  _: Now,
-  out: Effect[],
-): void {
+function overtaken(node: NodeState, { download: { path, promised } }: Of<"committed">): void {
   const { committed } = getEntry(node.catalog, path);
   if (committed !== null && committed.image !== promised.image)
-    tellAborted(node, path, committed.image, whyReplaced(node, path, committed, promised), out);
+    tellAborted(node, path, committed.image, whyReplaced(node, path, committed, promised));
 }
 
 function hooks(
   node: NodeState,
   fact: Of<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
-  _: Now,
-  out: Effect[],
 ): void {
-  if (fact.kind === "directory_gone") return forgetHooks(node, fact.directory.key, out);
+  if (fact.kind === "directory_gone") return forgetHooks(node, fact.directory.key);
   if (fact.kind === "removed") return forgetReport(node, fact.removal);
   if (fact.kind === "committed") return afterDue(node, fact.download);
-  endCheck(node, fact.download, out);
-  if (fact.kind === "given_up") canaryGivenUp(node, fact.download.path, fact.download.promised, out);
+  endCheck(node, fact.download);
+  if (fact.kind === "given_up") canaryGivenUp(node, fact.download.path, fact.download.promised);
 }
 
-function hooksAgain(node: NodeState, { path, version, at }: Of<"resigned">, _: Now, out: Effect[]): void {
-  if (at === "committed") afterAgain(node, path, version, out);
+function hooksAgain(node: NodeState, { path, version, at }: Of<"resigned">): void {
+  if (at === "committed") afterAgain(node, path, version);
 }
 
 function downloads(
   node: NodeState,
   fact: Of<"committed" | "given_up" | "superseded" | "directory_gone">,
-  now: Now,
-  out: Effect[],
 ): void {
   if (fact.kind === "directory_gone") {
     const isOfKey = (path: VPath): boolean => keyOf(path) === fact.directory.key;
     for (const download of node.downloads.running.values())
-      if (isOfKey(download.path)) dropDownload(node, download, now, out);
+      if (isOfKey(download.path)) dropDownload(node, download);
     return forgetAvoided(node.downloads, isOfKey);
   }
   const { download, kind } = fact;
   endDownload(node.downloads, download);
-  if (kind === "committed") shareLines(node, now);
+  if (kind === "committed") shareLines(node);
   else setWork(node.catalog, download.path, "none");
-  endFollowing(node, download, kind === "committed", out);
-  if (kind === "given_up") avoid(node.downloads, download, fact.reason, now);
+  endFollowing(node, download, kind === "committed");
+  if (kind === "given_up") avoid(node.downloads, download, fact.reason, node.now);
 }
 
 /** What an upload to a path that is not configured is refused with. */
 const GONE = "no_config";
 
-function dropDownload(node: NodeState, download: Download, now: Now, out: Effect[]): void {
+function dropDownload(node: NodeState, download: Download): void {
   const { path, promised } = download;
   endDownload(node.downloads, download);
-  heirEnded(node, download, false, now);
-  endFollowing(node, download, false, out);
+  heirEnded(node, download, false);
+  endFollowing(node, download, false);
   problem(node, `download ${path}`, null);
   // A commit that runs or has failed may have got to any step: a recovery finds out, when there is one.
   const request = { kind: "abort", place: placeOf(download), stage: promised.stage } as const;
-  if (commitOf(download) === null) cleanUp(node, "abort", request, out);
-  trace(out, "download_aborted", { path, image: promised.image, reason: GONE });
-  tellAborted(node, path, promised.image, GONE, out);
+  if (commitOf(download) === null) cleanUp(node, "abort", request);
+  trace(node, "download_aborted", { path, image: promised.image, reason: GONE });
+  tellAborted(node, path, promised.image, GONE);
 }
 
 /** Reasons that may pass: the complete tree stays, so that the version can be released again without its uploader. */
@@ -170,20 +155,18 @@ const RELEASED_AGAIN: readonly string[] = [CANARY_FAILED, CHECK_REFUSED, CHECK_F
 function history(
   node: NodeState,
   fact: Of<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
-  now: Now,
-  out: Effect[],
 ): void {
   switch (fact.kind) {
     case "committed":
-      return keepReplaced(node, fact.download, now, out);
+      return keepReplaced(node, fact.download);
     case "given_up":
-      if (RELEASED_AGAIN.includes(fact.reason)) keepUnreleased(node, fact.download, now, out);
+      if (RELEASED_AGAIN.includes(fact.reason)) keepUnreleased(node, fact.download);
       return;
     case "superseded":
-      if (takesBack(fact.by, fact.download.promised)) keepUnreleased(node, fact.download, now, out);
+      if (takesBack(fact.by, fact.download.promised)) keepUnreleased(node, fact.download);
       return;
     case "removed":
-      return dropVersions(node, fact.removal.path, () => true, now, out);
+      return dropVersions(node, fact.removal.path, () => true);
     case "directory_gone":
       return forgetVersions(node, fact.directory.key);
     default:
@@ -289,17 +272,15 @@ function serving(node: NodeState, { download: { index } }: Of<"committed">): voi
 function chores(
   node: NodeState,
   fact: Of<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
-  now: Now,
-  out: Effect[],
 ): void {
   if (fact.kind === "removed") {
-    forgetLineage(node, fact.removal.path, now);
+    forgetLineage(node, fact.removal.path);
     return indexUnused(node.chores);
   }
   if (fact.kind === "directory_gone") {
-    forgetLineages(node, now, ({ key }) => key === fact.directory.key);
+    forgetLineages(node, ({ key }) => key === fact.directory.key);
     // The directory is looked at anew once they are gone.
-    endGrace(node, now, ({ path }) => keyOf(path) === fact.directory.key);
+    endGrace(node, ({ path }) => keyOf(path) === fact.directory.key);
     return;
   }
   const { path, directory, promised } = fact.download;
@@ -307,44 +288,34 @@ function chores(
   const isUnsure = fact.kind !== "committed" && commitOf(fact.download) === "failed";
   perhapsHere(node.chores, path, isUnsure ? promised.image : null, fact.kind === "committed");
   const isStaying = isKept(node.history, path, stage);
-  if (fact.kind === "committed") heirCommitted(node, fact.download, now);
-  else if (heirEnded(node, fact.download, fact.kind === "superseded" && !isStaying, now)) return;
+  if (fact.kind === "committed") heirCommitted(node, fact.download);
+  else if (heirEnded(node, fact.download, fact.kind === "superseded" && !isStaying)) return;
   const place = placeOf(fact.download);
   const kept = isStaying ? ({ isKept: true } as const) : {};
-  if (fact.kind === "given_up") return cleanUp(node, "abort", { kind: "abort", place, stage, ...kept }, out);
+  if (fact.kind === "given_up") return cleanUp(node, "abort", { kind: "abort", place, stage, ...kept });
   if (isStaying) return;
-  if (fact.kind === "committed") keepOldTree(node, { path, directory, stage }, now);
-  else cleanUp(node, "superseded", { kind: "delete_old", place, stage }, out);
+  if (fact.kind === "committed") keepOldTree(node, { path, directory, stage });
+  else cleanUp(node, "superseded", { kind: "delete_old", place, stage });
 }
 
-function log(
-  _: NodeState,
-  fact: Of<"committed" | "given_up" | "superseded" | "removed">,
-  _now: Now,
-  out: Effect[],
-): void {
+function log(node: NodeState, fact: Of<"committed" | "given_up" | "superseded" | "removed">): void {
   if (fact.kind === "removed") {
     const { path, version } = fact.removal;
-    return trace(out, "image_removed", { path, image: version.image, timestamp: version.timestamp });
+    return trace(node, "image_removed", { path, image: version.image, timestamp: version.timestamp });
   }
   const { path, promised, fetchedBytes, linkedBytes } = fact.download;
   const { image, timestamp } = promised;
   const moved = { fetched_bytes: fetchedBytes, linked_bytes: linkedBytes };
-  if (fact.kind === "committed") trace(out, "download_done", { path, image, timestamp, ...moved });
-  else if (fact.kind === "given_up") trace(out, "download_aborted", { path, image, reason: fact.reason });
-  else trace(out, "download_superseded", { path, image });
+  if (fact.kind === "committed") trace(node, "download_done", { path, image, timestamp, ...moved });
+  else if (fact.kind === "given_up") trace(node, "download_aborted", { path, image, reason: fact.reason });
+  else trace(node, "download_superseded", { path, image });
 }
 
-function receipts(
-  node: NodeState,
-  fact: Of<"committed" | "given_up" | "superseded">,
-  _: Now,
-  out: Effect[],
-): void {
+function receipts(node: NodeState, fact: Of<"committed" | "given_up" | "superseded">): void {
   const { path, promised } = fact.download;
-  if (fact.kind === "committed") return sendReceipts(node, path, promised.image, out);
+  if (fact.kind === "committed") return sendReceipts(node, path, promised.image);
   const reason = fact.kind === "given_up" ? fact.reason : whyReplaced(node, path, promised, fact.by);
-  tellAborted(node, path, promised.image, reason, out);
+  tellAborted(node, path, promised.image, reason);
 }
 
 /** What a client hears whose version has given way to another one. */
@@ -354,21 +325,16 @@ function whyReplaced(node: NodeState, path: VPath, version: Rank, by: Rank): str
   return takesBack(by, version) ? "taken_back" : "superseded_by_newer";
 }
 
-function gossip(
-  node: NodeState,
-  fact: Of<"committed" | "given_up" | "removed" | "directory_gone">,
-  now: Now,
-  out: Effect[],
-): void {
+function gossip(node: NodeState, fact: Of<"committed" | "given_up" | "removed" | "directory_gone">): void {
   if (fact.kind === "directory_gone")
     return forgetDeleted(node.gossip, (path) => keyOf(path) === fact.directory.key);
   const [path, image] =
     fact.kind === "removed"
       ? [fact.removal.path, fact.removal.version.image]
       : [fact.download.path, fact.download.promised.image];
-  if (fact.kind !== "committed") return tellDeleted(node.gossip, path, image, now);
+  if (fact.kind !== "committed") return tellDeleted(node.gossip, path, image, node.now);
   if (!isOwing(node, path, image))
-    sendWave(node.gossip.view, path, completeOf(node, path, image), node.life.prng, out);
+    sendWave(node.gossip.view, path, completeOf(node, path, image), node.life.prng, node.out);
 }
 
 function reconcile(node: NodeState, fact: Of<"removed" | "directory_gone">): void {

@@ -1,7 +1,6 @@
 /** Between gossip and the rest of the node: what we have to say, and what follows from what others say. */
 import { unreachable } from "../assert.ts";
 import { basesOf, getEntry, offered } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
 import type { Event } from "../event.ts";
 import { type Features, speaksFeature } from "../features/feature.ts";
 import { progressMask } from "../fetch/state.ts";
@@ -31,15 +30,7 @@ import {
   watchHeard,
   wantedElsewhere,
 } from "../gossip/view.ts";
-import {
-  type Address,
-  type ImageId,
-  type MachineId,
-  type Now,
-  type VPath,
-  compareVPath,
-  levelOf,
-} from "../ids.ts";
+import { type Address, type ImageId, type MachineId, type VPath, compareVPath, levelOf } from "../ids.ts";
 import { mayBeAwaited, servers } from "../receipts/watchers.ts";
 import { heardDigest } from "../reconcile/reconcile.ts";
 import { readPacket } from "../wire/packet-memo.ts";
@@ -102,20 +93,15 @@ export function newsOf(node: NodeState): News {
   };
 }
 
-export function datagram(
-  node: NodeState,
-  event: Extract<Event, { kind: "datagram" }>,
-  now: Now,
-  out: Effect[],
-): void {
+export function datagram(node: NodeState, event: Extract<Event, { kind: "datagram" }>): void {
   if (node.life.phase !== "running") return;
-  const bytes = packetOf(node, event, now, out);
-  if (bytes !== null) packetCame(node, event.from, bytes, now, out);
+  const bytes = packetOf(node, event);
+  if (bytes !== null) packetCame(node, event.from, bytes);
 }
 
-function packetCame(node: NodeState, from: Address, bytes: Uint8Array, now: Now, out: Effect[]): void {
+function packetCame(node: NodeState, from: Address, bytes: Uint8Array): void {
   const place = placeAt(node.gossip.view, from);
-  if (place === null && !node.config.acceptUnlisted) return unlisted(node, from, bytes, now, out);
+  if (place === null && !node.config.acceptUnlisted) return unlisted(node, from, bytes);
   const at = place?.address ?? from;
   const read = readPacket(bytes, place?.occupant?.machine ?? null, node.directories.digest);
   if (!read.ok) {
@@ -124,13 +110,13 @@ function packetCame(node: NodeState, from: Address, bytes: Uint8Array, now: Now,
   }
   const packet = read.value;
   if (packet.machine === node.config.machine) {
-    ownDatagramHeard(node, from, now, out);
+    ownDatagramHeard(node, from);
     return;
   }
-  if (place !== null && isAnothers(place, packet.machine)) return askIdentity(node, place, now, out);
-  if (place !== null && place.occupant === null) machineMoved(node, place, packet.machine, now, out);
-  const peer = place === null ? null : heard(node.gossip.view, packet.machine, place, now.mono);
-  if (place !== null && packet.ask !== undefined) answerPlace(node.gossip.view, place, packet.ask, out);
+  if (place !== null && isAnothers(place, packet.machine)) return askIdentity(node, place);
+  if (place !== null && place.occupant === null) machineMoved(node, place, packet.machine);
+  const peer = place === null ? null : heard(node.gossip.view, packet.machine, place, node.now.mono);
+  if (place !== null && packet.ask !== undefined) answerPlace(node.gossip.view, place, packet.ask, node.out);
   if (place !== null && packet.answers !== undefined) answersHeard(place, packet.answers);
   if (peer !== null && packet.config !== undefined) configDigestHeard(node, peer, packet.config);
   // Without them it speaks none any more: another program may have taken its place.
@@ -139,26 +125,26 @@ function packetCame(node: NodeState, from: Address, bytes: Uint8Array, now: Now,
     peer.features = packet.features ?? NO_FEATURES;
     peer.zone = packet.zone ?? null;
   }
-  gossiped(node, packet.message, at, peer, now, out);
+  gossiped(node, packet.message, at, peer);
   // The sender's idea of our configuration is wrong: it is told, at a bounded rate, and with what it has just told of its own.
   if (
     place !== null &&
     packet.yourConfig !== node.directories.digest &&
-    mayTellConfig(node.gossip.view, place, now.mono)
+    mayTellConfig(node.gossip.view, place, node.now.mono)
   )
     sendConfig(
       node.gossip.view,
       node.gossip.rounds,
       place,
       node.directories.paths,
-      now.mono,
+      node.now.mono,
       node.life.prng,
-      out,
+      node.out,
     );
 }
 
 /** Dropped, unless it shows that its sender is a listed server: then the next ones count. */
-function unlisted(node: NodeState, from: Address, bytes: Uint8Array, now: Now, out: Effect[]): void {
+function unlisted(node: NodeState, from: Address, bytes: Uint8Array): void {
   const { config } = node;
   const { view } = node.gossip;
   view.unlisted += 1;
@@ -169,25 +155,18 @@ function unlisted(node: NodeState, from: Address, bytes: Uint8Array, now: Now, o
   const { machine, ask, answers = [] } = read.value;
   const place = confirmOther(view, answers, from);
   if (place !== null) {
-    trace(out, "peer_address_confirmed", { address: place.address, from });
-    if (isAnothers(place, machine)) askIdentity(node, place, now, out);
-    else heard(view, machine, place, now.mono);
+    trace(node, "peer_address_confirmed", { address: place.address, from });
+    if (isAnothers(place, machine)) askIdentity(node, place);
+    else heard(view, machine, place, node.now.mono);
     return;
   }
-  newcomerHeard(view, from, now.mono);
-  if (ask !== undefined) numberHeard(view, ask, now.mono);
+  newcomerHeard(view, from, node.now.mono);
+  if (ask !== undefined) numberHeard(view, ask, node.now.mono);
   const known = view.listed.get(view.peers.get(machine)?.address ?? from);
-  if (known !== undefined) askPlace(view, known, now.mono, node.life.prng, out);
+  if (known !== undefined) askPlace(view, known, node.now.mono, node.life.prng, node.out);
 }
 
-function gossiped(
-  node: NodeState,
-  message: GossipMessage,
-  from: Address,
-  peer: Peer | null,
-  now: Now,
-  out: Effect[],
-): void {
+function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: Peer | null): void {
   switch (message.type) {
     case "BaseDirs": {
       if (peer !== null && message === node.gossip.agreed && isSilent(peer)) return; // nearly always, in a cluster at rest
@@ -195,12 +174,7 @@ function gossiped(
       for (const [base, digest] of message.baseDirs) {
         if (ownDigest(node, base) === digest) continue;
         agrees = false;
-        reconcileOuts(
-          node,
-          heardDigest(node.reconcile, base, digest, from, reconcileView(node, now)),
-          now,
-          out,
-        );
+        reconcileOuts(node, heardDigest(node.reconcile, base, digest, from, reconcileView(node)));
       }
       if (agrees) agree(node.gossip, message);
       if (peer === null || (isAtRest(message) && isSilent(peer))) return;
@@ -216,43 +190,41 @@ function gossiped(
         const isEarly = known.get(path) !== image && speaksFeature(peer, "hooks");
         if (isEarly && !isLarge(node.gossip.view)) continue;
         // Peers repeat it in each round; the acknowledgement helps only a peer that believes that a client waits for it here.
-        if (!isLarge(node.gossip.view) || mayBeAwaited(node.watch, path, now.mono))
-          answerComplete(node, peer, path, image, {}, out);
-        else forwardReceipt(node, peer, path, image, {}, out);
+        if (!isLarge(node.gossip.view) || mayBeAwaited(node.watch, path, node.now.mono))
+          answerComplete(node, peer, path, image, {});
+        else forwardReceipt(node, peer, path, image, {});
       }
-      tellPresent(node, peer, out);
+      tellPresent(node, peer);
       for (const [path, { image, mask }] of [...peer.inProgress].slice(0, TOLD_AT_ONCE_MAX))
-        if (hasNoSlice(mask)) offer(node, peer, path, image, out);
-      return sourcesNews(node, [...changed].toSorted(compareVPath), now, out);
+        if (hasNoSlice(mask)) offer(node, peer, path, image);
+      return sourcesNews(node, [...changed].toSorted(compareVPath));
     }
     case "Downloading": {
       if (peer === null || levelOf(message.path) < 1) return;
       const { path, image, mask, source } = message;
       downloadHeard(node.gossip.view, peer, path, { image, mask, source, stalled: false });
       addWatches(node, path, message.watches);
-      if (hasNoSlice(mask)) offer(node, peer, path, image, out);
-      return sourcesNews(node, [path], now, out);
+      if (hasNoSlice(mask)) offer(node, peer, path, image);
+      return sourcesNews(node, [path]);
     }
     case "Reconcile": {
       for (const [path, machines] of message.watches) if (levelOf(path) > 0) addWatches(node, path, machines);
       return reconcileOuts(
         node,
-        heardDigest(node.reconcile, message.path, message.digest, from, reconcileView(node, now)),
-        now,
-        out,
+        heardDigest(node.reconcile, message.path, message.digest, from, reconcileView(node)),
       );
     }
     case "Complete": {
       if (peer === null || levelOf(message.path) < 1) return;
       completeHeard(node.gossip.view, peer, message.path, message.image);
-      answerComplete(node, peer, message.path, message.image, message, out);
-      return sourcesNews(node, [message.path], now, out);
+      answerComplete(node, peer, message.path, message.image, message);
+      return sourcesNews(node, [message.path]);
     }
     case "Refused":
-      if (peer !== null && levelOf(message.path) > 0) forwardRefusal(node, peer, message, out);
+      if (peer !== null && levelOf(message.path) > 0) forwardRefusal(node, peer, message);
       return;
     case "Canary":
-      if (peer !== null) canaryHeard(node, peer, message, out);
+      if (peer !== null) canaryHeard(node, peer, message);
       return;
     case "CompleteAck":
       if (peer !== null) watchEnded(peer, message.path);
@@ -271,14 +243,14 @@ function addWatches(node: NodeState, path: VPath, machines: readonly MachineId[]
 }
 
 /** A peer waits for paths that are here already: some are said at once, all of them by the rounds that follow. */
-function tellPresent(node: NodeState, peer: Peer, out: Effect[]): void {
+function tellPresent(node: NodeState, peer: Peer): void {
   let told = 0;
   for (const path of [...peer.watching].toSorted(compareVPath)) {
     if (told === TOLD_AT_ONCE_MAX) return;
     const image = completeAt(node, path);
     if (image === null) continue;
     told += 1;
-    sendTo(node.gossip.view, peer, completeOf(node, path, image), out);
+    sendTo(node.gossip.view, peer, completeOf(node, path, image), node.out);
   }
 }
 
@@ -290,9 +262,9 @@ function hasNoSlice(mask: number): boolean {
  * Tells a peer that has no block yet that all blocks are here, so that it need not ask around. A server with a part of them
  * stays quiet: all beginners would ask the few first ones, and a large image spreads best when each server has another part.
  */
-function offer(node: NodeState, peer: Peer, path: VPath, image: ImageId, out: Effect[]): void {
+function offer(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
   if (completeAt(node, path) === image)
-    return sendTo(node.gossip.view, peer, completeOf(node, path, image), out);
+    return sendTo(node.gossip.view, peer, completeOf(node, path, image), node.out);
   const download = node.downloads.running.get(path);
   const isWhole = download?.promised.image === image && progressMask(download) === MASK_WHOLE;
   if (!isWhole && offered(getEntry(node.catalog, path)) !== image) return;
@@ -301,20 +273,13 @@ function offer(node: NodeState, peer: Peer, path: VPath, image: ImageId, out: Ef
     node.gossip.view,
     peer,
     { type: "Downloading", path, image, mask: MASK_WHOLE, source, watches: [] },
-    out,
+    node.out,
   );
 }
 
-function answerComplete(
-  node: NodeState,
-  peer: Peer,
-  path: VPath,
-  image: ImageId,
-  said: Said,
-  out: Effect[],
-): void {
+function answerComplete(node: NodeState, peer: Peer, path: VPath, image: ImageId, said: Said): void {
   if (levelOf(path) < 1) return;
   // A peer that hears no acknowledgement says it again, and by then has run the command once more.
-  if (!forwardReceipt(node, peer, path, image, said, out)) return;
-  sendTo(node.gossip.view, peer, { type: "CompleteAck", path }, out);
+  if (!forwardReceipt(node, peer, path, image, said)) return;
+  sendTo(node.gossip.view, peer, { type: "CompleteAck", path }, node.out);
 }

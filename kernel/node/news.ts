@@ -1,7 +1,7 @@
 /** News of uploads that servers hand on with `Follow`, before their own upload records are durable. */
 import { planOffered } from "../canary/plans.ts";
 import { isPeersHost } from "../gossip/view.ts";
-import type { ConnId, Now } from "../ids.ts";
+import type { ConnId } from "../ids.ts";
 import { versionCame } from "../reconcile/reconcile.ts";
 import { proofOf, speaks } from "../rpc/links.ts";
 import { compareVersions } from "../catalog/version.ts";
@@ -15,7 +15,6 @@ export function newsCame(
   node: NodeState,
   conn: ConnId,
   { path, image, timestamp, signatures, canary }: Extract<Notification, { type: "Follow" }>,
-  now: Now,
 ): void {
   const address = node.links.conns.get(conn)?.address;
   if (address === undefined || !isPeersHost(node.gossip.view, address) || !speaks(node.links, conn, "follow"))
@@ -25,5 +24,5 @@ export function newsCame(
   for (const upload of node.publish.uploads.values())
     if (upload.path === path && compareVersions(upload.version, version) === 0) return;
   if (canary !== undefined) planOffered(node, path, version, canary);
-  versionCame(node.reconcile, path, version, address, reconcileView(node, now));
+  versionCame(node.reconcile, path, version, address, reconcileView(node));
 }

@@ -32,6 +32,10 @@ import type { Listing } from "../wire/signed-state.ts";
 export type NodeState = {
   /** Replaced as a whole when the operator changes it. */
   config: Config;
+  /** The time of the event that `step` handles. */
+  now: Now;
+  /** The effects of that event so far, in order; empty between two events. */
+  out: Effect[];
   readonly life: Life;
   readonly catalog: Catalog;
   readonly links: Links<Tag>;
@@ -122,12 +126,16 @@ export function enter(life: Life, phase: Life["phase"]): void {
   life.phase = phase;
 }
 
-export function disk(node: NodeState, waiting: Waiting, request: DiskRequest, out: Effect[]): void {
+export function disk(node: NodeState, waiting: Waiting, request: DiskRequest): void {
   const op = operation(node.life.operations, waiting);
   diskAsked(node.standstill.disks, op, request);
-  out.push({ kind: "disk", op, request });
+  node.out.push({ kind: "disk", op, request });
 }
 
-export function trace<Event extends LogEvent>(out: Effect[], mark: Event, fields: FieldsOf<Event>): void {
+export function trace<Event extends LogEvent>(
+  { out }: NodeState,
+  mark: Event,
+  fields: FieldsOf<Event>,
+): void {
   out.push(logLine(mark, fields));
 }

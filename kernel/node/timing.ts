@@ -4,12 +4,11 @@ import { tellCanaries } from "../canary/canary.ts";
 import { readMarks } from "../hooks/running.ts";
 import { tellRefusals } from "../hooks/telling.ts";
 import { type NodeState, disk } from "./state.ts";
-import type { Effect } from "../effect.ts";
 import { tick as tickDownload } from "../fetch/download.ts";
 import { shareBudget } from "../fetch/index-budget.ts";
 import { advance, sendRound } from "../gossip/rounds.ts";
 import { expireRecords } from "../gossip/view.ts";
-import type { MonoMs, Now } from "../ids.ts";
+import type { MonoMs } from "../ids.ts";
 import { poll, takeAgain } from "./comparing.ts";
 import { askForConfigs } from "../peers/config-lists.ts";
 import { SWEEP_MS, fetchOuts, fetchView } from "../downloads/downloads.ts";
@@ -56,70 +55,70 @@ function isBusy(node: NodeState): boolean {
   return node.downloads.running.size > 0 || node.chores.oldTrees.length > 0 || hasCalls(node.links);
 }
 
-export function wake(node: NodeState, now: Now, out: Effect[]): void {
+export function wake(node: NodeState): void {
   if (!node.life.isStarted) {
     node.life.isStarted = true;
     const keys = node.config.directories.map(({ key }) => key);
     const tag = next(node.life.prng).toString(16);
-    return disk(node, { kind: "recover" }, { kind: "recover", keys, tag }, out);
+    return disk(node, { kind: "recover" }, { kind: "recover", keys, tag });
   }
   if (node.life.phase !== "running") return;
-  if (now.mono >= node.life.sweepAt) sweep(node, now, out);
-  if (now.mono >= node.gossip.rounds.nextAt) round(node, now, out);
+  if (node.now.mono >= node.life.sweepAt) sweep(node);
+  if (node.now.mono >= node.gossip.rounds.nextAt) round(node);
 }
 
-function sweep(node: NodeState, now: Now, out: Effect[]): void {
-  node.life.sweepAt = (now.mono + SWEEP_MS) as MonoMs;
-  for (const tag of expire(node.links, now.mono)) tagFailed(node, tag, "lost", now, out);
+function sweep(node: NodeState): void {
+  node.life.sweepAt = (node.now.mono + SWEEP_MS) as MonoMs;
+  for (const tag of expire(node.links, node.now.mono)) tagFailed(node, tag, "lost");
   for (const download of node.downloads.running.values()) {
-    followAgain(node, download, now, out);
-    fetchOuts(node, tickDownload(download, fetchView(node, now)), now, out);
+    followAgain(node, download);
+    fetchOuts(node, tickDownload(download, fetchView(node)));
   }
-  shareLines(node, now);
-  watchSources(node, now);
-  fetchOuts(node, shareBudget(node.downloads.running.values(), fetchView(node, now)), now, out);
-  deleteOldTrees(node, now, out);
+  shareLines(node);
+  watchSources(node);
+  fetchOuts(node, shareBudget(node.downloads.running.values(), fetchView(node)));
+  deleteOldTrees(node);
 }
 
-function round(node: NodeState, now: Now, out: Effect[]): void {
+function round(node: NodeState): void {
   const { limits } = node.config;
   const before = node.life.clock;
-  node.life.clock = now;
-  endExpired(node, before, out);
-  beginRound(node.gossip, now, limits);
+  node.life.clock = node.now;
+  endExpired(node, before);
+  beginRound(node.gossip, node.now, limits);
   if (node.trust.quiet !== null) return;
-  expireRecords(node.gossip.view, now.mono);
-  expireReconcile(node.reconcile, now.mono);
-  lookAtTwins(node, now, out);
-  lookAtTrust(node, now);
-  lookAtModes(node, now, out);
-  lookForClosed(node, now, out);
-  lookAtClocks(node, now, out);
-  takeAgain(node, now);
-  expireDeleted(node.gossip, now);
+  expireRecords(node.gossip.view, node.now.mono);
+  expireReconcile(node.reconcile, node.now.mono);
+  lookAtTwins(node);
+  lookAtTrust(node);
+  lookAtModes(node);
+  lookForClosed(node);
+  lookAtClocks(node);
+  takeAgain(node);
+  expireDeleted(node.gossip, node.now);
   const news = newsOf(node);
-  sendRound(node.gossip.view, node.gossip.rounds, news, now.mono, node.life.prng, out);
+  sendRound(node.gossip.view, node.gossip.rounds, news, node.now.mono, node.life.prng, node.out);
   advance(node.gossip.rounds, news);
-  tellRefusals(node, null, out);
-  tellCanaries(node, out);
-  readMarks(node, out);
-  saveInRound(node, now, out);
-  endUnseen(node, now.mono);
-  lookForSilence(node, now, out);
-  lookForStandstill(node, now, out);
-  askForConfigs(node, out);
-  tellEnded(node.problems.telling, now, out);
-  judgeAgain(node, now, out);
+  tellRefusals(node, null);
+  tellCanaries(node);
+  readMarks(node);
+  saveInRound(node);
+  endUnseen(node);
+  lookForSilence(node);
+  lookForStandstill(node);
+  askForConfigs(node);
+  tellEnded(node);
+  judgeAgain(node);
   checkKeyNames(node);
-  lookAgain(node, now);
-  endStuck(node, now, out);
-  retain(node, now, out);
-  limitVersions(node, now, out);
-  collectIndexes(node, now, out);
-  scrub(node, now, out);
-  cleanAgain(node, now, out);
-  removeAgain(node, now, out);
+  lookAgain(node);
+  endStuck(node);
+  retain(node);
+  limitVersions(node);
+  collectIndexes(node);
+  scrub(node);
+  cleanAgain(node);
+  removeAgain(node);
   const heardAt = node.gossip.view.lastHeardAt;
-  const silent = heardAt === null || now.mono - heardAt > limits.silenceMs;
-  if (now.mono >= node.life.pollAt) poll(node, silent, now, out);
+  const silent = heardAt === null || node.now.mono - heardAt > limits.silenceMs;
+  if (node.now.mono >= node.life.pollAt) poll(node, silent);
 }

@@ -6,9 +6,8 @@
  *
  * One that is off finds most of its peers off, and by as much. A single peer decides nothing, since it may be the one.
  */
-import type { Effect } from "../effect.ts";
 import { peersOf } from "../gossip/view.ts";
-import type { Address, MonoMs, Now, UnixMs } from "../ids.ts";
+import type { Address, MonoMs, UnixMs } from "../ids.ts";
 import { operation } from "../operations.ts";
 import { sample } from "../prng.ts";
 import { rfc3339 } from "../rfc3339.ts";
@@ -26,26 +25,27 @@ const APART_MS = 60_000;
 const PAGE = "/configs/";
 
 /** The answer of a peer has come, whatever it was asked for. */
-export function clockRead(node: NodeState, address: Address, date: UnixMs | undefined, now: Now): void {
+export function clockRead(node: NodeState, address: Address, date: UnixMs | undefined): void {
   const machine = node.gossip.view.listed.get(address)?.occupant?.machine;
   const { read } = node.peers.clocks;
   if (date === undefined || machine === undefined) return;
-  if (read.has(machine) || read.size < PEERS_MAX) read.set(machine, { zero: date - now.mono, at: now.mono });
-  compare(node, now);
+  if (read.has(machine) || read.size < PEERS_MAX)
+    read.set(machine, { zero: date - node.now.mono, at: node.now.mono });
+  compare(node);
 }
 
 /** Once a round. */
-export function lookAtClocks(node: NodeState, now: Now, out: Effect[]): void {
+export function lookAtClocks(node: NodeState): void {
   const { clocks } = node.peers;
   const { view } = node.gossip;
   for (const [machine, { at }] of clocks.read)
-    if (now.mono - at > LASTING_MS || !view.peers.has(machine)) clocks.read.delete(machine);
-  compare(node, now);
-  if (now.mono < clocks.askAt || clocks.read.size >= PEERS_MAX) return;
-  clocks.askAt = (now.mono + ASK_MS) as MonoMs;
+    if (node.now.mono - at > LASTING_MS || !view.peers.has(machine)) clocks.read.delete(machine);
+  compare(node);
+  if (node.now.mono < clocks.askAt || clocks.read.size >= PEERS_MAX) return;
+  clocks.askAt = (node.now.mono + ASK_MS) as MonoMs;
   const unread = peersOf(view).filter(({ machine }) => !clocks.read.has(machine));
   for (const { address } of sample(node.life.prng, unread, 1))
-    out.push({
+    node.out.push({
       kind: "http_get",
       op: operation(node.life.operations, { kind: "clock", address }),
       address,
@@ -53,9 +53,9 @@ export function lookAtClocks(node: NodeState, now: Now, out: Effect[]): void {
     });
 }
 
-function compare(node: NodeState, now: Now): void {
+function compare(node: NodeState): void {
   const { clocks } = node.peers;
-  const ahead = [...clocks.read.values()].map(({ zero }) => zero + now.mono - now.wall);
+  const ahead = [...clocks.read.values()].map(({ zero }) => zero + node.now.mono - node.now.wall);
   const [before, after] = [ahead.filter((ms) => ms > APART_MS), ahead.filter((ms) => ms < -APART_MS)];
   const apart = (before.length > after.length ? before : after).toSorted((a, b) => a - b);
   const middle = apart[apart.length >> 1];
@@ -65,7 +65,7 @@ function compare(node: NodeState, now: Now): void {
   }
   if (clocks.told !== null && Math.abs(clocks.told - middle) < APART_MS) return; // the same, with other times
   clocks.told = middle;
-  const [own, theirs] = [now.wall, now.wall + middle].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
+  const [own, theirs] = [node.now.wall, node.now.wall + middle].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
   const what = `the clock of this server shows ${own}, but ${apart.length} of ${ahead.length} peers show about ${theirs}`;
   problem(
     node,

@@ -5,7 +5,6 @@
  *   digest heard -> our own, or another peer's: known
  *                -> any other: asked for in the next round -> known, or told again by the peer
  */
-import type { Effect } from "../effect.ts";
 import { type Peer, peersOf } from "../gossip/view.ts";
 import { type Address, type Digest, type VPath, parseVPath } from "../ids.ts";
 import { operation } from "../operations.ts";
@@ -54,7 +53,7 @@ export function configDigestHeard(node: NodeState, peer: Peer, digest: Digest): 
 }
 
 /** Once a round: the sender of a datagram may be made up, so that none causes a question of its own. */
-export function askForConfigs(node: NodeState, out: Effect[]): void {
+export function askForConfigs(node: NodeState): void {
   const { configNews } = node.peers;
   if (configNews.size === 0) return;
   const asked = new Set(
@@ -71,7 +70,7 @@ export function askForConfigs(node: NodeState, out: Effect[]): void {
     configNews.set(address, { digest, isAsked: true });
     asked.add(digest);
     const op = operation(node.life.operations, { kind: "configs", address });
-    out.push({ kind: "http_get", op, address, path: "/configs/" });
+    node.out.push({ kind: "http_get", op, address, path: "/configs/" });
   }
 }
 

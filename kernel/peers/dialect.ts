@@ -6,8 +6,7 @@
  *
  * Source: specification of behaviour, section 9; of the wire protocol, section 6 (hints of blocks).
  */
-import type { Effect } from "../effect.ts";
-import { type Address, type ConnId, type MonoMs, type Now, type VPath, hostOf } from "../ids.ts";
+import { type Address, type ConnId, type MonoMs, type VPath, hostOf } from "../ids.ts";
 import { operation } from "../operations.ts";
 import { isOfOurs, pageOf } from "../page.ts";
 import { compareText } from "../text.ts";
@@ -41,11 +40,7 @@ function isShown(node: NodeState, address: Address): boolean {
 }
 
 /** A connection with a program on that machine has begun or ended: another program may be the server there now. */
-export function doubtDialects(
-  { peers: { dialects } }: NodeState,
-  place: Address | undefined,
-  now: Now,
-): void {
+export function doubtDialects({ peers: { dialects }, now }: NodeState, place: Address | undefined): void {
   if (dialects.size === 0 || place === undefined) return;
   const host = hostOf(place);
   for (const [address, dialect] of dialects) if (hostOf(address) === host) dialect.doubtedAt = now.mono;
@@ -61,19 +56,19 @@ function isOwn({ peers, gossip }: NodeState, address: Address): boolean {
 }
 
 /** An image has such a name: asks those that have not shown what they are. */
-export function askDialects(node: NodeState, now: Now, out: Effect[]): void {
-  for (const address of unshown(node)) askDialect(node, address, now, out);
+export function askDialects(node: NodeState): void {
+  for (const address of unshown(node)) askDialect(node, address);
 }
 
-function askDialect(node: NodeState, address: Address, now: Now, out: Effect[]): void {
+function askDialect(node: NodeState, address: Address): void {
   const before = node.peers.dialects.get(address);
-  if (before?.isAsked === true || (before !== undefined && now.mono - before.askedAt < AGAIN_MS)) return;
+  if (before?.isAsked === true || (before !== undefined && node.now.mono - before.askedAt < AGAIN_MS)) return;
   if ([...node.peers.dialects.values()].filter(({ isAsked }) => isAsked).length >= ASKED_MAX) return;
   if (before === undefined && node.peers.dialects.size >= node.gossip.view.listed.size + UNLISTED_MAX)
     forgetDialects(node);
-  const { isOurs = null, doubtedAt = now.mono } = before ?? {};
-  node.peers.dialects.set(address, { isOurs, askedAt: now.mono, isAsked: true, doubtedAt });
-  out.push({
+  const { isOurs = null, doubtedAt = node.now.mono } = before ?? {};
+  node.peers.dialects.set(address, { isOurs, askedAt: node.now.mono, isAsked: true, doubtedAt });
+  node.out.push({
     kind: "http_get",
     op: operation(node.life.operations, { kind: "dialect", address }),
     address,
@@ -81,19 +76,13 @@ function askDialect(node: NodeState, address: Address, now: Now, out: Effect[]):
   });
 }
 
-export function readDialect(
-  node: NodeState,
-  address: Address,
-  body: Uint8Array | null,
-  now: Now,
-  out: Effect[],
-): void {
+export function readDialect(node: NodeState, address: Address, body: Uint8Array | null): void {
   const dialect = node.peers.dialects.get(address);
   if (dialect === undefined) return;
   dialect.isAsked = false;
   const page = pageOf(body);
   if (page !== null) dialect.isOurs = isOfOurs(page);
-  askDialects(node, now, out); // of a large cluster the next ones
+  askDialects(node); // of a large cluster the next ones
 }
 
 /** Of those that are in no list, or not any more. */
@@ -106,7 +95,7 @@ export function forgetDialects({ peers: { dialects }, gossip: { view } }: NodeSt
  * that 0.6.12 is known that was put in its place. If not, it is asked, and its next question finds the answer. A server that
  * is in no list is asked at the port that all have.
  */
-export function takesBytes(node: NodeState, conn: ConnId, now: Now, out: Effect[]): boolean {
+export function takesBytes(node: NodeState, conn: ConnId): boolean {
   const line = node.links.conns.get(conn);
   if (line === undefined) return false;
   const host = hostOf(line.address);
@@ -115,7 +104,7 @@ export function takesBytes(node: NodeState, conn: ConnId, now: Now, out: Effect[
   const open = places
     .filter((address) => !isOwn(node, address) && !hasShownSince(node, address, line.openedAt))
     .toSorted(compareText);
-  for (const address of open) askDialect(node, address, now, out);
+  for (const address of open) askDialect(node, address);
   return open.length === 0;
 }
 

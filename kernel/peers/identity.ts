@@ -5,18 +5,17 @@
  *
  * Source: specification of behaviour, section 9 (`/status/`, which 0.6.12 has as well).
  */
-import type { Effect } from "../effect.ts";
 import { type ListedAddress, heardSelf, identityAnswered, mayAskIdentity } from "../gossip/view.ts";
-import type { Address, Now } from "../ids.ts";
+import type { Address } from "../ids.ts";
 import { operation } from "../operations.ts";
 import { machineIn, pageOf } from "../page.ts";
 import { type NodeState, trace } from "../node/state.ts";
 
 /** A packet from there names another machine than the one that we know there, or one that we know elsewhere. */
-export function askIdentity(node: NodeState, place: ListedAddress, now: Now, out: Effect[]): void {
-  if (!mayAskIdentity(node.gossip.view, place, now.mono)) return;
+export function askIdentity(node: NodeState, place: ListedAddress): void {
+  if (!mayAskIdentity(node.gossip.view, place, node.now.mono)) return;
   const { address } = place;
-  out.push({
+  node.out.push({
     kind: "http_get",
     op: operation(node.life.operations, { kind: "identity", address }),
     address,
@@ -24,23 +23,18 @@ export function askIdentity(node: NodeState, place: ListedAddress, now: Now, out
   });
 }
 
-export function readIdentity(
-  node: NodeState,
-  address: Address,
-  body: Uint8Array | null,
-  out: Effect[],
-): void {
+export function readIdentity(node: NodeState, address: Address, body: Uint8Array | null): void {
   const page = pageOf(body);
   const machine = page === null ? null : machineIn(page);
   const before = identityAnswered(node.gossip.view, address, machine);
-  if (before !== null && machine !== null) trace(out, "peer_id_changed", { address, before, machine });
+  if (before !== null && machine !== null) trace(node, "peer_id_changed", { address, before, machine });
 }
 
 /** A datagram of this server has come back to it, or another server has its machine id. Once a minute that is found out. */
-export function ownDatagramHeard(node: NodeState, from: Address, now: Now, out: Effect[]): void {
+export function ownDatagramHeard(node: NodeState, from: Address): void {
   const { view } = node.gossip;
   const place = view.listed.get(from);
   if (place !== undefined && !view.selfAt.has(from) && !node.peers.ownAddresses.has(from))
-    askIdentity(node, place, now, out);
-  if (heardSelf(node.gossip.view, from, now.mono)) trace(out, "own_machine_id_heard", { from });
+    askIdentity(node, place);
+  if (heardSelf(node.gossip.view, from, node.now.mono)) trace(node, "own_machine_id_heard", { from });
 }

@@ -15,11 +15,10 @@
  */
 import type { About } from "../about.ts";
 import { type Contact, contactWords } from "../contact.ts";
-import type { Effect } from "../effect.ts";
 import type { Event } from "../event.ts";
 import { askPlace, newcomersOf } from "../gossip/second-address.ts";
 import { heardThere, isLarge, type ListedAddress, type Silence } from "../gossip/view.ts";
-import type { Address, MonoMs, Now } from "../ids.ts";
+import type { Address, MonoMs } from "../ids.ts";
 import { operation } from "../operations.ts";
 import { pageOf } from "../page.ts";
 import { rfc3339 } from "../rfc3339.ts";
@@ -43,15 +42,15 @@ const LOOKS_MAX = 500;
 const WITNESSES = 2;
 
 /** Once a round. */
-export function lookForSilence(node: NodeState, now: Now, out: Effect[]): void {
+export function lookForSilence(node: NodeState): void {
   const { listed } = node.gossip.view;
   const rounds = Math.ceil(listed.size / LOOKS_MAX);
   if (rounds > 1 && node.gossip.rounds.turn % rounds !== 0) return;
   for (const [address, { until }] of node.links.failures)
-    if (now.mono < until) answerLacks(node, address, now);
+    if (node.now.mono < until) answerLacks(node, address);
   // Nearly all are heard, and nothing was ever asked of them.
   const quiet = [...listed.values()]
-    .filter((place) => place.silence !== null || !isHeard(node, place, now.mono))
+    .filter((place) => place.silence !== null || !isHeard(node, place))
     .toSorted((a, b) => compareText(a.address, b.address));
   let greetings = GREETINGS_MAX * Math.max(1, rounds);
   let passedOver: string | null = null;
@@ -60,7 +59,7 @@ export function lookForSilence(node: NodeState, now: Now, out: Effect[]): void {
   // Addresses that the last round passed over come first.
   const from = quiet.findIndex(({ address }) => address >= node.peers.silentFrom);
   for (const place of [...quiet.slice(Math.max(0, from)), ...quiet.slice(0, Math.max(0, from))]) {
-    const of = isHeard(node, place, now.mono) ? "tcp" : "udp";
+    const of = isHeard(node, place) ? "tcp" : "udp";
     // Nothing is asked of a second address, but where that may be the only one at which a server answers.
     const isOver = !servers.has(place) && (serverAt(node, place) !== null || !unmet.has(place.name));
     if (isOver || place.silence?.of !== of) silenceOver(node, place);
@@ -72,26 +71,26 @@ export function lookForSilence(node: NodeState, now: Now, out: Effect[]): void {
         continue;
       }
       greetings -= 1;
-      place.silence = newSilence("udp", now.mono, AGAIN_MS);
-      askPlace(node.gossip.view, place, now.mono, node.life.prng, out);
+      place.silence = newSilence("udp", node.now.mono, AGAIN_MS);
+      askPlace(node.gossip.view, place, node.now.mono, node.life.prng, node.out);
       continue;
     }
-    const silence = (place.silence ??= newSilence("udp", now.mono, FIRST_MS));
+    const silence = (place.silence ??= newSilence("udp", node.now.mono, FIRST_MS));
     tell(node, place, silence, servers.has(place));
-    if (now.mono >= silence.askAt && !silence.isAsked) ask(node, place, silence, now, out);
+    if (node.now.mono >= silence.askAt && !silence.isAsked) ask(node, place, silence);
   }
   node.peers.silentFrom = passedOver ?? "";
-  tellCauses(node, quiet, now.mono);
+  tellCauses(node, quiet);
 }
 
-function tellCauses(node: NodeState, quiet: readonly ListedAddress[], now: MonoMs): void {
+function tellCauses(node: NodeState, quiet: readonly ListedAddress[]): void {
   const { peers, problems } = node;
   // A server that was excused for its key says nothing of the network.
   const isOfKey = (address: Address): boolean => peers.excused.has(address) && !problems.list.has("network");
   const silences = quiet.flatMap(({ address, silence }) =>
     silence === null || isOfKey(address) ? [] : [silence],
   );
-  const own = ownFault(node, silences, now);
+  const own = ownFault(node, silences);
   const before = new Set(peers.excused);
   peers.excused.clear();
   for (const place of quiet) {
@@ -103,7 +102,7 @@ function tellCauses(node: NodeState, quiet: readonly ListedAddress[], now: MonoM
       problem(node, about, null);
     } else if (before.has(address)) {
       // The answers so far have shown a cause that is over.
-      Object.assign(silence, { unanswered: 0, answered: 0, found: null, told: null, askAt: now });
+      Object.assign(silence, { unanswered: 0, answered: 0, found: null, told: null, askAt: node.now.mono });
     } else if (!place.isLeft && !problems.list.has(about))
       problem(node, about, wordsOf(node, place, silence.told));
   }
@@ -113,12 +112,12 @@ function tellCauses(node: NodeState, quiet: readonly ListedAddress[], now: MonoM
 /** `explains`: servers with this finding are not to blame. Null where a single other server may be the cause as well. */
 type OwnFault = { readonly what: string; readonly explains: Contact | null };
 
-function ownFault(node: NodeState, silences: readonly Silence[], now: MonoMs): OwnFault | null {
+function ownFault(node: NodeState, silences: readonly Silence[]): OwnFault | null {
   const { lastHeardAt } = node.gossip.view;
   const heardAt = lastHeardAt ?? node.life.startedAt;
   // In a large cluster some server has always been silent for a minute: its questions begin as soon as the port is closed.
   const isDeaf = silences.some(
-    ({ told, since }) => told !== null && (since > heardAt || !isRecent(node, heardAt, now)),
+    ({ told, since }) => told !== null && (since > heardAt || !isRecent(node, heardAt)),
   );
   if (isDeaf) {
     if (node.trust.doubted.size > 0) return null; // datagrams that are dropped for their key have passed the firewall
@@ -162,23 +161,23 @@ function addressesOfServers(node: NodeState): ReadonlySet<ListedAddress> {
  * A listed address did not answer over TCP. When its datagrams come, that is asked again until it is certain. A few other servers
  * are asked too: their answers show on which side the port is closed.
  */
-export function answerLacks(node: NodeState, address: Address, now: Now): void {
+export function answerLacks(node: NodeState, address: Address): void {
   const { listed } = node.gossip.view;
   const isSound = (each: ListedAddress): boolean =>
-    each.occupant !== null && each.silence === null && isHeard(node, each, now.mono);
+    each.occupant !== null && each.silence === null && isHeard(node, each);
   const place = listed.get(address);
   if (place === undefined || !isSound(place)) return;
   const others = [...listed.values()]
     .filter((each) => each !== place && isSound(each))
     .toSorted((a, b) => compareText(a.address, b.address));
   for (const each of [place, ...others.slice(0, WITNESSES)])
-    each.silence = newSilence("tcp", now.mono, AGAIN_MS);
+    each.silence = newSilence("tcp", node.now.mono, AGAIN_MS);
 }
 
 /** A listed address has answered over TCP. */
-export function pageCame(node: NodeState, address: Address, now: Now): void {
+export function pageCame(node: NodeState, address: Address): void {
   const place = node.gossip.view.listed.get(address);
-  if (place !== undefined && !isOwnPlace(node, place)) node.peers.pageAt = now.mono;
+  if (place !== undefined && !isOwnPlace(node, place)) node.peers.pageAt = node.now.mono;
 }
 
 function newSilence(of: Silence["of"], now: MonoMs, wait: number): Silence {
@@ -196,13 +195,13 @@ export function isOwnPlace({ gossip, peers, config }: NodeState, place: ListedAd
   return lastMachine === null && name === config.hostname;
 }
 
-function isRecent({ config }: NodeState, at: MonoMs, now: MonoMs): boolean {
-  return now - at < config.limits.silentAfterMs;
+function isRecent({ config, now }: NodeState, at: MonoMs): boolean {
+  return now.mono - at < config.limits.silentAfterMs;
 }
 
-function isHeard(node: NodeState, place: ListedAddress, now: MonoMs): boolean {
+function isHeard(node: NodeState, place: ListedAddress): boolean {
   const heardAt = heardThere(node.gossip.view, place);
-  return heardAt !== null && isRecent(node, heardAt, now);
+  return heardAt !== null && isRecent(node, heardAt);
 }
 
 function silenceOver(node: NodeState, place: ListedAddress): void {
@@ -220,19 +219,19 @@ function tell(node: NodeState, place: ListedAddress, silence: Silence, isServer:
   problem(node, aboutPeer(place.address), null); // the end of the round tells the new finding
 }
 
-function ask(node: NodeState, place: ListedAddress, silence: Silence, now: Now, out: Effect[]): void {
+function ask(node: NodeState, place: ListedAddress, silence: Silence): void {
   if (node.peers.silentAsks >= node.config.limits.silentAsksMax) return;
   node.peers.silentAsks += 1;
   silence.isAsked = true;
-  const isEarly = heardThere(node.gossip.view, place) === null && isRecent(node, silence.since, now.mono);
+  const isEarly = heardThere(node.gossip.view, place) === null && isRecent(node, silence.since);
   const again = silence.told !== null ? LATER_MS : isEarly ? EARLY_MS : AGAIN_MS;
-  silence.askAt = (now.mono + again) as MonoMs;
+  silence.askAt = (node.now.mono + again) as MonoMs;
   const { address } = place;
   // A server that hears this datagram answers it: if only its answers over TCP come, datagrams are lost.
   // Of a closed port in a small cluster the next round speaks as well.
   const isGreeted = place.occupant !== null && (silence.of === "udp" || isLarge(node.gossip.view));
-  if (isGreeted) askPlace(node.gossip.view, place, now.mono, node.life.prng, out);
-  out.push({
+  if (isGreeted) askPlace(node.gossip.view, place, node.now.mono, node.life.prng, node.out);
+  node.out.push({
     kind: "http_get",
     op: operation(node.life.operations, { kind: "silent", address }),
     address,
@@ -241,7 +240,7 @@ function ask(node: NodeState, place: ListedAddress, silence: Silence, now: Now, 
   });
 }
 
-export function readSilent(node: NodeState, address: Address, body: Uint8Array | null, now: Now): void {
+export function readSilent(node: NodeState, address: Address, body: Uint8Array | null): void {
   node.peers.silentAsks -= 1;
   const place = node.gossip.view.listed.get(address);
   const silence = place?.silence ?? null;
@@ -251,8 +250,8 @@ export function readSilent(node: NodeState, address: Address, body: Uint8Array |
   if (isAnswered && silence.of === "tcp") return silenceOver(node, place);
   silence.unanswered = isAnswered ? 0 : silence.unanswered + 1;
   silence.answered = isAnswered ? silence.answered + 1 : 0;
-  if (!isAnswered) silence.failedAt = now.mono;
-  if (heardThere(node.gossip.view, place) === null && isRecent(node, silence.since, now.mono)) return;
+  if (!isAnswered) silence.failedAt = node.now.mono;
+  if (heardThere(node.gossip.view, place) === null && isRecent(node, silence.since)) return;
   if (silence.unanswered >= TRIES) silence.found = silence.of === "tcp" ? "udp_only" : "unreachable";
   else if (silence.answered >= TRIES) silence.found = "tcp_only";
 }

@@ -8,10 +8,9 @@
  * Each of them counts as a server by its address. Peers would hear one of them where the other was a moment ago, and neither hears
  * the other, since it takes its datagrams for its own.
  */
-import type { Effect } from "../effect.ts";
 import { askPlace } from "../gossip/second-address.ts";
 import { type ListedAddress, setTwin } from "../gossip/view.ts";
-import type { Address, MachineId, Now } from "../ids.ts";
+import type { Address, MachineId } from "../ids.ts";
 import { machineIn, pageOf, textIn } from "../page.ts";
 import { compareText } from "../text.ts";
 import type { NodeState } from "../node/state.ts";
@@ -24,33 +23,21 @@ const LASTING_MS = 600_000;
 const TOLD_MAX = 4;
 
 /** A packet has come from a listed address at which its machine was not heard before it. */
-export function machineMoved(
-  node: NodeState,
-  place: ListedAddress,
-  machine: MachineId,
-  now: Now,
-  out: Effect[],
-): void {
+export function machineMoved(node: NodeState, place: ListedAddress, machine: MachineId): void {
   const { view } = node.gossip;
   const former = view.listed.get(view.peers.get(machine)?.address ?? place.address);
   if (former === undefined || former === place || former.heardAt === null) return;
-  if (now.mono - former.heardAt >= node.config.limits.silentAfterMs) return; // it is not there any more
+  if (node.now.mono - former.heardAt >= node.config.limits.silentAfterMs) return; // it is not there any more
   const [there, here] = [former, place].map(({ address }) => node.peers.runs.get(address));
   const isCompared = there !== undefined && there.machine === machine && here?.text === there.text;
-  if (isCompared && now.mono - Math.min(there.until, here.until) < LASTING_MS) return;
+  if (isCompared && node.now.mono - Math.min(there.until, here.until) < LASTING_MS) return;
   if (view.twins.has(former.address) && view.twins.has(place.address)) return;
-  askIdentity(node, former, now, out);
-  askIdentity(node, place, now, out);
+  askIdentity(node, former);
+  askIdentity(node, place);
 }
 
 /** A listed address was asked for its status page. */
-export function runRead(
-  node: NodeState,
-  address: Address,
-  body: Uint8Array | null,
-  now: Now,
-  out: Effect[],
-): void {
+export function runRead(node: NodeState, address: Address, body: Uint8Array | null): void {
   const { peers, gossip, config } = node;
   const place = gossip.view.listed.get(address);
   const page = pageOf(body);
@@ -67,15 +54,15 @@ export function runRead(
   place.lastMachine = machine;
   const before = peers.runs.get(address);
   const isSame = before?.machine === machine && before.text === text;
-  const run = { machine, text, since: isSame ? before.since : now.mono, until: now.mono };
+  const run = { machine, text, since: isSame ? before.since : node.now.mono, until: node.now.mono };
   peers.runs.set(address, run);
   const isKnown = gossip.view.twins.has(address);
   if (isKnown || machine === config.machine) setTwin(gossip.view, place, nameOf(run));
   if (machine === config.machine) {
-    place.heardAt = now.mono;
+    place.heardAt = node.now.mono;
     if (isKnown) return;
-    askPlace(gossip.view, place, now.mono, node.life.prng, out); // so that it finds this one
-    return tellTwins(node, now);
+    askPlace(gossip.view, place, node.now.mono, node.life.prng, node.out); // so that it finds this one
+    return tellTwins(node);
   }
   for (const [other, each] of peers.runs) {
     const there = gossip.view.listed.get(other);
@@ -85,7 +72,7 @@ export function runRead(
       setTwin(gossip.view, place, nameOf(run));
     } else if (!gossip.view.twins.has(other)) {
       there.identityAskedAt = null; // at once: it may have started again since its page was read
-      askIdentity(node, there, now, out);
+      askIdentity(node, there);
     }
   }
 }
@@ -99,7 +86,7 @@ function areAtOneTime(a: Run, b: Run): boolean {
 }
 
 /** Once a round. One of them may have another id by now, or be off; then it is a listed server that is silent. */
-export function lookAtTwins(node: NodeState, now: Now, out: Effect[]): void {
+export function lookAtTwins(node: NodeState): void {
   const { runs } = node.peers;
   const { view } = node.gossip;
   for (const address of runs.keys()) if (!view.listed.has(address)) runs.delete(address);
@@ -108,10 +95,10 @@ export function lookAtTwins(node: NodeState, now: Now, out: Effect[]): void {
     if (place === undefined) continue;
     const machine = place.occupant?.machine ?? place.lastMachine;
     if (runs.get(address)?.machine !== machine || isAlone(node, place)) setTwin(view, place, null);
-    else if (now.mono - (place.heardAt ?? 0) >= node.config.limits.recordExpiryMs / 2)
-      askIdentity(node, place, now, out);
+    else if (node.now.mono - (place.heardAt ?? 0) >= node.config.limits.recordExpiryMs / 2)
+      askIdentity(node, place);
   }
-  tellTwins(node, now);
+  tellTwins(node);
 }
 
 function isAlone({ gossip: { view }, config }: NodeState, { address, lastMachine }: ListedAddress): boolean {
@@ -121,7 +108,7 @@ function isAlone({ gossip: { view }, config }: NodeState, { address, lastMachine
 }
 
 /** Of each server one address, and of those that were heard in the last minute. */
-function tellTwins({ config, gossip: { view }, peers, problems }: NodeState, now: Now): void {
+function tellTwins({ config, gossip: { view }, peers, problems, now }: NodeState): void {
   const [own = config.hostname] = [...peers.ownAddresses].toSorted(compareText);
   const byMachine = new Map<MachineId | null, Map<string, string>>();
   for (const [address, server] of [...view.twins].toSorted(([a], [b]) => compareText(a, b))) {

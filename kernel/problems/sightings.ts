@@ -18,17 +18,17 @@ const SIGHTINGS_MAX = 100;
  *
  * @returns since when it is seen; null when there is no place for it
  */
-export function tellSeen(node: NodeState, about: About, what: string, now: MonoMs): MonoMs | null {
+export function tellSeen(node: NodeState, about: About, what: string): MonoMs | null {
   if (!node.problems.sightings.hasPlace(about, SIGHTINGS_MAX)) return null;
   const before = node.problems.sightings.get(about);
-  const until = (now + lastingMs(node.config.limits)) as MonoMs;
-  if (before !== undefined && before.toldUntil > now && node.problems.list.get(about) !== what) {
+  const until = (node.now.mono + lastingMs(node.config.limits)) as MonoMs;
+  if (before !== undefined && before.toldUntil > node.now.mono && node.problems.list.get(about) !== what) {
     node.problems.sightings.set(about, { ...before, until });
     return before.since;
   }
   problem(node, about, what);
   if (!node.problems.list.has(about)) return null;
-  const since = before?.since ?? now;
+  const since = before?.since ?? node.now.mono;
   node.problems.sightings.set(about, { since, until, toldUntil: until });
   return since;
 }
@@ -47,6 +47,7 @@ export function endSeen(node: NodeState, about: About): void {
 }
 
 /** Once a round. */
-export function endUnseen(node: NodeState, now: MonoMs): void {
-  for (const [about, { until }] of node.problems.sightings) if (until <= now) problem(node, about, null);
+export function endUnseen(node: NodeState): void {
+  for (const [about, { until }] of node.problems.sightings)
+    if (until <= node.now.mono) problem(node, about, null);
 }

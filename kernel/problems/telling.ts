@@ -7,11 +7,9 @@
  * While it lasts, another text is news; the same one with another number, or one of before, is not.
  */
 import type { About } from "../about.ts";
-import type { Effect } from "../effect.ts";
-import type { Now } from "../ids.ts";
 import { rfc3339 } from "../rfc3339.ts";
 import { type NodeState, trace } from "../node/state.ts";
-import { type Telling, problem } from "./state.ts";
+import { problem } from "./state.ts";
 
 /** A disk at its limit has room and has none several times a minute. */
 const GONE_MS = 10_000;
@@ -27,37 +25,39 @@ export function problemAnew(node: NodeState, about: About, what: string | null):
 }
 
 /** After each event. */
-export function tellProblems({ problems: { list, telling } }: NodeState, now: Now, out: Effect[]): void {
+export function tellProblems(node: NodeState): void {
+  const { list, telling } = node.problems;
   const { changed, told, gone } = telling;
   if (changed.size === 0) return;
   for (const about of changed) {
     const what = list.get(about);
     const before = told.get(about);
     if (what === undefined) {
-      if (before !== undefined && !gone.has(about)) gone.set(about, now.mono);
+      if (before !== undefined && !gone.has(about)) gone.set(about, node.now.mono);
       continue;
     }
     gone.delete(about);
     const texts = before?.texts ?? [];
     const text = withoutNumbers(what);
-    if (before === undefined) told.set(about, { since: now, texts });
+    if (before === undefined) told.set(about, { since: node.now, texts });
     if (texts.includes(text) || texts.length >= TEXTS_MAX) continue;
     texts.push(text);
-    trace(out, "problem", { about, what });
+    trace(node, "problem", { about, what });
   }
   changed.clear();
-  tellEnded(telling, now, out);
+  tellEnded(node);
 }
 
 /** Also once a round, when nothing happens. */
-export function tellEnded({ told, gone }: Telling, now: Now, out: Effect[]): void {
+export function tellEnded(node: NodeState): void {
+  const { told, gone } = node.problems.telling;
   for (const [about, at] of gone) {
-    if (now.mono - at < GONE_MS && gone.size <= GONE_MAX) return;
+    if (node.now.mono - at < GONE_MS && gone.size <= GONE_MAX) return;
     gone.delete(about);
-    const since = told.get(about)?.since ?? now;
+    const since = told.get(about)?.since ?? node.now;
     told.delete(about);
     const seconds = Math.round((at - since.mono) / 1000);
-    trace(out, "problem_over", { about, since: rfc3339(since.wall), lasted_s: seconds });
+    trace(node, "problem_over", { about, since: rfc3339(since.wall), lasted_s: seconds });
   }
 }
 

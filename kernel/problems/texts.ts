@@ -74,10 +74,9 @@ export function listingUnreadable(
   node: NodeState,
   base: VPath,
   { address, code }: { readonly address: Address; readonly code: string },
-  now: MonoMs,
 ): void {
   const what = `${address} has sent an invalid list of its images (${code}): upgrade or restart that server`;
-  tellSeen(node, `listing of ${base}`, what, now);
+  tellSeen(node, `listing of ${base}`, what);
 }
 
 /** A peer has images of this directory at paths of another length. */
@@ -85,11 +84,10 @@ export function levelsDiffer(
   node: NodeState,
   { key, numLevels }: DirectoryConfig,
   { address, base }: { readonly address: Address; readonly base: VPath },
-  now: MonoMs,
 ): void {
   const theirs = `${address} has images there with num-levels ${levelOf(base) + 1}`;
   const what = `${theirs}; they are not copied, because num-levels is ${numLevels} here: give all servers the same num-levels`;
-  tellSeen(node, `num-levels of ${key}`, what, now);
+  tellSeen(node, `num-levels of ${key}`, what);
 }
 
 /** A directory is no longer served: its problems end. */
@@ -131,16 +129,17 @@ const OBSTACLES: readonly string[] = [
  * Peers offer an image several times a second, and the disk would refuse it each time. So the next try waits for as long as
  * the disk has refused it, within bounds.
  */
-export function offerRefused(node: NodeState, { path, version }: Arrival, code: string, now: MonoMs): void {
+export function offerRefused(node: NodeState, { path, version }: Arrival, code: string): void {
   if (!OBSTACLES.includes(code)) return;
-  const avoid = (restMs: number): void => avoidFor(node.downloads, path, version, (now + restMs) as MonoMs);
+  const avoid = (restMs: number): void =>
+    avoidFor(node.downloads, path, version, (node.now.mono + restMs) as MonoMs);
   if (isHere(node, path, version)) return avoid(REST_MS_MAX);
   const about: About = `download ${path}`;
   const why = wordsOfDisk({ code, detail: "" });
   const what = `other servers have this image, but it cannot be stored here: ${why}; the server retries automatically`;
   if (node.problems.list.get(about) !== what) problem(node, about, null); // only the last answer of a disk is true
-  const since = tellSeen(node, about, what, now);
-  avoid(since === null ? REST_MS_MAX : Math.min(Math.max(REST_MS, now - since), REST_MS_MAX));
+  const since = tellSeen(node, about, what);
+  avoid(since === null ? REST_MS_MAX : Math.min(Math.max(REST_MS, node.now.mono - since), REST_MS_MAX));
 }
 const REST_MS = 1_000;
 /** The longest wait after an operator has fixed the cause. */
@@ -152,19 +151,14 @@ function isHere({ catalog }: NodeState, path: VPath, { image }: Arrival["version
 }
 
 /** One problem for a directory: a peer can list unsigned images under any number of names. */
-export function offerUnsigned(node: NodeState, { path, version }: Arrival, now: Now): void {
+export function offerUnsigned(node: NodeState, { path, version }: Arrival): void {
   if (isHere(node, path, version)) return;
   const about: About = `upload-keys of ${keyOf(path)}`;
   if (node.problems.list.has(about) && !node.problems.sightings.has(about)) return; // it lacks a key, which may be the one
   const signed = rfc3339(version.timestamp).slice(0, 16).replace("T", " ");
   const what = `${path}: another server has this image, signed on ${signed} UTC, but no key that was valid here at that time has signed it`;
-  const retired = `if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: ${lineOfRetired(version.timestamp, now)}`;
-  tellSeen(
-    node,
-    about,
-    `${what}: ${retired}; otherwise give all servers the same keys and upload-keys`,
-    now.mono,
-  );
+  const retired = `if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: ${lineOfRetired(version.timestamp, node.now)}`;
+  tellSeen(node, about, `${what}: ${retired}; otherwise give all servers the same keys and upload-keys`);
 }
 
 /** The key stays valid for images signed before this date, which means its midnight: the next one is the earliest. */

@@ -1,6 +1,5 @@
 /** Notifications to clients: an image is complete here or at a peer, or was given up. */
 import { getEntry, headOf } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
 import type { Peer } from "../gossip/view.ts";
 import { isOwing, reportOf } from "../hooks/owed.ts";
 import type { HookReport } from "../hook-report.ts";
@@ -19,30 +18,24 @@ function receiptOf(node: NodeState, path: VPath, image: ImageId) {
   return { image, path, machine, hostname, forwarded: false } as const;
 }
 
-function tell(node: NodeState, conn: ConnId, told: Told, hooks: HookReport | null, out: Effect[]): void {
+function tell(node: NodeState, conn: ConnId, told: Told, hooks: HookReport | null): void {
   if (!mayHearOf(node, conn, told.path)) return;
   const notification = hooks !== null && speaks(node.links, conn, "hooks") ? { ...told, hooks } : told;
-  send(node.links, conn, { kind: "notification", notification }, out);
+  send(node.links, conn, { kind: "notification", notification }, node.out);
 }
 
-export function tellAborted(
-  node: NodeState,
-  path: VPath,
-  image: ImageId,
-  reason: string,
-  out: Effect[],
-): void {
+export function tellAborted(node: NodeState, path: VPath, image: ImageId, reason: string): void {
   const hooks = reportOf(node, path, image);
   for (const conn of servers(node.watch, image))
-    tell(node, conn, { type: "AbortedImage", ...receiptOf(node, path, image), reason }, hooks, out);
+    tell(node, conn, { type: "AbortedImage", ...receiptOf(node, path, image), reason }, hooks);
 }
 
 /** An image whose hooks have not ended is not received yet. */
-export function sendReceipts(node: NodeState, path: VPath, image: ImageId, out: Effect[]): void {
+export function sendReceipts(node: NodeState, path: VPath, image: ImageId): void {
   if (isOwing(node, path, image)) return;
   const hooks = reportOf(node, path, image);
   for (const conn of toldAbout(node.watch, path, image))
-    tell(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image) }, hooks, out);
+    tell(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image) }, hooks);
 }
 
 /** What a peer says of the hooks of an image that it has. */
@@ -58,7 +51,6 @@ export function forwardReceipt(
   path: VPath,
   image: ImageId,
   { hooks, timestamp }: Said,
-  out: Effect[],
 ): boolean {
   const { machine, name: hostname } = peer;
   let isForAll = true;
@@ -72,7 +64,7 @@ export function forwardReceipt(
     const isMore = hooks !== undefined && isNews(node.watch, conn, path, image, `hooks of ${machine}`);
     if (!isFirst && !(isMore && speaks(node.links, conn, "hooks"))) continue;
     const receipt = { image, path, machine, hostname, forwarded: true } as const;
-    tell(node, conn, { type: "ReceivedImage", ...receipt }, hooks ?? null, out);
+    tell(node, conn, { type: "ReceivedImage", ...receipt }, hooks ?? null);
   }
   return isForAll;
 }
@@ -82,7 +74,6 @@ export function forwardRefusal(
   node: NodeState,
   peer: Peer,
   { path, image, timestamp, reason, hooks }: Extract<GossipMessage, { type: "Refused" }>,
-  out: Effect[],
 ): void {
   const head = headOf(getEntry(node.catalog, path));
   if (timestamp !== null && head?.image === image && head.timestamp > timestamp) return;
@@ -90,6 +81,6 @@ export function forwardRefusal(
   for (const conn of servers(node.watch, image)) {
     if (!isNews(node.watch, conn, path, image, `refused ${machine}`)) continue;
     const receipt = { image, path, machine, hostname, forwarded: true } as const;
-    tell(node, conn, { type: "AbortedImage", ...receipt, reason }, hooks, out);
+    tell(node, conn, { type: "AbortedImage", ...receipt, reason }, hooks);
   }
 }

@@ -4,8 +4,7 @@ import { assert } from "../assert.ts";
 import { planOf } from "../canary/plans.ts";
 import { basesOf, entriesOf, getEntry, type Promised, putPromise, resting } from "../catalog/catalog.ts";
 import { isInheriting } from "../chores/spares.ts";
-import type { Effect } from "../effect.ts";
-import { type ImageId, joinVPath, keyOf, type MonoMs, type Now, type VPath } from "../ids.ts";
+import { type ImageId, joinVPath, keyOf, type MonoMs, type VPath } from "../ids.ts";
 import { cachedIndex } from "../index/cache.ts";
 import { piecesOf } from "../index/pieces.ts";
 import { next } from "../prng.ts";
@@ -37,9 +36,9 @@ const REPAIRS_MAX = 5;
 /** A repair that has to wait for others looks at its image again after so long. */
 const REPAIR_LATER_MS = 60_000;
 
-export function scrub(node: NodeState, now: Now, out: Effect[]): void {
-  const asked = scrubNext(node.scrub, scrubView(node, now));
-  if (asked !== null) disk(node, { kind: "scrub", path: asked.path }, requestOf(node, asked), out);
+export function scrub(node: NodeState): void {
+  const asked = scrubNext(node.scrub, scrubView(node));
+  if (asked !== null) disk(node, { kind: "scrub", path: asked.path }, requestOf(node, asked));
 }
 
 function requestOf(node: NodeState, asked: ScrubAsk): DiskRequest {
@@ -51,10 +50,10 @@ function requestOf(node: NodeState, asked: ScrubAsk): DiskRequest {
   return { kind: "scrub_blocks", place, ...piecesOf(asked.index, asked.from, asked.end) };
 }
 
-function scrubView(node: NodeState, now: Now): ScrubView {
+function scrubView(node: NodeState): ScrubView {
   const { limits } = node.config;
   return {
-    now: now.mono,
+    now: node.now.mono,
     everyMs: limits.scrubEveryMs,
     againMs: limits.scrubAfterMs,
     blocks: limits.scrubBlocks,
@@ -74,16 +73,10 @@ function restingAt(node: NodeState, path: VPath): ImageId | null {
 }
 
 /** A part was read. What is not as its index says is told, and fetched anew; what is whole there is linked. */
-export function scrubAnswered(
-  node: NodeState,
-  asked: VPath,
-  result: DiskResult,
-  now: Now,
-  out: Effect[],
-): void {
+export function scrubAnswered(node: NodeState, asked: VPath, result: DiskResult): void {
   if (!result.ok && result.code !== "index_missing")
-    trace(out, "disk_failed", { what: "scrub", path: asked, code: result.code, detail: result.detail });
-  const read = scrubbed(node.scrub, answerOf(result), scrubView(node, now));
+    trace(node, "disk_failed", { what: "scrub", path: asked, code: result.code, detail: result.detail });
+  const read = scrubbed(node.scrub, answerOf(result), scrubView(node));
   if (read === null) return;
   const { path, image, is } = read;
   if (is.kind === "whole") return problem(node, aboutDamage(path), null);
@@ -93,13 +86,13 @@ export function scrubAnswered(
     const what = `the stored image cannot be read: ${why}; the server retries later`;
     return problem(node, aboutDamage(path), what);
   }
-  tellWrong(node, path, image, is, result, out);
-  repairInTurn(node, path, now, out);
+  tellWrong(node, path, image, is, result);
+  repairInTurn(node, path);
 }
 
-function repairInTurn(node: NodeState, path: VPath, now: Now, out: Effect[]): void {
-  if (repairsOf(node) < REPAIRS_MAX) repair(node, path, out);
-  else scrubAgainAt(node.scrub, path, (now.mono + REPAIR_LATER_MS) as MonoMs);
+function repairInTurn(node: NodeState, path: VPath): void {
+  if (repairsOf(node) < REPAIRS_MAX) repair(node, path);
+  else scrubAgainAt(node.scrub, path, (node.now.mono + REPAIR_LATER_MS) as MonoMs);
 }
 
 /** A check has written into these files of a visible image, which a new version shares. */
@@ -107,16 +100,14 @@ export function writtenByCheck(
   node: NodeState,
   { path, image }: { readonly path: VPath; readonly image: ImageId },
   files: readonly ByteString[],
-  now: Now,
-  out: Effect[],
 ): void {
   if (getEntry(node.catalog, path).committed?.image !== image) return;
   const what = `the command \`check\` has written into ${namesOf(files)}`;
-  const { isNews } = foundWrong(node.scrub, path, what, scrubView(node, now));
-  if (isNews) trace(out, "image_damaged", { path, image, what, detail: "" });
+  const { isNews } = foundWrong(node.scrub, path, what, scrubView(node));
+  if (isNews) trace(node, "image_damaged", { path, image, what, detail: "" });
   tellDamage(node, path, what, "let the command write elsewhere");
-  if (restingAt(node, path) === image) repairInTurn(node, path, now, out);
-  else scrubAgainAt(node.scrub, path, (now.mono + REPAIR_LATER_MS) as MonoMs);
+  if (restingAt(node, path) === image) repairInTurn(node, path);
+  else scrubAgainAt(node.scrub, path, (node.now.mono + REPAIR_LATER_MS) as MonoMs);
 }
 
 function answerOf(result: DiskResult): ScrubAnswer {
@@ -137,7 +128,7 @@ function isRepaired(node: NodeState, path: VPath): boolean {
 }
 
 /** Fetches the image at a path again, under the state that it has. */
-function repair(node: NodeState, path: VPath, out: Effect[]): void {
+function repair(node: NodeState, path: VPath): void {
   const { committed } = getEntry(node.catalog, path);
   assert(committed !== null, "what is repaired is here");
   const directory = node.config.directories.find(({ key }) => key === keyOf(path));
@@ -149,7 +140,7 @@ function repair(node: NodeState, path: VPath, out: Effect[]): void {
   const plan = planOf(node, path, promised);
   const request: DiskRequest = { kind: "put_promise", place, state, stage, mode, ...plan };
   putPromise(node.catalog, path, promised);
-  disk(node, { kind: "restore", path, directory, promised }, request, out);
+  disk(node, { kind: "restore", path, directory, promised }, request);
 }
 
 /**
@@ -157,41 +148,35 @@ function repair(node: NodeState, path: VPath, out: Effect[]): void {
  * compared first, and then the blocks, unless the image is large: another program may have removed or changed files. Each
  * directory has one such check at a time, since any client that has seen a signature can send it again.
  */
-export function recheckUploaded(node: NodeState, path: VPath, image: ImageId, out: Effect[]): void {
+export function recheckUploaded(node: NodeState, path: VPath, image: ImageId): void {
   const { committed, promised } = getEntry(node.catalog, path);
   if (isKnownWrong(node.scrub, path) && committed?.image === image && promised === null)
-    return repair(node, path, out);
+    return repair(node, path);
   const directory = node.config.directories.find(({ key }) => key === keyOf(path));
   if (directory === undefined) return;
   const recheck = { path, root: directory.root, image };
-  if (addRecheck(node.scrub, recheck)) compareNames(node, recheck, out);
+  if (addRecheck(node.scrub, recheck)) compareNames(node, recheck);
 }
 
-function compareNames(node: NodeState, recheck: Recheck, out: Effect[]): void {
+function compareNames(node: NodeState, recheck: Recheck): void {
   const { path, root, image } = recheck;
   const request: DiskRequest = { kind: "scrub_shape", place: { path, root }, image };
-  disk(node, { kind: "recheck", recheck, reading: null }, request, out);
+  disk(node, { kind: "recheck", recheck, reading: null }, request);
 }
 
-function readBlocks(node: NodeState, recheck: Recheck, reading: Blocks, out: Effect[]): void {
+function readBlocks(node: NodeState, recheck: Recheck, reading: Blocks): void {
   const { path, root } = recheck;
   const { index, from } = reading;
   const end = Math.min(from + node.config.limits.scrubBlocks, index.blockCount);
   const request: DiskRequest = { kind: "scrub_blocks", place: { path, root }, ...piecesOf(index, from, end) };
-  disk(node, { kind: "recheck", recheck, reading }, request, out);
+  disk(node, { kind: "recheck", recheck, reading }, request);
 }
 
 /** What is read next before the uploader hears of it; null when that was all, or something is wrong. */
-function nextBlocks(
-  node: NodeState,
-  path: VPath,
-  last: Blocks | null,
-  answer: ScrubAnswer,
-  now: Now,
-): Blocks | null {
+function nextBlocks(node: NodeState, path: VPath, last: Blocks | null, answer: ScrubAnswer): Blocks | null {
   if (answer.kind === "shape") {
     const { index, wrong } = answer;
-    const isRead = wrong === null && readsAtOnce(node.scrub, path, index.blockCount, scrubView(node, now));
+    const isRead = wrong === null && readsAtOnce(node.scrub, path, index.blockCount, scrubView(node));
     return isRead ? { index, from: 0 } : null;
   }
   if (answer.kind !== "blocks" || answer.wrong !== null || last === null) return null;
@@ -204,33 +189,31 @@ export function recheckAnswered(
   node: NodeState,
   { recheck, reading }: { readonly recheck: Recheck; readonly reading: Blocks | null },
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   const { path, image } = recheck;
   const { committed, promised } = getEntry(node.catalog, path);
   const isHere = committed?.image === image;
   const answer = answerOf(result);
-  const blocks = isHere ? nextBlocks(node, path, reading, answer, now) : null;
-  if (blocks !== null) return readBlocks(node, recheck, blocks, out);
+  const blocks = isHere ? nextBlocks(node, path, reading, answer) : null;
+  if (blocks !== null) return readBlocks(node, recheck, blocks);
   const following = recheckEnded(node.scrub, recheck);
-  if (following !== undefined) compareNames(node, following, out);
+  if (following !== undefined) compareNames(node, following);
   if (!isHere) {
     if (promised?.image === image) return; // it was uploaded once more, and its download says how that ends
     const directory = directoryFor(node.config, path);
     const reason = typeof directory === "string" ? directory : "superseded_by_newer";
-    return tellAborted(node, path, image, reason, out);
+    return tellAborted(node, path, image, reason);
   }
   if (answer.kind === "failed") {
     const { code, detail } = result.ok ? { code: "unexpected", detail: "" } : result;
-    trace(out, "disk_failed", { what: "uploaded_again", path, code, detail });
-    return tellAborted(node, path, image, code, out);
+    trace(node, "disk_failed", { what: "uploaded_again", path, code, detail });
+    return tellAborted(node, path, image, code);
   }
   const wrong = wrongIn(answer);
-  if (wrong === null) return sendReceipts(node, path, image, out);
-  tellWrong(node, path, image, foundWrong(node.scrub, path, wrong, scrubView(node, now)), result, out);
+  if (wrong === null) return sendReceipts(node, path, image);
+  tellWrong(node, path, image, foundWrong(node.scrub, path, wrong, scrubView(node)), result);
   // What is under way there may be given up: then a suspect is looked at again.
-  if (restingAt(node, path) === image) repair(node, path, out);
+  if (restingAt(node, path) === image) repair(node, path);
 }
 
 function tellWrong(
@@ -239,10 +222,9 @@ function tellWrong(
   image: ImageId,
   { what, isNews }: Wrong,
   result: DiskResult,
-  out: Effect[],
 ): void {
   if (!isNews) return; // what was said first may name the cause
-  trace(out, "image_damaged", { path, image, what, detail: result.ok ? "" : result.detail });
+  trace(node, "image_damaged", { path, image, what, detail: result.ok ? "" : result.detail });
   tellDamage(node, path, what, "check the disk");
 }
 

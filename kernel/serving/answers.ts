@@ -1,6 +1,4 @@
 /** Answers to requests of others, each once. */
-import type { Effect } from "../effect.ts";
-import type { Now } from "../ids.ts";
 import { given } from "../rpc/credit.ts";
 import { endAnswer, send } from "../rpc/links.ts";
 import { endBytes } from "../rpc/pace.ts";
@@ -8,20 +6,14 @@ import type { Response } from "../wire/message.ts";
 import type { Asker } from "./state.ts";
 import type { NodeState } from "../node/state.ts";
 
-export function answer(
-  node: NodeState,
-  { conn, request, credit }: Asker,
-  response: Response,
-  now: Now,
-  out: Effect[],
-): void {
+export function answer(node: NodeState, { conn, request, credit }: Asker, response: Response): void {
   endAnswer(node.links, conn);
-  const followed = send(node.links, conn, { kind: "response", id: request, response }, out);
-  if (credit > 0) given(node.serving.credit, conn, followed, now.mono, credit);
+  const followed = send(node.links, conn, { kind: "response", id: request, response }, node.out);
+  if (credit > 0) given(node.serving.credit, conn, followed, node.now.mono, credit);
   const isSent = node.links.conns.has(conn);
   const moved = isSent ? Math.max(followed, dataIn(response)) : 0;
   if (credit + moved > 0)
-    endBytes(node.serving.pace, node.config.settings.uploadRate, credit, moved, now.mono);
+    endBytes(node.serving.pace, node.config.settings.uploadRate, credit, moved, node.now.mono);
 }
 
 /** Bytes of an index, of blocks or of sums. */
@@ -29,6 +21,6 @@ export function dataIn(response: Response): number {
   return "data" in response ? (response.data?.length ?? 0) : 0;
 }
 
-export function answerError(node: NodeState, asker: Asker, text: string, now: Now, out: Effect[]): void {
-  answer(node, asker, { type: "Error", text }, now, out);
+export function answerError(node: NodeState, asker: Asker, text: string): void {
+  answer(node, asker, { type: "Error", text });
 }

@@ -3,12 +3,11 @@
  * that image. A question for many names its image, which may also be a kept version: a client that has opened it reads on.
  */
 import { getEntry, readable } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
 import { findHinted } from "../fetch/hint.ts";
 import { recentBytes } from "../fetch/recent.ts";
 import { type Download, hasStored } from "../fetch/state.ts";
 import { isKept, keptAt } from "../history/state.ts";
-import { type ImageId, type Now, type VPath, keyOf, levelOf } from "../ids.ts";
+import { type ImageId, type VPath, keyOf, levelOf } from "../ids.ts";
 import { cacheIndex, cachedIndex } from "../index/cache.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { bitsOf, placesOf, wholeBlocks } from "../index/some-blocks.ts";
@@ -25,15 +24,12 @@ export function serveBlocks(
   node: NodeState,
   asker: Asker,
   message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>,
-  now: Now,
-  out: Effect[],
 ): void {
   if (message.type === "GetBlock" && message.hint === null)
-    return answerError(node, asker, "Hint is required for fetching blocks from server", now, out);
+    return answerError(node, asker, "Hint is required for fetching blocks from server");
   const question = questionOf(message);
-  if (question === null || levelOf(question.path) < 1)
-    return answerError(node, asker, BLOCK_NOT_FOUND, now, out);
-  serveFromNext(node, { asker, question }, null, now, out);
+  if (question === null || levelOf(question.path) < 1) return answerError(node, asker, BLOCK_NOT_FOUND);
+  serveFromNext(node, { asker, question }, null);
 }
 
 function questionOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>): BlockQuestion | null {
@@ -46,25 +42,19 @@ function questionOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }
 }
 
 /** Looks in each image of which something is at the path, after `last`: its index may have to come from the disk. */
-function serveFromNext(
-  node: NodeState,
-  waiter: IndexWaiter,
-  last: ImageId | null,
-  now: Now,
-  out: Effect[],
-): void {
+function serveFromNext(node: NodeState, waiter: IndexWaiter, last: ImageId | null): void {
   const { asker, question } = waiter;
   const sources = sourcesAt(node, question);
   const from = sources.findLastIndex(({ image }) => image === last) + 1;
   for (const source of sources.slice(from)) {
     const index = source.download?.index ?? cachedIndex(node.serving.indexes, source.image);
-    if (index === null) return loadFor(node, source.image, waiter, out);
-    if (serveFrom(node, waiter, index, source, now, out)) return;
+    if (index === null) return loadFor(node, source.image, waiter);
+    if (serveFrom(node, waiter, index, source)) return;
   }
   // While a version comes or takes its place, a block may be here in a moment.
   const { promised, work } = getEntry(node.catalog, question.path);
   const isSure = promised === null && work === "none";
-  answerError(node, asker, isSure ? NO_SUCH_BLOCK : BLOCK_NOT_FOUND, now, out);
+  answerError(node, asker, isSure ? NO_SUCH_BLOCK : BLOCK_NOT_FOUND);
 }
 
 /** `kept`: the stage whose name the tree of a kept version has; null: it is no such version. */
@@ -88,23 +78,17 @@ function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] 
   ].filter(({ image, kept }) => (question.kind === "one" ? kept === null : question.image === image));
 }
 
-function loadFor(node: NodeState, image: ImageId, waiter: IndexWaiter, out: Effect[]): void {
+function loadFor(node: NodeState, image: ImageId, waiter: IndexWaiter): void {
   const waiters = node.serving.indexWaiters.get(image);
   if (waiters !== undefined) {
     waiters.push(waiter);
     return;
   }
   node.serving.indexWaiters.set(image, [waiter]);
-  disk(node, { kind: "serve_load", image }, { kind: "load_index", image }, out);
+  disk(node, { kind: "serve_load", image }, { kind: "load_index", image });
 }
 
-export function indexLoaded(
-  node: NodeState,
-  image: ImageId,
-  index: PackedIndex | null,
-  now: Now,
-  out: Effect[],
-): void {
+export function indexLoaded(node: NodeState, image: ImageId, index: PackedIndex | null): void {
   const waiters = node.serving.indexWaiters.get(image) ?? [];
   node.serving.indexWaiters.delete(image);
   if (index !== null) cacheIndex(node.serving.indexes, index);
@@ -112,9 +96,9 @@ export function indexLoaded(
     const isServed =
       index !== null &&
       sourcesAt(node, waiter.question).some(
-        (each) => each.image === image && serveFrom(node, waiter, index, each, now, out),
+        (each) => each.image === image && serveFrom(node, waiter, index, each),
       );
-    if (!isServed) serveFromNext(node, waiter, image, now, out);
+    if (!isServed) serveFromNext(node, waiter, image);
   }
 }
 
@@ -124,8 +108,6 @@ function serveFrom(
   { asker, question }: IndexWaiter,
   index: PackedIndex,
   { download, kept }: Source,
-  now: Now,
-  out: Effect[],
 ): boolean {
   const { path } = question;
   const directory = node.config.directories.find(({ key }) => key === keyOf(path));
@@ -152,7 +134,7 @@ function serveFrom(
   const blocks = given.map((at) => asked[at] ?? 0);
   const data = download === null ? null : recentBytes(node.downloads.recent, index, blocks);
   if (data !== null) {
-    answerBlocks(node, asker, question.kind === "one" ? null : given, data, now, out);
+    answerBlocks(node, asker, question.kind === "one" ? null : given, data);
     return true;
   }
   const place = { path, root: directory.root };
@@ -168,15 +150,9 @@ function serveFrom(
       node,
       { kind: "serve_blocks", ...waiting, given: null },
       { kind: "read_block", place, stage, file, offset, length },
-      out,
     );
   } else {
-    disk(
-      node,
-      { kind: "serve_blocks", ...waiting, given },
-      { kind: "read_blocks", place, stage, ...places },
-      out,
-    );
+    disk(node, { kind: "serve_blocks", ...waiting, given }, { kind: "read_blocks", place, stage, ...places });
   }
   return true;
 }
@@ -192,15 +168,13 @@ export function blocksRead(
   node: NodeState,
   waiting: Extract<Waiting, { kind: "serve_blocks" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   const { asker, lengths, given } = waiting;
   const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : null;
   const count = data === null ? 0 : wholeBlocks(lengths, data.length);
   if (data === null || count === 0 || !isReadOf(node, waiting))
-    return answerError(node, asker, result.ok ? BLOCK_NOT_FOUND : result.code, now, out);
-  answerBlocks(node, asker, given?.slice(0, count) ?? null, data, now, out);
+    return answerError(node, asker, result.ok ? BLOCK_NOT_FOUND : result.code);
+  answerBlocks(node, asker, given?.slice(0, count) ?? null, data);
 }
 
 /** @param given  which of the requested blocks these are; null in answer to a request for one */
@@ -209,12 +183,10 @@ function answerBlocks(
   asker: Asker,
   given: readonly number[] | null,
   data: Uint8Array,
-  now: Now,
-  out: Effect[],
 ): void {
   countMoved(node.chores, { served: { bytes: data.length, blocks: given?.length ?? 1 } });
-  if (given === null) return answer(node, asker, { type: "GetBlock", data }, now, out);
-  answer(node, asker, { type: "GetBlocks", given: bitsOf(given), data }, now, out);
+  if (given === null) return answer(node, asker, { type: "GetBlock", data });
+  answer(node, asker, { type: "GetBlocks", given: bitsOf(given), data });
 }
 
 /**

@@ -1,8 +1,7 @@
 /** Answers with an index: the whole text, its difference to one that the asking side has, or its id alone. */
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
-import type { Effect } from "../effect.ts";
-import { type ConnId, type ImageId, levelOf, type Now } from "../ids.ts";
+import { type ConnId, type ImageId, levelOf } from "../ids.ts";
 import { disk, type NodeState } from "../node/state.ts";
 import { speaks } from "../rpc/links.ts";
 import type { DiskResult } from "../storage/request.ts";
@@ -30,29 +29,22 @@ export function mayWait(node: NodeState, conn: ConnId, who: string, request: Bul
   };
 }
 
-export function serveIndex(
-  node: NodeState,
-  asker: Asker,
-  question: IndexQuestion,
-  now: Now,
-  out: Effect[],
-): void {
+export function serveIndex(node: NodeState, asker: Asker, question: IndexQuestion): void {
   if (question.type === "GetIndex") {
     const { image, sums } = question;
     const waiting = { kind: "serve_index", asker, image, question } as const;
     const text = arrivingIndex(node, image);
-    if (text === null) return read(node, waiting, true, out); // only servers ask for it
-    if (sums === undefined) return answer(node, asker, { type: "GetIndex", data: text }, now, out);
-    return disk(node, waiting, { kind: "cut_index", text, sums }, out);
+    if (text === null) return read(node, waiting, true); // only servers ask for it
+    if (sums === undefined) return answer(node, asker, { type: "GetIndex", data: text });
+    return disk(node, waiting, { kind: "cut_index", text, sums });
   }
   const { path } = question;
   // An index would mean that the image is here, and null that there is none: while its tree is missing neither is true.
-  if (rareAt(node.catalog.rare, path).isMissing)
-    return answerError(node, asker, "image not on the disk", now, out);
+  if (rareAt(node.catalog.rare, path).isMissing) return answerError(node, asker, "image not on the disk");
   const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
   if (committed !== null)
-    return read(node, { kind: "serve_index", asker, image: committed.image, question }, false, out);
-  answer(node, asker, { type: "GetIndexAt", data: null, hosts: hostsFor(node, path) }, now, out);
+    return read(node, { kind: "serve_index", asker, image: committed.image, question }, false);
+  answer(node, asker, { type: "GetIndexAt", data: null, hosts: hostsFor(node, path) });
 }
 
 type Reading = {
@@ -62,7 +54,7 @@ type Reading = {
   readonly question: IndexQuestion;
 };
 
-function read(node: NodeState, waiting: Reading, isTextOnly: boolean, out: Effect[]): void {
+function read(node: NodeState, waiting: Reading, isTextOnly: boolean): void {
   const {
     image,
     question: { sums },
@@ -71,31 +63,25 @@ function read(node: NodeState, waiting: Reading, isTextOnly: boolean, out: Effec
     ...(isTextOnly ? ({ textOnly: true } as const) : {}),
     ...(sums === undefined ? {} : { sums }),
   };
-  disk(node, waiting, { kind: "read_index", image, ...more }, out);
+  disk(node, waiting, { kind: "read_index", image, ...more });
 }
 
-export function indexRead(
-  node: NodeState,
-  waiting: Reading,
-  result: DiskResult,
-  now: Now,
-  out: Effect[],
-): void {
+export function indexRead(node: NodeState, waiting: Reading, result: DiskResult): void {
   const { asker, image, question } = waiting;
-  if (!result.ok && result.code === "index_not_text" && takesBytes(node, asker.conn, now, out))
-    return read(node, waiting, false, out);
+  if (!result.ok && result.code === "index_not_text" && takesBytes(node, asker.conn))
+    return read(node, waiting, false);
   const value = result.ok ? result.value : null;
   const data = value?.kind === "bytes" || value?.kind === "difference" ? value.bytes : null;
   const form = value?.kind === "difference" ? ({ isDifference: true } as const) : {};
   if (question.type === "GetIndex") {
-    if (data === null) return answerError(node, asker, "index not found", now, out);
-    return answer(node, asker, { type: "GetIndex", data, ...form }, now, out);
+    if (data === null) return answerError(node, asker, "index not found");
+    return answer(node, asker, { type: "GetIndex", data, ...form });
   }
   const hosts = hostsFor(node, question.path);
   const owing = isOwing(node, question.path, image) ? ({ isOwing: true } as const) : {};
   // A difference ends with the same line.
   const told = question.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
-  answer(node, asker, { type: "GetIndexAt", hosts, ...told, ...owing }, now, out);
+  answer(node, asker, { type: "GetIndexAt", hosts, ...told, ...owing });
 }
 
 /** The text of an index whose image is being fetched: it may not be on the disk yet. */

@@ -2,8 +2,7 @@
 import { canariesIn } from "../canary/plans.ts";
 import { unreachable } from "../assert.ts";
 import { getEntry } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
-import { type ConnId, type Now, keyOf, levelOf } from "../ids.ts";
+import { type ConnId, keyOf, levelOf } from "../ids.ts";
 import { TIME_BYTES } from "../index/packed.ts";
 import { isPeersHost } from "../gossip/view.ts";
 import { cachedIndex } from "../index/cache.ts";
@@ -29,27 +28,20 @@ import { MAY_NOT_READ, type Proof } from "../security.ts";
 import { mayRead, mayUploadTo, seesAll } from "../trust/reading.ts";
 import { perform, publishView } from "../uploads/uploads.ts";
 
-export function request(
-  node: NodeState,
-  conn: ConnId,
-  id: number,
-  message: Request,
-  now: Now,
-  out: Effect[],
-): void {
+export function request(node: NodeState, conn: ConnId, id: number, message: Request): void {
   const asker: Asker = { conn, request: id, credit: 0 };
   if (!beginAnswer(node.links, conn)) {
     const response: Response = { type: "Error", text: TOO_MANY_REQUESTS };
-    send(node.links, conn, { kind: "response", id, response }, out);
+    send(node.links, conn, { kind: "response", id, response }, node.out);
     return;
   }
-  if (node.life.phase !== "running") return answerError(node, asker, "not_running", now, out);
-  if (!isAllowed(node, conn, message)) return refuse(node, asker, message, now, out);
+  if (node.life.phase !== "running") return answerError(node, asker, "not_running");
+  if (!isAllowed(node, conn, message)) return refuse(node, asker, message);
   switch (message.type) {
     case "AppendDir":
     case "ReplaceDir": {
       if (!watchPath(node.watch, conn, message, node.config.limits))
-        return answerError(node, asker, "too_many_watches", now, out);
+        return answerError(node, asker, "too_many_watches");
       const { path, image, timestamp, signatures, canary } = message;
       const arrival: Arrival = {
         origin: {
@@ -63,10 +55,10 @@ export function request(
         version: { timestamp, image, signatures },
         ...(canary === undefined ? {} : { canary }),
       };
-      return perform(node, receive(node.publish, arrival, publishView(node, now)), now, out);
+      return perform(node, receive(node.publish, arrival, publishView(node)));
     }
     case "GetSums":
-      return serveSums(node, asker, message, now, out);
+      return serveSums(node, asker, message);
     case "GetIndex":
     case "GetIndexAt":
     case "GetBlock":
@@ -78,13 +70,13 @@ export function request(
       const question: Parked = {
         asker: { ...asker, credit },
         request: mayWait(node, conn, who, message),
-        at: now.mono,
+        at: node.now.mono,
       };
-      const isHeld = message.type !== "GetBaseDir" && !mayUpload(node, now);
+      const isHeld = message.type !== "GetBaseDir" && !mayUpload(node);
       const ask = { bytes: credit, imageBytes: sizeFor(node, message), isHeld };
       const begun = begin(node.serving.credit, conn, who, question, ask);
-      if (begun === "now") serve(node, question, now, out);
-      if (begun === "never") answerError(node, asker, TOO_MANY_REQUESTS, now, out);
+      if (begun === "now") serve(node, question);
+      if (begun === "never") answerError(node, asker, TOO_MANY_REQUESTS);
       return;
     }
     default:
@@ -127,14 +119,14 @@ function isReadable(
 }
 
 /** Without a word about the directory or its servers. */
-function refuse(node: NodeState, asker: Asker, message: Request, now: Now, out: Effect[]): void {
+function refuse(node: NodeState, asker: Asker, message: Request): void {
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir")
-    return answerError(node, asker, MAY_NOT_READ, now, out);
+    return answerError(node, asker, MAY_NOT_READ);
   const { type, path, image } = message;
   const [reason, detail] = ["signature_mismatch", "the client has proved no key that may upload there"];
   const client = node.links.conns.get(asker.conn)?.address;
-  trace(out, "upload_refused", { path, image, reason, detail, ...(client === undefined ? {} : { client }) });
-  answer(node, asker, { type, accepted: false, reason, hosts: new Map() }, now, out);
+  trace(node, "upload_refused", { path, image, reason, detail, ...(client === undefined ? {} : { client }) });
+  answer(node, asker, { type, accepted: false, reason, hosts: new Map() });
 }
 
 /** What an answer counts before its length is known. */
@@ -165,25 +157,25 @@ function whoAsks(node: NodeState, conn: ConnId): "stranger" | "peer" | "follower
 }
 
 /** Once a round: closes connections that ask and do not read their answers. */
-export function endStuck(node: NodeState, now: Now, out: Effect[]): void {
-  for (const conn of stuck(node.serving.credit, now.mono)) out.push({ kind: "close", conn });
+export function endStuck(node: NodeState): void {
+  for (const conn of stuck(node.serving.credit, node.now.mono)) node.out.push({ kind: "close", conn });
 }
 
 /** What has waited for credit or for the bound of uploads, as far as there is room now. */
-export function serveParked(node: NodeState, now: Now, out: Effect[]): void {
+export function serveParked(node: NodeState): void {
   const { serving } = node;
   const { credit } = serving;
   serving.isHeld = false;
   if (credit.waiting.size === 0) return;
-  while (mayUpload(node, now)) {
+  while (mayUpload(node)) {
     const question = next(credit);
     if (question === null) return;
-    serve(node, question, now, out);
+    serve(node, question);
   }
   serving.isHeld = true;
 }
 
-function mayUpload({ serving, config }: NodeState, now: Now): boolean {
+function mayUpload({ serving, config, now }: NodeState): boolean {
   return roomIn(serving.pace, config.settings.uploadRate, now.mono) > 0;
 }
 
@@ -191,29 +183,29 @@ function mayUpload({ serving, config }: NodeState, now: Now): boolean {
  * Behind a bound of uploads many questions may wait. A server asks another one after `requestMs`, and an answer after that time would
  * only take the bandwidth of answers that are still awaited.
  */
-function isTooLate(node: NodeState, { asker, request: { type }, at }: Parked, now: Now): boolean {
+function isTooLate(node: NodeState, { asker, request: { type }, at }: Parked): boolean {
   if (node.config.settings.uploadRate === null || (type !== "GetBlock" && type !== "GetBlocks")) return false;
-  return now.mono - at > node.config.limits.requestMs / 2 && speaks(node.links, asker.conn, "follow");
+  return node.now.mono - at > node.config.limits.requestMs / 2 && speaks(node.links, asker.conn, "follow");
 }
 
-function serve(node: NodeState, question: Parked, now: Now, out: Effect[]): void {
+function serve(node: NodeState, question: Parked): void {
   const { asker, request: message } = question;
   beginBytes(node.serving.pace, asker.credit);
   // Its user may have lost the right while it waited.
-  if (!isAllowed(node, asker.conn, message)) return answerError(node, asker, MAY_NOT_READ, now, out);
-  if (isTooLate(node, question, now)) return answerError(node, asker, BUSY, now, out);
+  if (!isAllowed(node, asker.conn, message)) return answerError(node, asker, MAY_NOT_READ);
+  if (isTooLate(node, question)) return answerError(node, asker, BUSY);
   switch (message.type) {
     case "GetIndex":
     case "GetIndexAt":
-      return serveIndex(node, asker, message, now, out);
+      return serveIndex(node, asker, message);
     case "GetBlock":
     case "GetBlocks":
-      return serveBlocks(node, asker, message, now, out);
+      return serveBlocks(node, asker, message);
     case "GetTimes":
-      return serveTimes(node, asker, message, now, out);
+      return serveTimes(node, asker, message);
     case "GetBaseDir": {
       const directory = node.config.directories.find(({ key }) => key === keyOf(message.path));
-      if (directory === undefined) return answerError(node, asker, "No such config", now, out);
+      if (directory === undefined) return answerError(node, asker, "No such config");
       const listing =
         message.part === undefined
           ? heldListing(node.serving.listings, node.catalog, message.path)
@@ -222,13 +214,7 @@ function serve(node: NodeState, question: Parked, now: Now, out: Effect[]): void
       const keepListHash = digestOfKeepList(listedNames(node.retention, message.path));
       const canaries = speaks(node.links, asker.conn, "canary") ? canariesIn(node, message.path) : null;
       const plans = canaries === null ? {} : { canaries }; // none, too, says something: the plans are over
-      return answer(
-        node,
-        asker,
-        { type: "GetBaseDir", configHash, keepListHash, listing, ...plans },
-        now,
-        out,
-      );
+      return answer(node, asker, { type: "GetBaseDir", configHash, keepListHash, listing, ...plans });
     }
     default:
       return unreachable(message);

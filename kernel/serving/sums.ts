@@ -1,9 +1,8 @@
 /** Sums of blocks for other servers: those that a download has got itself, or of a file that is whole here. */
 import { getEntry } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
 import { sumsFor } from "../fetch/moved.ts";
 import { isPeersHost } from "../gossip/view.ts";
-import { type Now, keyOf } from "../ids.ts";
+import { keyOf } from "../ids.ts";
 import { speaks } from "../rpc/links.ts";
 import type { DiskResult } from "../storage/request.ts";
 import type { Request } from "../wire/message.ts";
@@ -17,13 +16,11 @@ export function serveSums(
   node: NodeState,
   asker: Asker,
   { image, path, block }: Extract<Request, { type: "GetSums" }>,
-  now: Now,
-  out: Effect[],
 ): void {
   const address = node.links.conns.get(asker.conn)?.address;
   const isServer = address !== undefined && isPeersHost(node.gossip.view, address);
   if (!isServer || !speaks(node.links, asker.conn, "moved-blocks"))
-    return answerError(node, asker, "not for clients", now, out);
+    return answerError(node, asker, "not for clients");
   const directory = node.config.directories.find(({ key }) => key === keyOf(path));
   if (directory !== undefined && getEntry(node.catalog, path).committed?.image === image) {
     for (const waiting of node.life.operations.waiting.values())
@@ -31,24 +28,22 @@ export function serveSums(
         return void waiting.askers.push(asker);
     const place = { path, root: directory.root };
     const request = { kind: "sum_blocks", place, image, block } as const;
-    return disk(node, { kind: "serve_sums", image, block, askers: [asker] }, request, out);
+    return disk(node, { kind: "serve_sums", image, block, askers: [asker] }, request);
   }
   const download = node.downloads.running.get(path);
-  if (download?.promised.image !== image) return answerError(node, asker, "image not found", now, out);
-  const sums = sumsFor(download, block, fetchView(node, now));
+  if (download?.promised.image !== image) return answerError(node, asker, "image not found");
+  const sums = sumsFor(download, block, fetchView(node));
   const data = typeof sums === "string" ? null : sums;
-  answer(node, asker, { type: "GetSums", data, isComing: sums === "coming" }, now, out);
+  answer(node, asker, { type: "GetSums", data, isComing: sums === "coming" });
 }
 
 export function sumsRead(
   node: NodeState,
   { askers }: Extract<Waiting, { kind: "serve_sums" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   const data = result.ok && result.value.kind === "sums" ? result.value.sums : null;
   for (const asker of askers)
-    if (data === null) answerError(node, asker, result.ok ? "unexpected" : result.code, now, out);
-    else answer(node, asker, { type: "GetSums", data, isComing: false }, now, out);
+    if (data === null) answerError(node, asker, result.ok ? "unexpected" : result.code);
+    else answer(node, asker, { type: "GetSums", data, isComing: false });
 }

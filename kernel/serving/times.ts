@@ -1,7 +1,6 @@
 /** When the files of a version were changed on this server, for clients that show them. */
 import { getEntry, readable } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
-import { type Now, keyOf, levelOf } from "../ids.ts";
+import { keyOf, levelOf } from "../ids.ts";
 import type { DiskResult } from "../storage/request.ts";
 import type { Request } from "../wire/message.ts";
 import { answer } from "./answers.ts";
@@ -13,24 +12,19 @@ export function serveTimes(
   node: NodeState,
   asker: Asker,
   { image, path, from }: Extract<Request, { type: "GetTimes" }>,
-  now: Now,
-  out: Effect[],
 ): void {
   const directory = node.config.directories.find(({ key }) => key === keyOf(path));
   const isThere = levelOf(path) > 0 && readable(getEntry(node.catalog, path)) === image;
-  if (directory === undefined || !isThere)
-    return answer(node, asker, { type: "GetTimes", data: null }, now, out);
+  if (directory === undefined || !isThere) return answer(node, asker, { type: "GetTimes", data: null });
   const place = { path, root: directory.root };
-  disk(node, { kind: "serve_times", asker, path, image }, { kind: "list_times", place, image, from }, out);
+  disk(node, { kind: "serve_times", asker, path, image }, { kind: "list_times", place, image, from });
 }
 
 export function timesRead(
   node: NodeState,
   waiting: Extract<Waiting, { kind: "serve_times" }>,
   result: DiskResult,
-  now: Now,
-  out: Effect[],
 ): void {
   const isRead = result.ok && result.value.kind === "bytes" && isReadOf(node, { ...waiting, stage: null });
-  answer(node, waiting.asker, { type: "GetTimes", data: isRead ? result.value.bytes : null }, now, out);
+  answer(node, waiting.asker, { type: "GetTimes", data: isRead ? result.value.bytes : null });
 }

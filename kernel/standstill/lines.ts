@@ -7,10 +7,9 @@
  *
  * A server whose datagrams do not come either is away: `peers/silence.ts` tells of it.
  */
-import type { Effect } from "../effect.ts";
 import { askPlace } from "../gossip/second-address.ts";
 import { heardThere, type ListedAddress } from "../gossip/view.ts";
-import type { Address, ConnId, MonoMs, Now } from "../ids.ts";
+import type { Address, ConnId, MonoMs } from "../ids.ts";
 import { operation } from "../operations.ts";
 import { isOwnPlace } from "../peers/silence.ts";
 import type { NodeState } from "../node/state.ts";
@@ -30,11 +29,11 @@ const PAGES = { short: "/livez", long: "/metrics" } as const;
 const PAGE_OF_OLD = "/configs/";
 
 /** Something that was asked for over TCP did not come. */
-export function suspect(node: NodeState, address: Address, now: MonoMs): void {
+export function suspect(node: NodeState, address: Address): void {
   const { lines } = node.standstill;
   const place = node.gossip.view.listed.get(address);
   if (lines.has(address) || lines.size >= LINES_MAX || place === undefined || !isThere(node, place)) return;
-  const begin = { since: now, triedAt: null, nextAt: now, trials: 0, asked: 0 };
+  const begin = { since: node.now.mono, triedAt: null, nextAt: node.now.mono, trials: 0, asked: 0 };
   lines.set(address, { fault: null, ...begin, came: new Set() });
 }
 
@@ -54,7 +53,7 @@ export function answerCame({ links, standstill: { lines } }: NodeState, conn: Co
 }
 
 /** Once a round. */
-export function tryLines(node: NodeState, now: Now, out: Effect[]): void {
+export function tryLines(node: NodeState): void {
   const { lines } = node.standstill;
   for (const [address, line] of lines) {
     const place = node.gossip.view.listed.get(address);
@@ -62,32 +61,26 @@ export function tryLines(node: NodeState, now: Now, out: Effect[]): void {
       lines.delete(address);
       continue;
     }
-    if (line.asked > 0 || now.mono < line.nextAt) continue;
-    if (line.triedAt !== null) judge(node, place, line, line.triedAt, now, out);
+    if (line.asked > 0 || node.now.mono < line.nextAt) continue;
+    if (line.triedAt !== null) judge(node, place, line, line.triedAt);
     if (!lines.has(address)) continue;
-    line.triedAt = now.mono;
-    line.nextAt = (now.mono + node.config.limits.stillMs / TRIALS) as MonoMs;
+    line.triedAt = node.now.mono;
+    line.nextAt = (node.now.mono + node.config.limits.stillMs / TRIALS) as MonoMs;
     line.came.clear();
-    connectionTo(node.links, address, now.mono, out);
+    connectionTo(node.links, address, node.now.mono, node.out);
     const isOld = place.occupant?.features == null;
-    ask(node, address, line, "short", isOld ? PAGE_OF_OLD : PAGES.short, out);
+    ask(node, address, line, "short", isOld ? PAGE_OF_OLD : PAGES.short);
     if (isOld) line.came.add("long");
-    else ask(node, address, line, "long", PAGES.long, out);
+    else ask(node, address, line, "long", PAGES.long);
   }
 }
 
 /** The last trial. It says nothing of a server that has not been heard since: in a large cluster that is greeted, and then answers. */
-function judge(
-  node: NodeState,
-  place: ListedAddress,
-  line: Line,
-  triedAt: MonoMs,
-  now: Now,
-  out: Effect[],
-): void {
+function judge(node: NodeState, place: ListedAddress, line: Line, triedAt: MonoMs): void {
   const { view } = node.gossip;
   if (forgetSound(node, place.address, line)) return;
-  if ((heardThere(view, place) ?? 0) <= triedAt) return askPlace(view, place, now.mono, node.life.prng, out);
+  if ((heardThere(view, place) ?? 0) <= triedAt)
+    return askPlace(view, place, node.now.mono, node.life.prng, node.out);
   line.trials += 1;
   line.fault = line.came.has("long") ? "barred" : line.came.has("short") ? "narrow" : "closed";
 }
@@ -99,10 +92,10 @@ function forgetSound({ links, standstill }: NodeState, address: Address, { came 
   return isSound && standstill.lines.delete(address);
 }
 
-function ask(node: NodeState, address: Address, line: Line, page: Page, path: string, out: Effect[]): void {
+function ask(node: NodeState, address: Address, line: Line, page: Page, path: string): void {
   line.asked += 1;
   const op = operation(node.life.operations, { kind: "trial", address, page });
-  out.push({ kind: "http_get", op, address, path });
+  node.out.push({ kind: "http_get", op, address, path });
 }
 
 export function trialAnswered(node: NodeState, { address, page }: StandstillWaiting, hasCome: boolean): void {

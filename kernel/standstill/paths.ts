@@ -7,7 +7,7 @@
 import type { Download } from "../fetch/state.ts";
 import { countOf } from "../fetch/slots.ts";
 import { giversOf } from "../downloads/givers.ts";
-import type { Address, MonoMs, Now, VPath } from "../ids.ts";
+import type { Address, MonoMs, VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { type DiskName, stillDisk } from "./disks.ts";
 import { faultOf } from "./lines.ts";
@@ -29,12 +29,12 @@ export type Cause =
   | { readonly kind: "unknown" };
 
 /** Once a round. @param ms  since the last look */
-export function lookAtPaths(node: NodeState, ms: number, now: Now): void {
+export function lookAtPaths(node: NodeState, ms: number): void {
   const { paths, served } = node.standstill;
   for (const download of node.downloads.running.values()) {
     const { path, arrivals, phase } = download;
     const before = paths.get(path);
-    const lack: Lack = before ?? { arrivals, stillMs: 0, diskMs: 0, atServers: null, ranAt: now.mono };
+    const lack: Lack = before ?? { arrivals, stillMs: 0, diskMs: 0, atServers: null, ranAt: node.now.mono };
     if (before === undefined) paths.set(path, lack);
     lack.diskMs = served.has(path) || !isAtDisk(download) ? 0 : lack.diskMs + ms;
     const hasCome = lack.arrivals !== arrivals && arrivals > 0; // a download that has begun again counts from 0
@@ -44,13 +44,13 @@ export function lookAtPaths(node: NodeState, ms: number, now: Now): void {
     if (lack.stillMs > 0 && lack.atServers !== image && giversOf(node, download) === "servers")
       lack.atServers = image;
     lack.arrivals = arrivals;
-    lack.ranAt = now.mono;
+    lack.ranAt = node.now.mono;
   }
   served.clear();
   for (const [path, lack] of paths) {
     if (node.downloads.running.has(path)) continue;
     if (lack.stillMs > 0) lack.stillMs += ms; // else all has come, and a check has refused it
-    if (now.mono - lack.ranAt >= AGAIN_MS) paths.delete(path);
+    if (node.now.mono - lack.ranAt >= AGAIN_MS) paths.delete(path);
   }
 }
 

@@ -5,9 +5,8 @@
 import type { About } from "../about.ts";
 import { unreachable } from "../assert.ts";
 import { contactWords } from "../contact.ts";
-import type { Effect } from "../effect.ts";
 import type { Space } from "../event.ts";
-import type { Address, Now, OpId, VPath } from "../ids.ts";
+import type { Address, OpId, VPath } from "../ids.ts";
 import { type NodeState, trace } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { DATABASE, diskMoved, lookAtDisks, stillDisk } from "./disks.ts";
@@ -35,40 +34,40 @@ export function freezingTried({ standstill }: NodeState, places: readonly Space[
 }
 
 /** Once a round. */
-export function lookForStandstill(node: NodeState, now: Now, out: Effect[]): void {
+export function lookForStandstill(node: NodeState): void {
   const { standstill } = node;
-  const ms = Math.min(now.mono - standstill.lookedAt, LOOK_MS_MAX);
-  standstill.lookedAt = now.mono;
+  const ms = Math.min(node.now.mono - standstill.lookedAt, LOOK_MS_MAX);
+  standstill.lookedAt = node.now.mono;
   lookAtDisks(standstill.disks, ms);
-  lookAtPaths(node, ms, now);
-  tryLines(node, now, out);
+  lookAtPaths(node, ms);
+  tryLines(node);
   const found = new Map<About, string>();
   const still = stillDisk(standstill.disks, Math.min(FROZEN_MS, node.config.limits.stillMs));
   for (const disk of [...standstill.disks.frozen, ...(still === null ? [] : [still])])
     found.set(`frozen disk ${disk}`, `it has not answered for a minute or more: ${FROZEN}`);
   for (const address of standstill.lines.keys()) {
-    const fault = faultOf(node, address, now.mono);
+    const fault = faultOf(node, address, node.now.mono);
     const isTold = node.problems.list.has(`peer ${address}`) || node.peers.excused.has(address); // that it does not answer at all
     if (fault !== null && !isTold) found.set(`connections of ${address}`, wordsOfLine(node, address, fault));
   }
   for (const path of standstill.paths.keys()) {
     if (node.problems.list.has(`damage of ${path}`)) continue; // it says that no other server has the image
-    const what = whatOf(node, path, now);
+    const what = whatOf(node, path);
     if (what !== null) found.set(`${DOWNLOAD}${path}`, what);
   }
-  tell(node, found, out);
+  tell(node, found);
 }
 
-function whatOf(node: NodeState, path: VPath, now: Now): string | null {
+function whatOf(node: NodeState, path: VPath): string | null {
   const download = node.downloads.running.get(path);
   // While it is given up for a moment, what was told of it stays.
   if (download === undefined) return node.standstill.told.get(`${DOWNLOAD}${path}`) ?? null;
-  const cause = causeFor(node, download, now.mono);
+  const cause = causeFor(node, download, node.now.mono);
   return cause === null ? null : `nothing has arrived for minutes: ${wordsOf(cause, node)}`;
 }
 
 /** What another room has told under the same name says more, and stays. */
-function tell(node: NodeState, found: ReadonlyMap<About, string>, out: Effect[]): void {
+function tell(node: NodeState, found: ReadonlyMap<About, string>): void {
   const { list } = node.problems;
   const { told } = node.standstill;
   for (const [about, what] of told) {
@@ -80,7 +79,7 @@ function tell(node: NodeState, found: ReadonlyMap<About, string>, out: Effect[])
     const before = list.get(about);
     if (before === what || (before !== undefined && before !== told.get(about))) continue;
     if (!told.has(about) && about.startsWith(DOWNLOAD))
-      trace(out, "download_stalled", { path: about.slice(DOWNLOAD.length) });
+      trace(node, "download_stalled", { path: about.slice(DOWNLOAD.length) });
     problem(node, about, what);
     told.set(about, what);
   }

@@ -2,10 +2,9 @@
  * Which datagrams count. In mode `open` all in plain do, in `closed` none of them. In `mixed` they count until the listed server
  * from whose address they come has proved a key, and again after a reload.
  */
-import type { Effect } from "../effect.ts";
 import type { Event } from "../event.ts";
 import { placeAt } from "../gossip/second-address.ts";
-import type { Address, Now } from "../ids.ts";
+import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { ownDatagramHeard } from "../peers/identity.ts";
 import { next } from "../prng.ts";
@@ -26,8 +25,6 @@ const AGAIN_MS = 1_000;
 export function packetOf(
   node: NodeState,
   { from, bytes, seal }: Extract<Event, { kind: "datagram" }>,
-  now: Now,
-  out: Effect[],
 ): Uint8Array | null {
   const { mode } = node.config.security;
   const { refused } = node.trust;
@@ -35,23 +32,23 @@ export function packetOf(
     if (mode === "open") return bytes;
     // The program there may have started just now, and know nothing yet of what was proved before.
     if (hasOffer(bytes) && placeAt(node.gossip.view, from) !== null)
-      reply(node, from, challenge(node, from, now), null, out);
-    if (mode === "mixed" && !hasOffer(bytes) && !hasProved(node, from)) modeHeard(node, from, "open", now);
+      reply(node, from, challenge(node, from), null);
+    if (mode === "mixed" && !hasOffer(bytes) && !hasProved(node, from)) modeHeard(node, from, "open");
     if (mode === "mixed" && !hasProved(node, from)) return bytes;
     refused.plain += 1;
-    doubt(node, from, "plain", now);
+    doubt(node, from, "plain");
     return null;
   }
   const envelope = mode === "open" ? null : unwrap(bytes);
   if (envelope === null) return null;
   if (envelope.ask !== null && isOwn(node, envelope.ask)) {
-    ownDatagramHeard(node, from, now, out);
+    ownDatagramHeard(node, from);
     return null;
   }
   const run = runAt(node.trust, from, seal);
   const isKnown = run !== null || hasAnswered(node, from, seal, envelope);
   // Also a late number is answered: it may have been overtaken by what proves its sender.
-  reply(node, from, isKnown ? null : challenge(node, from, now), envelope.ask, out);
+  reply(node, from, isKnown ? null : challenge(node, from), envelope.ask);
   if (!isKnown) {
     refused.unproved += 1;
     return null;
@@ -65,12 +62,12 @@ export function packetOf(
     refused.repeated += 1;
     return null;
   }
-  modeHeard(node, from, envelope.mode, now);
-  if (!mayTake(node, from, envelope.mode, now, out)) {
+  modeHeard(node, from, envelope.mode);
+  if (!mayTake(node, from, envelope.mode)) {
     refused.unproved += 1;
     return null;
   }
-  trusted(node, from, seal, envelope.accepts, now);
+  trusted(node, from, seal, envelope.accepts);
   return envelope.packet.length === 0 ? null : envelope.packet;
 }
 
@@ -87,27 +84,27 @@ function hasAnswered({ trust }: NodeState, from: Address, seal: Seal, { answer }
 }
 
 /** The number for an address that has to prove itself; null when it was sent a moment ago. */
-function challenge(node: NodeState, from: Address, now: Now): string | null {
+function challenge(node: NodeState, from: Address): string | null {
   const { challenges } = node.trust;
   const before = challenges.get(from);
-  if (before !== undefined && now.mono - before.sentAt < AGAIN_MS) return null;
+  if (before !== undefined && node.now.mono - before.sentAt < AGAIN_MS) return null;
   if (!mayCause(node, from)) return null;
   if (before !== undefined) {
-    before.sentAt = now.mono;
+    before.sentAt = node.now.mono;
     return before.number;
   }
   const number = [next(node.life.prng), next(node.life.prng)]
     .map((word) => word.toString(16).padStart(8, "0"))
     .join("");
-  challenges.set(from, { number, since: now.mono, sentAt: now.mono });
+  challenges.set(from, { number, since: node.now.mono, sentAt: node.now.mono });
   return number;
 }
 
-function reply(node: NodeState, to: Address, ask: string | null, answer: string | null, out: Effect[]): void {
+function reply(node: NodeState, to: Address, ask: string | null, answer: string | null): void {
   if (ask === null && (answer === null || !mayCause(node, to))) return;
   const { accepts } = node.trust;
   const mode = modeToTell(node.config.security);
-  out.push({ kind: "send_datagram", to, bytes: wrap({ ask, answer, mode, accepts }), sealed: true });
+  node.out.push({ kind: "send_datagram", to, bytes: wrap({ ask, answer, mode, accepts }), sealed: true });
 }
 
 function mayCause(node: NodeState, from: Address): boolean {

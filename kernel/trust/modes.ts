@@ -2,10 +2,9 @@
  * The modes of the other servers. A cluster is as open as its most open server, so modes that differ for long are a problem.
  * Sealed datagrams tell the mode of their sender. A server of an older release is asked for its status page instead, over TLS.
  */
-import type { Effect } from "../effect.ts";
 import { placeAt } from "../gossip/second-address.ts";
 import type { ListedAddress } from "../gossip/view.ts";
-import type { Address, Now } from "../ids.ts";
+import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { operation } from "../operations.ts";
 import { isPage, pageOf } from "../page.ts";
@@ -23,18 +22,18 @@ export const ASK_AGAIN_MS = 10_000;
 const ASKS_MAX = 8;
 
 /** @param mode  null: a sealed datagram that does not tell it; `open`: a datagram of a server without a key */
-export function modeHeard(node: NodeState, from: Address, mode: SecurityMode | null, now: Now): void {
+export function modeHeard(node: NodeState, from: Address, mode: SecurityMode | null): void {
   const address = placeAt(node.gossip.view, from)?.address;
   if (address === undefined) return;
   // A server that begins to speak may have been down at the last question.
   if (mode === null && !node.trust.modes.has(address)) node.trust.modeAskedAt.delete(address);
-  const told = toldAt(node, address, now);
+  const told = toldAt(node, address);
   // Another program may run there now.
   if (mode !== null || told.isTelling) told.mode = mode;
   told.isTelling = mode !== null;
 }
 
-function toldAt({ trust: { modes } }: NodeState, address: Address, now: Now): ToldMode {
+function toldAt({ trust: { modes }, now }: NodeState, address: Address): ToldMode {
   const told = modes.get(address) ?? { mode: null, isTelling: false, heardAt: now.mono, differsSince: null };
   told.heardAt = now.mono;
   modes.set(address, told);
@@ -42,33 +41,28 @@ function toldAt({ trust: { modes } }: NodeState, address: Address, now: Now): To
 }
 
 /** Unless it was asked within this time, or too many questions are open. */
-export function askMode(node: NodeState, address: Address, againMs: number, now: Now, out: Effect[]): void {
+export function askMode(node: NodeState, address: Address, againMs: number): void {
   const { trust } = node;
   const askedAt = trust.modeAskedAt.get(address);
-  if (trust.modeAsks >= ASKS_MAX || (askedAt !== undefined && now.mono - askedAt < againMs)) return;
-  trust.modeAskedAt.set(address, now.mono);
+  if (trust.modeAsks >= ASKS_MAX || (askedAt !== undefined && node.now.mono - askedAt < againMs)) return;
+  trust.modeAskedAt.set(address, node.now.mono);
   trust.modeAsks += 1;
   const op = operation(node.life.operations, { kind: "mode", address });
-  out.push({ kind: "http_get", op, address, path: "/status/", tls: true });
+  node.out.push({ kind: "http_get", op, address, path: "/status/", tls: true });
 }
 
 /** The mode on the status page of another server; null without one. */
-export function modeRead(
-  node: NodeState,
-  address: Address,
-  body: Uint8Array | null,
-  now: Now,
-): KeyedMode | null {
+export function modeRead(node: NodeState, address: Address, body: Uint8Array | null): KeyedMode | null {
   node.trust.modeAsks -= 1;
   const { run, security } = pageOf(body) ?? {};
   const mode = isPage(security) && run !== node.peers.run ? security["mode"] : null;
   if (mode !== "mixed" && mode !== "closed") return null;
-  toldAt(node, address, now).mode = mode;
+  toldAt(node, address).mode = mode;
   return mode;
 }
 
 /** Once a round. */
-export function lookAtModes(node: NodeState, now: Now, out: Effect[]): void {
+export function lookAtModes(node: NodeState): void {
   const { modes, modeAskedAt } = node.trust;
   const { listed } = node.gossip.view;
   const own = node.config.security.mode;
@@ -77,16 +71,16 @@ export function lookAtModes(node: NodeState, now: Now, out: Effect[]): void {
   for (const [address, told] of modes) {
     const place = listed.get(address);
     // Beside a closed server one without a key is a problem at once.
-    const isStale = now.mono - told.heardAt >= TOLD_MS || (told.mode === "open" && own !== "mixed");
+    const isStale = node.now.mono - told.heardAt >= TOLD_MS || (told.mode === "open" && own !== "mixed");
     if (place === undefined || place.isLeft || isStale) {
       modes.delete(address);
       continue;
     }
-    if (!told.isTelling) askMode(node, address, told.mode === own ? TOLD_MS : ASK_AGAIN_MS, now, out);
+    if (!told.isTelling) askMode(node, address, told.mode === own ? TOLD_MS : ASK_AGAIN_MS);
     if (told.mode === own) told.differsSince = null;
     if (told.mode === own || told.mode === null) continue;
-    told.differsSince ??= now.wall;
-    if (now.wall - told.differsSince >= DIFFER_MS) late.push(place);
+    told.differsSince ??= node.now.wall;
+    if (node.now.wall - told.differsSince >= DIFFER_MS) late.push(place);
   }
   problem(node, "modes", late.length === 0 ? null : wordsOf(node, late));
 }

@@ -8,14 +8,14 @@ import { speaksTls } from "./proved.ts";
 import { modeToTell } from "./state.ts";
 
 /** The one place that decides it, at the end of each step. */
-export function protect(node: NodeState, out: Effect[]): void {
+export function protect(node: NodeState): void {
   if (node.config.security.mode === "open") return;
-  for (const [at, effect] of out.entries()) {
+  for (const [at, effect] of node.out.entries()) {
     const changed = protectedEffect(node, effect);
     if (changed === effect) continue;
-    out[at] = changed;
+    node.out[at] = changed;
     if (changed.kind === "send_datagram" && changed.sealed !== true && mayBeNewcomer(node, changed.to))
-      out.push(sealed(node, effect as Datagram));
+      node.out.push(sealed(node, effect as Datagram));
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import type { About } from "../about.ts";
 import { placeAt } from "../gossip/second-address.ts";
-import type { Address, MonoMs, Now } from "../ids.ts";
+import type { Address, MonoMs } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import type { Seal } from "../security.ts";
@@ -15,50 +15,53 @@ const PATIENCE_MS = 5_000;
 /** A number for an address is another one after that. */
 const CHALLENGE_MS = 60_000;
 
-export function doubt(node: NodeState, from: Address, why: Doubted["why"], now: Now): void {
+export function doubt(node: NodeState, from: Address, why: Doubted["why"]): void {
   const place = placeAt(node.gossip.view, from);
   if (place === null) return;
   const before = node.trust.doubted.get(place.address);
-  if (before === undefined) node.trust.doubted.set(place.address, { since: now.mono, at: now.mono, why });
-  else Object.assign(before, { at: now.mono, why });
+  if (before === undefined)
+    node.trust.doubted.set(place.address, { since: node.now.mono, at: node.now.mono, why });
+  else Object.assign(before, { at: node.now.mono, why });
 }
 
 /** A datagram came that its server cannot have sealed with a key that is here. */
-export function unopenedHeard(node: NodeState, from: Address, now: Now): void {
+export function unopenedHeard(node: NodeState, from: Address): void {
   node.trust.refused.unopened += 1;
-  doubt(node, from, "unopened", now);
+  doubt(node, from, "unopened");
 }
 
 /** A datagram counts: it was sealed with a key of the cluster, by a run that has answered from there. */
-export function trusted(node: NodeState, from: Address, seal: Seal, accepts: string, now: Now): void {
+export function trusted(node: NodeState, from: Address, seal: Seal, accepts: string): void {
   const address = placeAt(node.gossip.view, from)?.address;
   if (address === undefined) return;
   const { proved, doubted } = node.trust;
   const before = proved.get(address);
-  if (before === undefined) proved.set(address, { uses: seal.key, accepts, heardAt: now.mono });
-  else Object.assign(before, { uses: seal.key, accepts, heardAt: now.mono });
+  if (before === undefined) proved.set(address, { uses: seal.key, accepts, heardAt: node.now.mono });
+  else Object.assign(before, { uses: seal.key, accepts, heardAt: node.now.mono });
   if (doubted.delete(address)) problem(node, aboutKey(address), null);
 }
 
 /** Once a round. */
-export function lookAtTrust(node: NodeState, now: Now): void {
+export function lookAtTrust(node: NodeState): void {
   const { trust, gossip, config } = node;
   trust.spare = SPARE;
   for (const [address, { since }] of trust.challenges) {
-    if (now.mono - since < CHALLENGE_MS) break;
+    if (node.now.mono - since < CHALLENGE_MS) break;
     trust.challenges.delete(address);
   }
   for (const address of trust.proved.keys())
     if (!gossip.view.listed.has(address)) trust.proved.delete(address);
   const isMixed = config.security.mode === "mixed";
   trust.hasNewcomer = isMixed && [...trust.runs.keys()].some((from) => placeAt(gossip.view, from) === null);
-  const isRecent = (at: MonoMs): boolean => now.mono - at < config.limits.silentAfterMs;
+  const isRecent = (at: MonoMs): boolean => node.now.mono - at < config.limits.silentAfterMs;
   for (const [address, doubted] of trust.doubted) {
     const isOver = !isRecent(doubted.at) || !gossip.view.listed.has(address);
     if (isOver) trust.doubted.delete(address);
     const heardAt = trust.proved.get(address)?.heardAt;
     const isProblem =
-      !isOver && now.mono - doubted.since >= PATIENCE_MS && (heardAt === undefined || !isRecent(heardAt));
+      !isOver &&
+      node.now.mono - doubted.since >= PATIENCE_MS &&
+      (heardAt === undefined || !isRecent(heardAt));
     problem(node, aboutKey(address), isProblem ? wordsOf(node, address, doubted) : null);
   }
 }

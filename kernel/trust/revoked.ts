@@ -1,5 +1,4 @@
 /** Connections whose proof counts no more end at once. Servers and clients that still have a key open new ones, and go on. */
-import type { Effect } from "../effect.ts";
 import type { ConnSide } from "../event.ts";
 import type { Now } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
@@ -13,13 +12,13 @@ export function mayStay(node: NodeState, side: ConnSide, proof: Proof | null): b
 }
 
 /** After a change of the cluster's keys, the keys of users, or the directories that name these. */
-export function endRevoked(node: NodeState, out: Effect[]): void {
+export function endRevoked(node: NodeState): void {
   for (const [conn, { side, proof }] of node.links.conns)
-    if (proof !== null && !mayStay(node, side, proof)) out.push({ kind: "close", conn });
+    if (proof !== null && !mayStay(node, side, proof)) node.out.push({ kind: "close", conn });
 }
 
 /** Once a round. @param before  the clock of the last round */
-export function endExpired(node: NodeState, before: Now, out: Effect[]): void {
+export function endExpired(node: NodeState, before: Now): void {
   const { wall } = node.life.clock;
-  if (node.trust.keys.ending.some(({ until }) => before.wall <= until && until < wall)) endRevoked(node, out);
+  if (node.trust.keys.ending.some(({ until }) => before.wall <= until && until < wall)) endRevoked(node);
 }

@@ -1,9 +1,8 @@
 /** Between uploads and the rest of the node: operations for the disk, answers, downloads that begin. */
 import { assert, unreachable } from "../assert.ts";
 import { abortPromise, getEntry, putPromise } from "../catalog/catalog.ts";
-import type { Effect } from "../effect.ts";
 import { peersFor } from "../gossip/view.ts";
-import { type Now, type VPath, keyOf } from "../ids.ts";
+import { type VPath, keyOf } from "../ids.ts";
 import type { FieldsOf } from "../log-events.ts";
 import { type Arrival, type PublishOut, type PublishView, signerOf, takeTurn } from "../publish/publish.ts";
 import { uploadedImage } from "../receipts/watchers.ts";
@@ -28,31 +27,31 @@ import { happened } from "../node/facts.ts";
 import { type NodeState, disk, trace } from "../node/state.ts";
 import { operation } from "../operations.ts";
 
-export function publishView(node: NodeState, now: Now): PublishView {
+export function publishView(node: NodeState): PublishView {
   return {
     config: node.config,
     keys: node.trust.keys,
     catalog: node.catalog,
-    now,
+    now: node.now,
     prng: node.life.prng,
-    sourceOf: (path) => sourceOf(node, path, now),
+    sourceOf: (path) => sourceOf(node, path),
     isShort: ({ root }) => node.chores.fullRoots.has(root) || node.chores.fullRoots.has(null),
     isListed: (path) => isListed(node.retention, path),
     versionOf: (path, image) => ownVersion(node, path, image),
   };
 }
 
-function sourceOf(node: NodeState, path: VPath, now: Now): ReturnType<PublishView["sourceOf"]> {
+function sourceOf(node: NodeState, path: VPath): ReturnType<PublishView["sourceOf"]> {
   const since = node.downloads.running.get(path)?.aloneSince ?? null;
   if (since === null) return "there";
-  return now.mono - since < node.config.limits.sourceLostMs ? "lost" : "gone";
+  return node.now.mono - since < node.config.limits.sourceLostMs ? "lost" : "gone";
 }
 
-export function perform(node: NodeState, outs: readonly PublishOut[], now: Now, out: Effect[]): void {
+export function perform(node: NodeState, outs: readonly PublishOut[]): void {
   for (const each of outs) {
     switch (each.kind) {
       case "verify":
-        out.push({
+        node.out.push({
           kind: "verify",
           op: operation(node.life.operations, { kind: "verify", ticket: each.ticket }),
           checks: each.checks,
@@ -69,8 +68,8 @@ export function perform(node: NodeState, outs: readonly PublishOut[], now: Now, 
           mode: promised.mode,
           ...beginPlan(node, each),
         };
-        disk(node, { kind: "store", ticket: each.ticket }, request, out);
-        beginEarly(node, each, now, out);
+        disk(node, { kind: "store", ticket: each.ticket }, request);
+        beginEarly(node, each);
         break;
       }
       case "put_state": {
@@ -85,24 +84,23 @@ export function perform(node: NodeState, outs: readonly PublishOut[], now: Now, 
             supersedes: each.supersedes?.stage ?? null,
             ...planOf(node, each.path, each.version),
           },
-          out,
         );
         break;
       }
       case "withdraw": {
         const { path, directory, stage } = each;
         const place = { path, root: directory.root };
-        cleanUp(node, "abort", { kind: "abort", place, stage }, out);
+        cleanUp(node, "abort", { kind: "abort", place, stage });
         break;
       }
       case "next_turn":
-        perform(node, takeTurn(node.publish, each.ticket, publishView(node, now)), now, out);
+        perform(node, takeTurn(node.publish, each.ticket, publishView(node)));
         break;
       case "accepted":
-        uploadAccepted(node, each, now, out);
+        uploadAccepted(node, each);
         break;
       case "refused":
-        uploadRefused(node, each, now, out);
+        uploadRefused(node, each);
         break;
       default:
         unreachable(each);
@@ -122,78 +120,58 @@ function beginPlan(
 }
 
 /** The signature holds: if the client or server that has brought it speaks `follow`, the download begins at once. */
-function beginEarly(
-  node: NodeState,
-  each: Extract<PublishOut, { kind: "put_promise" }>,
-  now: Now,
-  out: Effect[],
-): void {
+function beginEarly(node: NodeState, each: Extract<PublishOut, { kind: "put_promise" }>): void {
   const origin = node.publish.uploads.get(each.ticket)?.origin;
   if (origin === undefined || node.publish.storing.get(each.ticket)?.kind !== "promised") return;
   if (origin.kind === "client" && speaks(node.links, origin.conn, "follow")) {
     uploadedImage(node.watch, origin.conn, each.promised.image, node.config.limits);
-    startEarly(node, each, origin.conn, now, out);
+    startEarly(node, each, origin.conn);
   }
-  if (origin.kind === "peer" && origin.listing === OF_FOLLOWER) startEarly(node, each, null, now, out);
+  if (origin.kind === "peer" && origin.listing === OF_FOLLOWER) startEarly(node, each, null);
 }
 
 function uploadAccepted(
   node: NodeState,
   { upload, now: outcome }: Extract<PublishOut, { kind: "accepted" }>,
-  now: Now,
-  out: Effect[],
 ): void {
   const { path } = upload;
   endSeen(node, `download ${path}`);
   if (outcome.kind === "started") {
-    if (outcome.superseded !== null)
-      cancelDownload(node, path, outcome.superseded.stage, outcome.promised, now, out);
+    if (outcome.superseded !== null) cancelDownload(node, path, outcome.superseded.stage, outcome.promised);
     const put = putPromise(node.catalog, path, outcome.promised);
     assert(put.ok, "an upload is admitted only while the catalog has room");
   } else if (outcome.kind === "running") {
-    happened<"resigned">(
-      node,
-      { kind: "resigned", path, version: outcome.version, at: "promised" },
-      now,
-      out,
-    );
+    happened<"resigned">(node, { kind: "resigned", path, version: outcome.version, at: "promised" });
   } else {
     const { promised, committed } = getEntry(node.catalog, path);
     if (committed?.image === outcome.version.image) {
-      happened<"resigned">(
-        node,
-        { kind: "resigned", path, version: outcome.version, at: "committed" },
-        now,
-        out,
-      );
+      happened<"resigned">(node, { kind: "resigned", path, version: outcome.version, at: "committed" });
       if (promised !== null && promised.image !== committed.image) {
-        cancelDownload(node, path, promised.stage, outcome.version, now, out);
+        cancelDownload(node, path, promised.stage, outcome.version);
         abortPromise(node.catalog, path, promised.stage);
       }
     }
     // A damaged image does not count as present: its uploader may have the only good copy.
-    if (upload.origin.kind === "client") recheckUploaded(node, path, outcome.version.image, out);
+    if (upload.origin.kind === "client") recheckUploaded(node, path, outcome.version.image);
   }
-  answerUpload(node, upload, true, null, now, out);
+  answerUpload(node, upload, true, null);
   if (outcome.kind !== "started") return;
   if (upload.origin.kind === "peer") {
     const { image, timestamp } = upload.version;
-    trace(out, "upload_learnt", { path, image, timestamp, ...signedBy(node, upload) });
+    trace(node, "upload_learnt", { path, image, timestamp, ...signedBy(node, upload) });
   }
   const directory = node.config.directories.find(({ key }) => key === keyOf(path));
   assert(directory !== undefined, "an accepted upload has a directory");
-  startFetch(node, path, directory, now, out);
+  startFetch(node, path, directory);
 }
 
 function uploadRefused(
   node: NodeState,
   { upload, code, detail, passing }: Extract<PublishOut, { kind: "refused" }>,
-  now: Now,
-  out: Effect[],
 ): void {
   const { path, version } = upload;
-  endEarly(node, path, version, out);
-  trace(out, "upload_refused", {
+  endEarly(node, path, version);
+  trace(node, "upload_refused", {
     path,
     image: version.image,
     reason: code,
@@ -202,37 +180,29 @@ function uploadRefused(
   });
   if (passing && upload.origin.kind === "peer") notCovered(node.reconcile, upload.origin.listing);
   if (upload.origin.kind === "peer") {
-    if (code === "signature_mismatch") offerUnsigned(node, upload, now);
+    if (code === "signature_mismatch") offerUnsigned(node, upload);
     // What is refused for good may be made up: its signatures need not have been looked at.
-    if (passing) offerRefused(node, upload, code, now.mono);
+    if (passing) offerRefused(node, upload, code);
   }
-  answerUpload(node, upload, false, code, now, out);
+  answerUpload(node, upload, false, code);
 }
 
-function answerUpload(
-  node: NodeState,
-  upload: Arrival,
-  accepted: boolean,
-  reason: string | null,
-  now: Now,
-  out: Effect[],
-): void {
+function answerUpload(node: NodeState, upload: Arrival, accepted: boolean, reason: string | null): void {
   const { origin } = upload;
   if (origin.kind === "peer") {
-    return decided(node.reconcile, origin.listing, now.mono, node.config.limits.containedMs);
+    return decided(node.reconcile, origin.listing, node.now.mono, node.config.limits.containedMs);
   }
   const type = upload.mode === "append" ? "AppendDir" : "ReplaceDir";
   const hosts = hostsFor(node, upload.path);
   const asker = { conn: origin.conn, request: origin.request, credit: 0 };
-  answer(node, asker, { type, accepted, reason, hosts }, now, out);
+  answer(node, asker, { type, accepted, reason, hosts });
   forgetSentIndex(node.downloads, origin.conn);
   if (!accepted) return;
   const { image, timestamp } = upload.version;
   uploadedImage(node.watch, origin.conn, image, node.config.limits);
   // Another server may have brought the news first: the download learns of its client now.
-  if (node.downloads.running.get(upload.path)?.promised.image === image)
-    sourcesNews(node, [upload.path], now, out);
-  trace(out, "upload_accepted", { path: upload.path, image, timestamp, ...signedBy(node, upload) });
+  if (node.downloads.running.get(upload.path)?.promised.image === image) sourcesNews(node, [upload.path]);
+  trace(node, "upload_accepted", { path: upload.path, image, timestamp, ...signedBy(node, upload) });
 }
 
 type Signed = Pick<FieldsOf<"upload_refused">, "client" | "peer" | "key" | "key_comment">;

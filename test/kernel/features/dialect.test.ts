@@ -106,9 +106,8 @@ test.each([
   const bytes = encodePacket({ ...packet, features: FEATURES });
   rig.feed({ kind: "datagram", from: addressOf(2), bytes });
   rig.open(4, addressOf(2).replace(/:.*/, ":50001"));
-  const asked: Effect[] = [];
-  askDialects(rig.node, rig.now(), asked);
-  answer(rig, asked, { [addressOf(1)]: OURS, [addressOf(2)]: OURS });
+  askDialects(rig.node);
+  answer(rig, rig.node.out.splice(0), { [addressOf(1)]: OURS, [addressOf(2)]: OURS });
   rig.wait(6_000);
   expect(allTakeBytes(rig.node)).toBe(true);
   goBack(rig);

@@ -293,9 +293,8 @@ test("blocks that were found in large files at once are told as bits, half a mil
   rig.frame(follower, { kind: "notification", notification: follow });
   const [download] = rig.node.downloads.running.values();
   if (download === undefined) throw new Error("the image is on its way");
-  const out: Effect[] = [];
-  tellStored(rig.node, { ...download, stored: new Uint8Array(100_000).fill(0xff) }, out);
-  const told = notificationsOf(out, follower).flatMap((each) =>
+  tellStored(rig.node, { ...download, stored: new Uint8Array(100_000).fill(0xff) });
+  const told = notificationsOf(rig.node.out, follower).flatMap((each) =>
     each.type === "Have" && each.have.kind === "bits" ? [[each.have.from, each.have.bits.length]] : [],
   );
   expect(told).toEqual([

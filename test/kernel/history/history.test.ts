@@ -4,7 +4,7 @@ import { DEFAULT_SETTINGS } from "../../../kernel/config.ts";
 import { getEntry } from "../../../kernel/catalog/catalog.ts";
 import { beginCanary } from "../../../kernel/canary/plans.ts";
 import { takeKept } from "../../../kernel/history/history.ts";
-import type { ImageId, MonoMs, UnixMs } from "../../../kernel/ids.ts";
+import type { ImageId } from "../../../kernel/ids.ts";
 import {
   createRig,
   directoryOf,
@@ -137,7 +137,7 @@ test("after a power cut a version is kept once, although it has two records", ()
     { ...tree, state: stateOf(imageOf(3), WALL - 9), stage: "y" },
     { ...tree, state: stateOf(imageOf(2), WALL - 5), stage: "z" },
   ];
-  takeKept(rig.node, trees, { mono: 0 as MonoMs, wall: WALL as UnixMs }, []);
+  takeKept(rig.node, trees);
   expect(keptOf(rig)).toEqual([imageOf(1), imageOf(3)]);
 });
 
@@ -172,7 +172,7 @@ test("the last version that was refused stays beside as many others as are set, 
   for (const image of [1, 2, 3]) put(rig, imageOf(image));
   const state = stateOf(imageOf(9), WALL + uploads + 5);
   const trees = [{ path: PATH, isTakenBack: true, state, stage: "x" }];
-  takeKept(rig.node, trees, { mono: 0 as MonoMs, wall: WALL as UnixMs }, []);
+  takeKept(rig.node, trees);
   rig.wait(70_000);
   expect(keptOf(rig)).toEqual([imageOf(9), imageOf(2), imageOf(1)]);
   uploads += 10;

@@ -8,7 +8,7 @@ import type { Effect, HookRun } from "../../../kernel/effect.ts";
 import { FEATURES } from "../../../kernel/features/feature.ts";
 import { printOffer } from "../../../kernel/features/offer.ts";
 import type { HookEnd } from "../../../kernel/hook-report.ts";
-import type { ConnId, Now, OpId } from "../../../kernel/ids.ts";
+import type { ConnId, OpId } from "../../../kernel/ids.ts";
 import { isRefused } from "../../../kernel/hooks/owed.ts";
 import { happened } from "../../../kernel/node/facts.ts";
 import { overviewOf } from "../../../kernel/overview.ts";
@@ -111,7 +111,7 @@ test("what a check has said of an image goes with the image", () => {
   const version = getEntry(rig.node.catalog, PATH).committed as Version;
   const [directory] = rig.node.config.directories as readonly [DirectoryConfig];
   const removal = { path: PATH, version, directory };
-  happened<"removed">(rig.node, { kind: "removed", removal }, { mono: 0, wall: WALL } as Now, []);
+  happened<"removed">(rig.node, { kind: "removed", removal });
   expect(rig.node.hooks.reports.size).toBe(0);
 });
 

@@ -10,7 +10,7 @@ test.each([
 ] as const)("what a peer has, append-only %s: %s", (appendOnly, mode) => {
   const rig = createRig({ settings: { appendOnly } });
   rig.start();
-  const view = publishView(rig.node, rig.now());
+  const view = publishView(rig.node);
   const state = createPublish();
   const version = { timestamp: WALL, image: imageOf(1), signatures: [new Uint8Array(64)] };
   const origin = { kind: "peer", address: addressOf(1), listing: "/site" } as const;
