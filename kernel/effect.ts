@@ -44,7 +44,7 @@ export type Effect =
     }
   /** Runs a command of the operator; answered by `hook_done`. */
   | ({ readonly kind: "run_hook"; readonly op: OpId } & HookRun)
-  /** Its answer is of no use any more: it is ended, and answered like another one. */
+  /** Stops the command; `hook_done` follows all the same. */
   | { readonly kind: "end_hook"; readonly op: OpId }
   /** For the log and the simulator: an event of the log and its members. Decides nothing. */
   | LogLine

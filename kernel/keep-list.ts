@@ -4,11 +4,11 @@
  *   v1     /KEY/v1     /srv/images/v1/     "v1"     - v1     v1   # in use        each names v1
  *
  * People copy such lines from `ciruela status`, from `ls`, from a table or a YAML file. A line means the image that is
- * called just so, if there is one; else what is left of it without what such programs put around a name. A line of which
+ * called just so, if there is one; else what is left of it without what such programs put around a name. A line of
  * which nothing is left that can be a name is unread, and so is one that has the name of an image and more. While a list has
  * an unread line the server removes nothing, since it does not know which image that line protects.
  *
- * Source: specification of the configuration, section 5.
+ * `docs/configuration.md` has the format for operators, under "Keep lists".
  */
 import { type VPath, parentOf, parseVPath } from "./ids.ts";
 import { linesOf } from "./text.ts";

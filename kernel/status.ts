@@ -2,7 +2,7 @@
  * Status pages as pure functions of a node. Values are JSON; what only the process knows (memory, threads) is added by
  * the program that serves them.
  *
- * Source: specification of behaviour, section 9.
+ * Pages that 0.6.12 has keep its paths and members, because scripts read them; `docs/compatibility.md` lists the differences.
  */
 import { rfc3339 } from "./rfc3339.ts";
 import { entriesOf, getEntry, headOf } from "./catalog/catalog.ts";

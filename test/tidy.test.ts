@@ -1,4 +1,5 @@
 import { existsSync, readFileSync, readdirSync } from "node:fs";
+import { basename } from "node:path";
 import { expect, test } from "vitest";
 import { codeOf, type Source, violations } from "./tidy.ts";
 
@@ -13,10 +14,13 @@ function readTree(): readonly Source[] {
 }
 
 const tree = readTree();
+const pages = [...readdirSync("."), ...readdirSync("docs", { recursive: true, encoding: "utf8" })].map(
+  (path) => basename(path),
+);
 
 test("the fences hold in the whole tree", () => {
   expect(tree.filter((source) => source.path.startsWith("kernel/")).length).toBeGreaterThan(5);
-  expect(violations(tree)).toEqual([]);
+  expect(violations(tree, pages)).toEqual([]);
 });
 
 /** Each rule, with a violation that it must catch. */
@@ -53,6 +57,13 @@ const planted: readonly (readonly [rule: string, path: string, text: string])[] 
   ["no timers", "kernel/x.ts", "setTimeout(f, 1);"],
   ["a room changes its own state", "kernel/serving/x.ts", "node.chores.oldTrees.push(tree);"],
   ["a room changes its own state", "kernel/node.ts", "node.gossip.rounds.nextAt = now.mono;"],
+  ["a comment names a page that exists", "kernel/x.ts", "/** Source: design of limits, section 9. */"],
+  [
+    "a comment names a page that exists",
+    "kernel/x.ts",
+    "/** Source: RFC 8949; specification of the wire. */",
+  ],
+  ["a comment names a page that exists", "test/x.ts", "// as wire.md 4 says"],
 ];
 
 test.each(planted)("%s is caught in %s: %s", (rule, path, text) => {
@@ -71,7 +82,7 @@ test("a loopback subnet of two test files is caught, one of a single file is not
   const text = 'const rig = await Rig.create("127.0.99"); // and "127.0.99.1"';
   const found = violations([
     { path: "test/a.test.ts", text },
-    { path: "test/b.test.ts", text: 'const nobody = "127.0.99.7"; const here = "127.0.0.1";' },
+    { path: "test/b.test.ts", text: 'const other = "127.0.99.7"; const here = "127.0.0.1";' },
   ]);
   expect(found).toEqual([
     { path: "test/b.test.ts", rule: "one file a subnet", what: "127.0.99 of test/a.test.ts" },

@@ -51,11 +51,13 @@ const BANNED: readonly (readonly [rule: string, pattern: RegExp])[] = [
   ["no timers", /\b(setTimeout|setInterval|setImmediate|queueMicrotask)\b/],
 ];
 
-export function violations(tree: readonly Source[]): readonly Violation[] {
+/** @param pages  the names of the repository's Markdown files, without their folders */
+export function violations(tree: readonly Source[], pages: readonly string[] = []): readonly Violation[] {
   return [
     ...tree.flatMap(importsOutOfBounds),
     ...tree.flatMap(bannedNames),
     ...tree.flatMap(foreignWrites),
+    ...missingPages(tree, pages),
     ...cycles(tree),
     ...sharedSubnets(tree),
   ];
@@ -188,6 +190,26 @@ function foreignWrites({ path, text }: Source): readonly Violation[] {
   return Array.from(codeOf(text).matchAll(WRITE))
     .filter(([, part]) => OWNERS[part ?? ""] !== room)
     .map(([what]) => ({ path, rule: "a room changes its own state", what }));
+}
+
+/** A source that a reader can look up begins like one of these: a standard, a manual, a paper, a file of the repository. */
+const PUBLIC_SOURCE =
+  /^(RFC \d|draft-|OpenSSH|Linux|Unicode|\w+\(\d\)|`?(docs|test)\/|[A-Z]\w+(, \w+)* and [A-Z])/;
+const PRIVATE_NOTES =
+  /\bspecification(,| of )|\b(reliability|algorithm|ecosystem) notes|architecture decisions/;
+
+/** A comment gives its reason in place, or names a page that a reader of the repository can open. */
+function missingPages(tree: readonly Source[], pages: readonly string[]): readonly Violation[] {
+  return tree.flatMap(({ path, text }) => {
+    const comments = (text.match(/^\s*(\/\*\*|\* |\/\/).*/gm) ?? []).join("\n");
+    const sources = Array.from(comments.matchAll(/\bSource: (.*)/g), ([, source = ""]) => source);
+    const named = comments.match(/\b[a-z][\w-]*\.md\b/g) ?? [];
+    return [
+      ...sources.filter((source) => !PUBLIC_SOURCE.test(source)),
+      ...named.filter((page) => !pages.includes(page)),
+      ...(PRIVATE_NOTES.exec(comments)?.slice(0, 1) ?? []),
+    ].map((what) => ({ path, rule: "a comment names a page that exists", what }));
+  });
 }
 
 /** Test files run beside each other: what listens at addresses like `127.0.20.1` has the first three numbers alone. */

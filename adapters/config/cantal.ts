@@ -2,7 +2,7 @@
  * What a local cantal says of its peers: `{"peers": [{"id", "hostname", "name", "primary_addr", ...}]}`. One counts when
  * its id is a machine id and its address can be read; the port is that of this server, not cantal's.
  *
- * Source: specification of gossip, section 3.
+ * 0.6.12 reads the page by the same rules, so both find the same peers.
  */
 import { isIP } from "node:net";
 import type { ListedPeer } from "../../kernel/event.ts";

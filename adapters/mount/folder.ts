@@ -1,5 +1,5 @@
 /**
- * What this machine remembers of a mounted directory, in a folder of the user: who serves it, the index of its version, and the changes that
+ * What this machine remembers of a mounted directory, in a folder of the user: the process that serves it, the index of its version, and the changes that
  * were not uploaded yet. It outlives the process and the mount as long as there are changes.
  */
 import { createHash } from "node:crypto";

@@ -58,7 +58,7 @@ export function parseFingerprints(text: string): readonly KeyId[] | null {
 export function knownClustersFile(environment: Environment): string | null {
   const home = environment["HOME"] ?? "";
   const config = environment["XDG_CONFIG_HOME"] ?? "";
-  // The specification of these folders ignores a relative one.
+  // The XDG Base Directory Specification says to ignore a relative path.
   if (config.startsWith("/")) return join(config, "ciruela", "known_clusters");
   return home === "" ? null : join(home, ".config", "ciruela", "known_clusters");
 }

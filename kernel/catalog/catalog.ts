@@ -5,7 +5,7 @@
  * An entry: nothing -> promise -> committed (commit) or back (abort); committed -> gone (remove). Each change makes its
  * base directory dirty and gives it a new revision, so that a digest computed meanwhile is known to be old.
  *
- * Source: specification of gossip, section 5 (a download in progress wins over what is committed).
+ * The promise is the head because 0.6.12 lists a running download in place of the committed version, and digests have to agree.
  */
 import { assert } from "../assert.ts";
 import { compareVPath, type ImageId, joinVPath, keyOf, nameOf, parentOf, type VPath } from "../ids.ts";

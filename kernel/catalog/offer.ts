@@ -4,7 +4,7 @@
  *
  *   same | newer | older | conflict | held | unwelcome
  *
- * Source: architecture decisions, section 6; specification of gossip, section 9.
+ * `version.ts` says which of two versions is the greater one.
  */
 import { type Entry, headOf } from "./catalog.ts";
 import type { Rare } from "./rare.ts";

@@ -3,8 +3,7 @@
  * winner is the maximum of (timestamp, image id as bytes). Merging is then associative, commutative and idempotent:
  * servers with equal keys that have heard the same uploads agree, whatever the order of arrival.
  *
- * Source: architecture decisions, section 6. Signatures of older timestamps are not kept: with them, merging would
- * depend on the order.
+ * Signatures of older timestamps are not kept: with them, merging would depend on the order.
  */
 import type { ImageId } from "../ids.ts";
 import { compareBytes, compareText } from "../text.ts";

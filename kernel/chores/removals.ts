@@ -118,7 +118,7 @@ export function removeOn(node: NodeState, removal: Removal): void {
   node.chores.unremoved.push({ waiting: { kind: "remove", ...removal, stage, tries: 0 }, at: node.now.mono });
 }
 
-/** Once a round. What is of a directory that is not served any more is ended by the start that serves it next. */
+/** Once a round. Removals in a directory that is no longer configured wait for the next start that serves it. */
 export function removeAgain(node: NodeState): void {
   for (const each of node.chores.unremoved.splice(0)) {
     const { path, directory } = each.waiting;

@@ -8,7 +8,7 @@
  * It asks one server after the other, first those of the user, then some that these name. It leaves a server that fails,
  * sends something wrong, or has no image. `reader/patience.ts` has the rules for silent ones.
  *
- * Source: specification of the client, section 7. Differs from 0.6.12, which verifies nothing and waits for ever.
+ * Differs from 0.6.12, which verifies nothing and waits for ever.
  */
 import { arrivingIn } from "./arriving.ts";
 import type { Effect } from "../effect.ts";

@@ -1,7 +1,7 @@
 /**
  * What a server says of itself and of its peer list on its page `/status/`, as a client reads it. Older servers say less.
  *
- * Source: specification of behaviour, section 9; `docs/operations.md`.
+ * `docs/operations.md` describes the members of the page.
  */
 import type { Contact } from "../contact.ts";
 import { keyOf, type MachineId, type VPath } from "../ids.ts";

@@ -4,7 +4,7 @@
  *
  *   of each server:  status, configuration, base directories, downloads, peers -> listings of the base directories -> done | silent
  *
- * Source: specification of behaviour, section 9.
+ * `docs/operations.md` describes the pages.
  */
 import type { Effect } from "../effect.ts";
 import type { Event } from "../event.ts";

@@ -2,7 +2,7 @@
  * How a server knows another one. It names only those that have its own port, so the name leads to that port, whatever
  * the usual one is: there another cluster may listen on the same machines.
  *
- * Source: specification of gossip, section 3.
+ * A server of 0.6.12 gives its own port to every peer, so a name that it tells never has one.
  */
 import type { Brand } from "../brand.ts";
 import type { Effect } from "../effect.ts";

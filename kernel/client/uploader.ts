@@ -4,8 +4,8 @@
  *
  *   scanning (and looking up the newest signatures) -> sealing -> signed -> announcing <-> serving -> finished (received | rejected | deadline | unreachable | source)
  *
- * Source: specification of the client, sections 3 to 6. Differs from 0.6.12: a receipt counts only for the image that
- * was uploaded, one accepting server is enough to end, and all refusals end at once.
+ * Differs from 0.6.12: a receipt counts only for the image that was uploaded, one accepting server is enough to end, and all
+ * refusals end at once.
  */
 import { unreachable } from "../assert.ts";
 import type { Effect } from "../effect.ts";

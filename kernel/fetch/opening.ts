@@ -5,7 +5,7 @@
  * (`Early`) requests blocks meanwhile, and keeps them in memory until the stage is there. Its stage is prepared only after the
  * upload record and the index are durable, so that a power cut leaves the same as without it.
  *
- * Source: reliability notes, U3 to U6.
+ * These are the steps U3 to U6 in `docs/dev/architecture.md`.
  */
 import { assert } from "../assert.ts";
 import type { DiskRequest, Movable } from "../storage/request.ts";

@@ -1,4 +1,4 @@
-/** Who hears what hooks have said: clients that wait for the image here, and servers where some wait. */
+/** Sends the reports of hooks to clients that wait for the image here, and to servers where clients wait. */
 import { getEntry } from "../catalog/catalog.ts";
 import { speaksFeature } from "../features/feature.ts";
 import { sendTo, sendWave } from "../gossip/rounds.ts";

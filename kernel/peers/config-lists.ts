@@ -52,7 +52,7 @@ export function configDigestHeard(node: NodeState, peer: Peer, digest: Digest): 
   node.peers.configNews.set(peer.address, { digest, isAsked });
 }
 
-/** Once a round: the sender of a datagram may be made up, so that none causes a question of its own. */
+/** Once a round, because a forged datagram must not cause a request. */
 export function askForConfigs(node: NodeState): void {
   const { configNews } = node.peers;
   if (configNews.size === 0) return;

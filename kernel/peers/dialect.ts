@@ -4,7 +4,7 @@
  * its index is given only to those that have. A server may go back to 0.6.12: each connection from or to its machine that begins or
  * ends is a reason to ask it again.
  *
- * Source: specification of behaviour, section 9; of the wire protocol, section 6 (hints of blocks).
+ * 0.6.12 ends because it cannot encode such a path as the hint of a block request.
  */
 import { type Address, type ConnId, type MonoMs, type VPath, hostOf } from "../ids.ts";
 import { operation } from "../operations.ts";

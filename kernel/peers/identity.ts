@@ -3,7 +3,7 @@
  * only a reason to ask there over TCP; a server that was reinstalled confirms its new id. Our own id comes from ourselves,
  * where our address is listed, or from a copy of this machine.
  *
- * Source: specification of behaviour, section 9 (`/status/`, which 0.6.12 has as well).
+ * The question is the page `/status/`, because 0.6.12 has that as well.
  */
 import { type ListedAddress, heardSelf, identityAnswered, mayAskIdentity } from "../gossip/view.ts";
 import type { Address } from "../ids.ts";

@@ -3,7 +3,7 @@
  * images whose blocks it can serve; both end with the connection. Any client can declare an image: only one that brought a
  * good signature for it is known to mean it.
  *
- * Source: specification of the wire, section 10; of gossip, section 8.
+ * The protocol of 0.6.12 has no request to watch a path: the upload is that request.
  */
 import type { Limits } from "../config.ts";
 import type { ConnId, ImageId, MachineId, MonoMs, VPath } from "../ids.ts";

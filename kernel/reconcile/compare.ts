@@ -2,7 +2,7 @@
  * Compares what is here with a peer's listing and decides, name by name: keep, take, yield or hold. Everything in a
  * listing is a claim: its signatures are verified before anything is taken or learnt from it.
  *
- * Source: architecture decisions, section 6; specification of gossip, section 9.
+ * The rule is that of `catalog/offer.ts`, so an upload and a listing of the same version have the same result.
  */
 import { unreachable } from "../assert.ts";
 import { type Entry, headOf, NOTHING } from "../catalog/catalog.ts";

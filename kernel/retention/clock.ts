@@ -8,7 +8,7 @@
  *
  * What the clock shows while it is steady is written down now and then: by that a start knows the last run.
  *
- * Source: reliability notes, 1.4 (T33) and 2.2; architecture decisions, 6.
+ * A clock that jumps ahead would make all images look old, and auto-clean would remove all but the `keepMin` newest.
  */
 import type { MonoMs, Now, UnixMs } from "../ids.ts";
 import type { LastRun } from "../storage/request.ts";

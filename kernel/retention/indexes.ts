@@ -6,7 +6,7 @@
  * References to an index are looked up when it is to be dropped. A download that needs it later fetches it again,
  * since drop, store and load of one index exclude each other on the disk.
  *
- * Source: specification of storage, section 10; reliability notes, section 2.5.
+ * Several paths may have the same image, so an index cannot simply go with its path.
  */
 import type { ImageId, MonoMs } from "../ids.ts";
 

@@ -2,7 +2,7 @@
  * Which images of an auto-clean base directory stay: all recent ones up to `keepMax`, those of the keep list, and at
  * least the `keepMin` newest.
  *
- * Source: specification of the configuration, section 5; `cleanup.json` of its vectors.
+ * The rule is that of 0.6.12, so that both keep the same images; `test/vectors/cleanup.json` has its cases.
  */
 import { compareText } from "../text.ts";
 

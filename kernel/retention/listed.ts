@@ -5,7 +5,7 @@
  *   unread     a line, or the whole file: nothing is removed
  *   empty      the same, if it ever had names: a script that makes it anew empties it first, and may fail
  *
- * Source: specification of the configuration, section 5.
+ * `docs/configuration.md` has these rules for operators, under "Keep lists".
  */
 import { type MonoMs, type VPath, nameOf, parentOf } from "../ids.ts";
 import {

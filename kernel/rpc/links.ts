@@ -6,7 +6,7 @@
  * One outgoing connection an address, used for everything. A caller hands in a tag and gets it back once, with an
  * answer or a failure. Addresses that fail are left alone for a time that grows with the failures.
  *
- * Source: specification of the wire protocol, section 8; of behaviour, sections 4 and 5.
+ * An answer names its request by number alone, as in 0.6.12, so answers may come in any order.
  */
 import { assert } from "../assert.ts";
 import type { Limits } from "../config.ts";

@@ -13,7 +13,7 @@
  * A path with a version on its way is left out: the commit of a small image reads it anyway. That of a large image reads only what
  * has changed. So its reading is postponed, and goes on in the next version at the same file.
  *
- * Source: reliability notes, section 2.6. The rate is bounded by one request a round.
+ * The rate is bounded by one request a round, so that uploads keep most of the disk.
  */
 import { type ImageId, type MonoMs, parentOf, type VPath } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";

@@ -1,4 +1,4 @@
-/** Answers to requests of others, each once. */
+/** Sends the answer to a request exactly once. */
 import { given } from "../rpc/credit.ts";
 import { endAnswer, send } from "../rpc/links.ts";
 import { endBytes } from "../rpc/pace.ts";

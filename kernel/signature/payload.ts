@@ -1,6 +1,6 @@
 /**
  * The signed bytes of an upload: the CBOR array [path: text, image: 32 bytes, timestamp: uint, milliseconds since
- * 1970], and nothing else. Source: specification of the wire protocol, section 7.
+ * 1970], and nothing else. 0.6.12 signs the same bytes: `test/vectors/signature.json`.
  */
 import type { ImageId, VPath } from "../ids.ts";
 import { fromHex } from "../text.ts";

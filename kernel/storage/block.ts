@@ -52,7 +52,7 @@ export function* writeBlockIn(
   yield* inFolder(dir, partsOfPath(file), (folder, name) => put(folder, name, offset, bytes));
 }
 
-/** Requests do not say by which algorithm their index was made; a hash of one is not met by chance in the other. */
+/** The request does not name its hash algorithm, so both are tried; the wrong one does not match by chance. */
 export function* isBlock(bytes: Uint8Array, hash: BlockHash): StorageProgram<boolean> {
   if (toHex(yield* digest("blake2b/256", bytes)) === hash) return true;
   return toHex(yield* digest("sha512/256", bytes)) === hash;

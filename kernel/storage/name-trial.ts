@@ -104,7 +104,7 @@ function* tryGroup(dir: Handle, { prefix, names }: Group): StorageProgram<void> 
   }
 }
 
-/** Which of those that are there is there by this name too. */
+/** The earlier name that the file system takes for this one. */
 function* otherOf(dir: Handle, name: FileName, before: readonly FileName[]): StorageProgram<FileName> {
   yield* unlink(dir, name);
   for (const each of before) if ((yield* unless("missing", statName(dir, each))) === null) return each;

@@ -8,7 +8,7 @@
  *
  * The tree itself is deleted later, like displaced trees: a reader may still hold it.
  *
- * Source: reliability notes, section 2.4.
+ * These are the steps RM1 to RM4 in `docs/dev/architecture.md`.
  */
 import { type VPath, type ImageId, nameOf } from "../ids.ts";
 import { versionOf } from "../catalog/version.ts";

@@ -35,7 +35,7 @@ function writeTo(dir: Handle, file: ByteString, offset: number, bytes: Uint8Arra
   return inFolder(dir, partsOfPath(file), (folder, name) => writeMarked(folder, name, offset, bytes));
 }
 
-/** Requests do not say by which algorithm their index was made; a hash of one is not met by chance in the other. */
+/** The request does not name its hash algorithm, so both are tried; the wrong one does not match by chance. */
 export function* hasHash(bytes: Uint8Array, hash: Uint8Array): StorageProgram<boolean> {
   return (
     equalBytes(yield* digest("blake2b/256", bytes), hash) ||

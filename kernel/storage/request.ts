@@ -416,7 +416,7 @@ export type Inventory = {
   readonly found: readonly FoundImage[];
   readonly kept: readonly KeptTree[];
   readonly problems: readonly string[];
-  /** What of a key could not be looked at just now, in words: of that key not all was found. */
+  /** Parts that could not be read now, in words: the inventory of that directory is incomplete. */
   readonly unread: readonly { readonly key: string; readonly what: string }[];
   /** Apart from that, all states of the database are known: no index is needed by one that could not be read. */
   readonly complete: boolean;

@@ -2,7 +2,7 @@
  * An uploader's tree: listed without digests, digested piece by piece, and read back block by block. Links below the
  * root are recorded and never followed. What cannot be read ends the walk; what has no content is skipped and named.
  *
- * Source: specification of the index format, sections 4 and 6.
+ * The entries and their order are those of 0.6.12, so that both compute the same image id for a tree.
  */
 import {
   type IndexBody,

@@ -4,7 +4,7 @@
  * there) and lets through what 0.6.12 sends and tolerates: any member order, byte-string keys, non-shortest integers,
  * indefinite lengths.
  *
- * Source: RFC 8949; specification of the wire protocol, section 4.
+ * Source: RFC 8949.
  */
 import { type Result, accepted, refused } from "../result.ts";
 import { CBOR_DEPTH_MAX } from "./limits.ts";

@@ -1,7 +1,7 @@
 /**
  * Gossip packets: one CBOR map a datagram. An entry that we cannot use (a path that is not in normal form, an id of
  * another length) is dropped alone; a packet of another shape is refused whole.
- * Source: specification of gossip, section 2.
+ * The format is that of 0.6.12: `test/vectors/gossip.json`.
  */
 import { unreachable } from "../assert.ts";
 import type { Features } from "../features/feature.ts";

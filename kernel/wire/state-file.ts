@@ -1,6 +1,6 @@
 /**
  * State files, the listing of a base directory, and the digest that gossip compares. One encoding serves all three.
- * Source: specification, storage section 3 and gossip section 5.
+ * It is that of 0.6.12 to the byte, since digests are compared: `test/vectors/state.json` and `basedir-hash.json`.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { type Digest, parseVPath, type VPath } from "../ids.ts";

@@ -1,4 +1,4 @@
-/** 64 bits of a text. Short ones are remembered, by all runs of a process: which they are changes no sum. */
+/** 64 bits of a text. Sums of short texts are cached for the whole process; the cache changes no result. */
 
 export type Sum = { readonly low: number; readonly high: number };
 

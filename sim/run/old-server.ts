@@ -2,7 +2,7 @@
  * What others see of a server of 0.6.12: the few members of its status page, no feature, and its end at an image with a name that
  * is not UTF-8, which is told by the refusal of the disk. Everything else it does as ours do.
  *
- * Source: specification of the wire protocol, section 6 (hints of blocks); of behaviour, section 9 (`/status/`).
+ * The real one ends because it cannot encode such a name as the hint of a block request.
  */
 import type { Features } from "../../kernel/features/feature.ts";
 import { NEWEST } from "../../kernel/page.ts";
@@ -20,7 +20,7 @@ export function lacksPage({ features }: { readonly features: Features }, path: s
   return path.startsWith(`${NEWEST}?`) && !features.includes("short-listings");
 }
 
-/** It does not ask whether other servers take such names. */
+/** 0.6.12 asks no peer about names that are not UTF-8: the disk refuses them here, which stands for its crash. */
 export function asOldServer(request: DiskRequest): DiskRequest {
   return request.kind === "prepare_stage" ? { ...request, textOnly: true } : request;
 }

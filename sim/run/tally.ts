@@ -1,7 +1,7 @@
 /**
  * Which faults hit, and in the middle of what: a count for each kind, and for each kind in each phase of the server that
- * it hit. A fault that never meets a phase is a place that no run has tested. Sights are what the reliability notes want
- * seen now and then (section 3.4), as far as it exists.
+ * it hit. A fault that never meets a phase is a place that no run has tested. Sights are rare situations that
+ * a hunt has to reach now and then.
  */
 import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";

@@ -51,7 +51,7 @@ function work(ms: number): void {
   while (performance.now() < end);
 }
 
-test("who comes behind many strangers does not wait for as many turns", async () => {
+test("a client behind many strangers does not wait for as many turns", async () => {
   const { entered, greeted, come } = await open("127.0.0.1", "127.0.0.66");
   const strangers = come("127.0.0.66", 300);
   const [honest] = come("127.0.0.7", 1);
@@ -66,13 +66,16 @@ test("who comes behind many strangers does not wait for as many turns", async ()
   expect(strangers.every(({ heard }) => heard === "")).toBe(true);
 });
 
-test.each(["127.0.0.1", "::1"])("all who come at once to %s are heard, counted and shown", async (host) => {
-  const { entered, welcomed, greeted, come, left } = await open(host, "nobody");
-  const guests = come(host, 100);
-  work(50);
-  await until(() => guests.every(({ ended }) => ended) && left() === 100);
-  expect(guests.map(({ heard }) => heard)).toEqual(guests.map((_, at) => `heard ${at}`));
-  expect(entered).toEqual(guests.map(() => host));
-  expect(greeted).toEqual(welcomed);
-  expect(new Set(greeted).size).toBe(100);
-});
+test.each(["127.0.0.1", "::1"])(
+  "all clients that come at once to %s are heard, counted and shown",
+  async (host) => {
+    const { entered, welcomed, greeted, come, left } = await open(host, "nobody");
+    const guests = come(host, 100);
+    work(50);
+    await until(() => guests.every(({ ended }) => ended) && left() === 100);
+    expect(guests.map(({ heard }) => heard)).toEqual(guests.map((_, at) => `heard ${at}`));
+    expect(entered).toEqual(guests.map(() => host));
+    expect(greeted).toEqual(welcomed);
+    expect(new Set(greeted).size).toBe(100);
+  },
+);

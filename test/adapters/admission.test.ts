@@ -26,7 +26,7 @@ test("no stranger has more than a part, all of them no more than the bound, and 
   expect(enter("10.0.0.2", 1).length).toBe(1);
 });
 
-test("who leaves makes room, also when the peer list has changed meanwhile", () => {
+test("a connection that ends makes room, also when the peer list has changed meanwhile", () => {
   const peers = new Set(["10.0.0.1"]);
   const admission = createAdmission({
     connectionsMax: 8,
@@ -44,7 +44,7 @@ test("who leaves makes room, also when the peer list has changed meanwhile", () 
 const DISPLACEABLE_MS = 600;
 const later = () => new Promise((done) => setTimeout(done, DISPLACEABLE_MS));
 
-test("who asks for nothing gives way: the oldest of the own address, or of that with most of them", async () => {
+test("a connection that asks for nothing gives way: the oldest of the own address, or of that with most of them", async () => {
   const admission = createAdmission({ connectionsMax: 9, perAddressMax: 5, isPeer: undefined });
   const gone: string[] = [];
   function enter(host: string, name: string, isBusy = false): boolean {
@@ -64,12 +64,12 @@ test("who asks for nothing gives way: the oldest of the own address, or of that 
   expect(gone).toEqual(["idle 1", "idle 2"]);
 });
 
-test("where nobody may come in, everybody is refused", () => {
+test("with a limit of zero every connection is refused", () => {
   const admission = createAdmission({ connectionsMax: 0, perAddressMax: 1, isPeer: undefined });
   expect(admission.enter("192.0.2.1")).toBe(null);
 });
 
-test("who has left or was displaced is not counted twice, and does not come back", async () => {
+test("a connection that has ended or was displaced is not counted twice, and does not come back", async () => {
   const admission = createAdmission({ connectionsMax: 2, perAddressMax: 2, isPeer: undefined });
   const first = admission.enter("192.0.2.1");
   first?.idle(() => first.leave());

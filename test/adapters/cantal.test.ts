@@ -96,7 +96,7 @@ test("what cantal says is told when it changes, and what it does not answer chan
   ]);
 });
 
-test("a cantal that has just started knows nobody: the peers of before stay for ten minutes, and that is told", async () => {
+test("a cantal that has just started knows no peer: the peers of before stay for ten minutes, and that is told", async () => {
   const other = JSON.stringify({ peers: [peer({ primary_addr: "10.0.0.2:1" })] });
   expect(await toldOf([ONE, NONE, NONE, other], 100)).toEqual([
     "10.0.0.1:1",

@@ -295,7 +295,7 @@ test.each([
   ]);
 });
 
-test("a no-break space within a value, a note or a comment is nobody's trouble", () => {
+test("a no-break space within a value, a note or a comment is accepted", () => {
   const text = `#\u00a0a\u00a0\n_note: b\u00a0\n${GOOD.replace("/srv/a", "/srv/a\u00a0b")}`;
   expect(problemsOf(text)).toEqual([]);
 });

@@ -196,14 +196,14 @@ test("an address has its share of connections, and leaves the rest to others", a
 
 const ask = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: x\r\n\r\n`;
 
-test("who asks for the next pages before the first has gone is not answered a thousand times", async () => {
+test("a client that asks for the next pages before the first has gone is not answered a thousand times", async () => {
   await open();
   await say(ask("/status/").repeat(1_000));
   expect(made).toEqual(["/status/"]);
   expect(await say(ask("/status/"), /hostname/)).toMatch(/^HTTP\/1\.1 200 /);
 });
 
-test("while somebody does not read a long page, strangers wait for one page made for all, and peers do not", async () => {
+test("while a client does not read a long page, strangers wait for one page made for all, and peers do not", async () => {
   await open();
   const { host, port } = splitAddress(server.address);
   const from = (localAddress: string, path: string) => {
@@ -222,7 +222,7 @@ test("while somebody does not read a long page, strangers wait for one page made
   expect(made).toEqual(["/long/", "/base-dirs/", "/status/"]);
 });
 
-test("the system takes little for somebody who does not read", async () => {
+test("the system takes little for a client that does not read", async () => {
   await open();
   const { host, port } = splitAddress(server.address);
   const idle = connect(port, host);

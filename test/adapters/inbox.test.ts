@@ -26,7 +26,7 @@ function open(lookMs = 0) {
   return { inbox, notes, deaf };
 }
 
-test("who says much is heard in turns with who says little, each in its own order", async () => {
+test("a busy connection is read in turns with a quiet one, each in its own order", async () => {
   const { inbox, notes } = open(3);
   const [much, little] = [talker("much"), talker("little")];
   for (let at = 0; at < 6; at++) inbox.put(much, message(`${at}`));
@@ -46,7 +46,7 @@ test("a long message is not held for the sake of a turn: it would be most of wha
   expect(notes).toEqual(["one a", "other 20000000"]);
 });
 
-test("of who does not read its answers nothing is looked at, until it does", async () => {
+test("requests of a client that does not read its answers wait until it does", async () => {
   const { inbox, notes, deaf } = open();
   const [one, other] = [talker("one"), talker("other")];
   deaf.add(one);
@@ -74,7 +74,7 @@ test("what was said before an end is heard before it, and is forgotten when the 
   expect(notes).toEqual(["other ended", "one a", "one ended"]);
 });
 
-test("when too much waits, the hosts are cut off of which most does, and nobody else", () => {
+test("when too much waits, the hosts are cut off of which most does, and no others", () => {
   const { inbox, notes, deaf } = open();
   const large = message("x".repeat(1_000_000));
   const links = Array.from({ length: 20 }, (_, at) => talker(`link ${at}`, "host"));

@@ -23,7 +23,7 @@ test.each([
   ["UTF-16", Buffer.from("\ufeffv1\n", "utf16le"), /^not UTF-8 but UTF-16/],
   ["UTF-16 without a mark", Buffer.from("v1\n", "utf16le"), /^not UTF-8 but UTF-16/],
   ["Latin-1", Buffer.from("v1\n\u00e9t\u00e9\n", "latin1"), /^a line that is not UTF-8/],
-])("of a file in %s nobody knows what it names", (_, bytes, why) => {
+])("a file in %s counts as unread", (_, bytes, why) => {
   writeFileSync(file, bytes);
   expect(readKeepList(file)).toEqual({ kind: "unread", why: expect.stringMatching(why) });
 });

@@ -304,7 +304,7 @@ test("a file that was deleted from a folder that is there is deleted", () => {
   expect(live.roots()).toEqual([]);
 });
 
-test("who deletes keys/ takes its keys away at once", () => {
+test("deleting keys/ takes its keys away at once", () => {
   mkdirSync(join(home, "keys"));
   write("keys/robot.key", key());
   expect(summary(live.look(log))).toEqual(["keys_changed"]);

@@ -162,7 +162,7 @@ test("a service is all servers of its SRV records; a name that leads to this mac
   expect(await ask("both.example.org")).toEqual(["10.0.0.3:24783"]);
 });
 
-test("a service that is not there is nobody, and no empty name is looked up", async () => {
+test("a service that is not there has no addresses, and no empty name is looked up", async () => {
   const server = await openNameServer({ "_ciruela._tcp.example.org": { srv: [["", 0]] } });
   ends.push(server.close);
   const warnings: string[] = [];
@@ -264,7 +264,7 @@ test("a path that no request can have is no page", async () => {
     expect(await page(address, path)).toBeNull();
 });
 
-test("nobody at the address is no page", async () => {
+test("an address without a listener gives no page", async () => {
   expect(await page("127.0.0.2:1" as Address)).toBeNull();
 });
 
@@ -281,7 +281,7 @@ test("figures of the process come after the first two samples, and are numbers",
   expect(Object.keys(stats.threads())).toContain("main");
 });
 
-test("when nobody asks, figures are of a longer time; after a question they are of the usual one again", async () => {
+test("without questions, figures are of a longer time; after a question they are of the usual one again", async () => {
   const stats = createProcessStats(10);
   ends.push(() => stats.close());
   const rest = (samples: number) => new Promise((done) => setTimeout(done, samples * 10));

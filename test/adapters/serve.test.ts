@@ -156,7 +156,7 @@ test("datagrams come to the machine, and its answers leave from the port that li
   socket.close();
 });
 
-test("stop ends at once, and what comes afterwards reaches nobody", async () => {
+test("stop ends at once, and later events are dropped", async () => {
   const { events, lines, port } = await start();
   await until(() => lines.length === 2);
   server?.stop();
@@ -229,7 +229,7 @@ test("a port in use is found before recovery begins", async () => {
   await udp.close();
 });
 
-test("peers and keys are told at the start and when they change, and a broken name keeps nobody waiting", async () => {
+test("peers and keys are told at the start and when they change, and a broken name delays no other", async () => {
   let peers: readonly PeerEntry[] | null = [entry("127.0.0.9"), entry("name.invalid"), entry("127.0.0.8")];
   let keys: KeyRing | null = NO_KEYS;
   const told: string[] = [];

@@ -78,7 +78,7 @@ test("what is received can be copied with slice, and is no Buffer of Node", asyn
   for (const bytes of received) expect(bytes.slice().buffer).not.toBe(bytes.buffer);
 });
 
-test("an address that cannot be dialled is refused like one where nobody listens", async () => {
+test("an address that cannot be dialled is refused like one without a listener", async () => {
   const one = await openSide("127.0.0.1");
   const addresses = ["[fe80::1%eth0]:24783", "127.0.0.1:70000", "127.0.0.1:1"];
   for (const [at, address] of addresses.entries()) one.links.dial((at * 2 + 1) as ConnId, address as Address);
@@ -86,7 +86,7 @@ test("an address that cannot be dialled is refused like one where nobody listens
   expect(one.notes.toSorted()).toEqual(["closed 1 refused", "closed 3 refused", "closed 5 refused"]);
 });
 
-test("a long message is taken from who was asked for an index, and from nobody else who has dialled", async () => {
+test("a long message is taken from a side that was asked for an index, and from no other that has dialled", async () => {
   const [one, two] = [await openSide("127.0.0.1"), await openSide("127.0.0.2")];
   const long = new Uint8Array(30_000_000);
   one.links.dial(1 as ConnId, two.address);
@@ -154,7 +154,7 @@ test("a long message that goes on coming is told as long as it does", async () =
   expect(arriving()).toBeLessThanOrEqual(3);
 });
 
-test("a dial to nobody ends as refused", async () => {
+test("a dial to a closed port ends as refused", async () => {
   const one = await openSide("127.0.0.1");
   one.links.dial(1 as ConnId, "127.0.0.1:1" as Address);
   await until(() => one.notes.length === 1);
@@ -279,7 +279,7 @@ test("pings that wait behind a long message are answered after it, and do not en
   expect([heard[0], side.notes.slice(1)]).toEqual(["message 30000000", []]);
 });
 
-test("who asks without end and reads no answer is dropped, though questions of his still wait", async () => {
+test("a client that asks without end and reads no answer is dropped, though its questions still wait", async () => {
   const side = await openSide("127.0.0.1", (conn) => side.links.send(conn, new Uint8Array(64 * 1024)));
   const client = new WebSocket(`ws://${side.address}/`);
   ends.push(() => client.terminate());
@@ -352,7 +352,7 @@ test("datagrams travel between loopback addresses on one port, from the port tha
 });
 
 test.each([false, true])(
-  "who listens everywhere by IPv6 reaches IPv4 too; alone: %j",
+  "a socket that listens everywhere by IPv6 reaches IPv4 too; alone: %j",
   async (isVersion6Alone) => {
     const got: string[] = [];
     const heard: string[] = [];

@@ -60,7 +60,7 @@ test.each([
   });
 });
 
-test("without a list of peers nobody is a stranger", async () => {
+test("without a list of peers no host is a stranger", async () => {
   let count = 0;
   const server = await openUdp({ host: "127.0.0.1", port: 0, receive: () => (count += 1) });
   ends.push(() => server.close());

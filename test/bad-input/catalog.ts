@@ -78,7 +78,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ["BL3", WORDS, "--early-fraction"],
   ["BL4", WORDS, "two uploads"],
   ["BL5", WORDS, "is not an image id"],
-  ["BL6", CLIENT, "nobody there ends soon, and says whom it could not reach"],
+  ["BL6", CLIENT, "a client that reaches no server ends soon, and names the servers"],
   ["BL7", "test/cli/text.test.ts", "no text makes a terminal do anything, whatever it holds"],
   ["BL8", CLIENT, "a reader that leaves is no crash, and the upload goes on"],
   ["BL9", PROGRAM, "a port and a database that are in use: a status each, and the first server stays"],
@@ -87,7 +87,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   [
     "BP3",
     "test/kernel/catalog/bounds.test.ts",
-    "a peer is not taken for ourselves for long because somebody says so from its address",
+    "a peer is not taken for ourselves for long because a forged packet from its address says so",
   ],
   [
     "BP5",

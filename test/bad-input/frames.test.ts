@@ -277,7 +277,7 @@ test("BC8 members of every object's prototype are unknown members, and ignored",
   expect(effects.map(({ kind }) => kind)).toContain("verify");
 });
 
-test("BC19 an answer that nobody waits for, twice, and of another type, changes nothing", () => {
+test("BC19 an answer that no request waits for, twice, and of another type, changes nothing", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);

@@ -120,7 +120,7 @@ test("BG3 our own machine id from elsewhere is told once, and nothing else of it
   expect(tell()).toMatchObject([{ kind: "http_get" }, { kind: "trace", mark: "own_machine_id_heard" }]);
 });
 
-describe("BG3 whoever has our machine id at a listed address is asked who it is", () => {
+describe("BG3 a sender with our machine id at a listed address is asked for its identity", () => {
   const heard = () => {
     const rig = started();
     const [asked] = rig.gossip(1, NOTHING, SELF);
@@ -177,7 +177,7 @@ describe("BG4 another machine id at a known address", () => {
     return rig;
   }
 
-  test("is not believed: who is there is asked over TCP, once in a while", () => {
+  test("is not believed: the server there is asked over TCP, once in a while", () => {
     const rig = known();
     const before = beliefs(rig);
     const asked = rig.gossip(1, saysMore, machineOf(9));

@@ -277,7 +277,7 @@ function isServed(localAddress: string): Promise<boolean> {
   });
 }
 
-test("BH9 thousands of idle connections keep nobody out, not even at their own addresses", async () => {
+test("BH9 thousands of idle connections keep no client out, not even at their own addresses", async () => {
   const idle: Socket[] = [];
   // One address after the other: a kernel whose queue of new connections is full lets each wait for seconds.
   for (const at of [81, 82, 83, 84, 85, 86, 87, 88]) {

@@ -212,7 +212,7 @@ function indexNameIn(tree: ReadonlyMap<string, string>): string {
   return name;
 }
 
-test("the vectors of the specification are of the same mind", () => {
+test("the parser accepts and refuses what index-malformed.json says", () => {
   const { cases } = JSON.parse(readFileSync("test/vectors/index-malformed.json", "utf8")) as {
     readonly cases: readonly { readonly text_latin1: string; readonly strict_parser: string }[];
   };

@@ -148,7 +148,7 @@ test.each([
   ],
   ["the client's, when another one agrees with the server", () => -600_000, "client"],
   [
-    "nobody's by what is known, when each shows another time",
+    "no server's by what is known, when each shows another time",
     (each: Address) => (each === SECOND ? -600_000 : 900_000),
     null,
   ],

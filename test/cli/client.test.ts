@@ -72,7 +72,7 @@ test("help and version are on stdout with status 0; no command is a hint on stde
   expect(none).toMatchObject({ status: 0, stdout: "", stderr: expect.stringContaining("--help") });
 });
 
-test("what is wrong from the start ends with its status, one line, and nobody is connected to", async () => {
+test("what is wrong from the start ends with its status, one line, and no connection", async () => {
   const { server, port, count } = await counted();
   const key = newKey("some-key").file;
   const to = `127.0.0.1:${port}`;
@@ -206,7 +206,7 @@ test("a server whose directory is not on its disk says so, and what to do", asyn
   expect(run.stderr).toMatch(/ by \S+: missing: the server's directory .* does not exist; create it/);
 });
 
-test("nobody there ends soon, and says whom it could not reach", async () => {
+test("a client that reaches no server ends soon, and names the servers", async () => {
   const run = await ended(["--port", "1", "sync", "-i", rig.keyFile, "--append", `${source}:/site/x`, host]);
   expect(run).toMatchObject({ status: 3, stdout: "" });
   expect(run.stderr).toContain(`cannot connect to ${host}:1`);

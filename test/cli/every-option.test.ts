@@ -1,4 +1,4 @@
-/** Every option of 0.6.12 by the tables of its specification (cli.md 1 to 9, config.md 1), in each of its spellings. */
+/** Every option of 0.6.12, of its client and its server, in each of its spellings. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";

@@ -112,7 +112,7 @@ test("while the sources are digested it is looked at already, and takes no time 
   expect(bench.signedAt).toBe(WALL + 3);
 });
 
-test("nothing is listed of a path that is new, and nobody is asked for a listing that there is not", () => {
+test("nothing is listed of a path that is new, and no server is asked for a listing that there is not", () => {
   const bench = looking();
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", { "/other": {} });
   expect([bench.signedAt, bench.pages]).toEqual([WALL, []]);
@@ -157,7 +157,7 @@ test.each([
   expect(bench.signedAt).toBe(WALL);
 });
 
-test("who has read it already looks at the other clusters alone", () => {
+test("a client that has read it already looks at the other clusters alone", () => {
   const bench = looking([], WALL + 7);
   expect([bench.pages, bench.signedAt]).toEqual([[], WALL + 9]);
 });

@@ -59,7 +59,7 @@ test("a file that tells no size is put with its content", async () => {
   expect(readFileSync(current("/version"), "utf8")).toBe(readFileSync("/proc/version", "utf8"));
 });
 
-test("who interrupts an upload leaves nothing here", async () => {
+test("an interrupted upload leaves nothing here", async () => {
   writeFileSync(rig.path("long"), Buffer.alloc(100_000_000, "long"));
   const child = rig.spawnClient(signed(`${rig.path("long")}:/long`));
   const ended = endOf(child);

@@ -25,7 +25,7 @@ test("an upload that was accepted and has moved nothing yet is at its beginning"
   expect(drawUploads(uploadsOf(SCANNED, ACCEPTED), PLAIN)[0]).toMatch(/ \[-+\] 0% 0 B of 200.0 MiB$/);
 });
 
-test("who gives up is no longer fetching, and what has finished is no longer drawn", () => {
+test("a server that gives up is no longer fetching, and what has finished is no longer drawn", () => {
   const reports = [progress({ waitingFor: ["n1"] }), ABORTED];
   expect(drawUploads(uploadsOf(...reports), PLAIN)[1]).toBe("  fetching: n1; gave up: n2");
   expect(drawUploads(uploadsOf(progress(), finished(true)), PLAIN)).toEqual([]);

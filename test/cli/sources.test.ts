@@ -54,7 +54,7 @@ test("a source without files replaces files only with --allow-empty", async () =
   expect(there("shop")).toEqual([]);
 });
 
-test("an empty directory can be uploaded where nothing is, and not where nobody says what is there", async () => {
+test("an empty directory can be uploaded where nothing is, and not where no server tells the content", async () => {
   expect(await rig.sync("--replace", `${source}:/site/new`, host)).toMatchObject({ status: 0 });
   expect(there("new")).toEqual([]);
   const nobody = await rig.sync("-t", "5s", "--replace", `${source}:/site/new`, "127.0.72.9");

@@ -46,7 +46,7 @@ test("when everybody who took it has given it up, that is the end at once", () =
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-test("when everybody who took it has given it up, nobody is waited for who has not even been asked", () => {
+test("when all servers that took it have given it up, the client waits for no server that it has not asked", () => {
   const bench = new Bench(["a"]);
   const taken = bench.asked.slice();
   const third = "10.0.0.3:1" as Address;

@@ -18,7 +18,7 @@ test("what the hooks of a server have said is reported, also when another server
   expect(bench.reports).toContainEqual(expect.objectContaining({ type: "hooks", machine, hooks }));
 });
 
-test("nobody is dialled before every source is scanned, and a source that fails ends everything", () => {
+test("no server is dialled before every source is scanned, and a source that fails ends everything", () => {
   const bench = new Bench(["a", "b"], ["b"]);
   expect(bench.reports.map(({ type }) => type)).toEqual(["scanned"]);
   expect(bench.dialled).toEqual([]);
@@ -54,7 +54,7 @@ test("who was asked is waited for when its connection ends before its answer", (
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
-test("who was asked and does not come back is given up when servers would give up the promise", () => {
+test("a server that was asked and does not come back is given up when servers would give up the promise", () => {
   const bench = new Bench(["a"]);
   bench.deaf = true;
   for (const { conn } of bench.asked) bench.feed({ kind: "conn_closed", conn, why: "silent" });
@@ -62,7 +62,7 @@ test("who was asked and does not come back is given up when servers would give u
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "unreachable" });
 });
 
-test("who answers what nobody can read, again and again, is dialled with pauses", () => {
+test("a server that sends unreadable answers, again and again, is dialled with pauses", () => {
   const bench = new Bench(["a"]);
   for (let tenth = 0; tenth < 100; tenth++) {
     for (const { conn, id } of bench.asked.splice(0)) {
@@ -77,7 +77,7 @@ test("who answers what nobody can read, again and again, is dialled with pauses"
   expect(bench.dialled.length).toBeLessThanOrEqual(ADDRESSES.length * 11);
 });
 
-test("when nobody can be reached from the start, that is the end after a few seconds", () => {
+test("when no server can be reached from the start, that is the end after a few seconds", () => {
   const bench = new Bench(["a"], ["a"]);
   bench.deaf = true;
   bench.walked();
@@ -85,7 +85,7 @@ test("when nobody can be reached from the start, that is the end after a few sec
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "unreachable" });
 });
 
-test("who gives up before it has answered speaks of an earlier upload of the same image", () => {
+test("a server that gives up before it has answered speaks of an earlier upload of the same image", () => {
   const bench = new Bench(["a"]);
   const [first] = bench.asked;
   if (first === undefined) throw new Error("nobody was asked");
@@ -107,7 +107,7 @@ test("a server with a newer version says so in its answer, and the client soon e
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-test("an answer that nobody can read ends its connection: it would be waited for in vain", () => {
+test("an unreadable answer ends its connection: it would be waited for in vain", () => {
   const bench = new Bench(["a"]);
   const [asked] = bench.asked;
   if (asked === undefined) throw new Error("nobody was asked");
@@ -122,7 +122,7 @@ test("an answer that nobody can read ends its connection: it would be waited for
   expect(bench.closed).toEqual([asked.conn]);
 });
 
-test("a request that nobody can read is answered with an error", () => {
+test("an unreadable request is answered with an error", () => {
   const bench = new Bench(["a"]);
   const conn = bench.accept(0);
   const request = { type: "GetIndex", image: IMAGE, hint: null } as const;
@@ -136,7 +136,7 @@ test("a request that nobody can read is answered with an error", () => {
   });
 });
 
-test("who gives up is not asked again nor waited for, and the upload has failed", () => {
+test("a server that gives up is not asked again nor waited for, and the upload has failed", () => {
   const bench = new Bench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
   const asked = bench.asked.length;
@@ -153,7 +153,7 @@ test("who gives up is not asked again nor waited for, and the upload has failed"
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, false]);
 });
 
-test("who has refused it, and reports in the end that it holds it, is no reason to fail", () => {
+test("a server that has refused it, and reports in the end that it holds it, is no reason to fail", () => {
   const bench = new Bench(["a"]);
   const [first] = bench.asked;
   if (first === undefined) throw new Error("somebody was to be asked");
@@ -166,7 +166,7 @@ test("who has refused it, and reports in the end that it holds it, is no reason 
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
 
-test("who has refused for good is not waited for under the name that others have for it", () => {
+test("a server that has refused for good is not waited for under the name that others have for it", () => {
   const bench = new Bench(["a"]);
   const [first, second] = bench.asked;
   if (first === undefined || second === undefined) throw new Error("two servers were to be asked");
@@ -194,7 +194,7 @@ test("who has refused for good is not waited for under the name that others have
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, false]);
 });
 
-test("who has no configuration for the path may still be waited for", () => {
+test("a server without a configuration for the path may still be waited for", () => {
   const bench = new Bench(["a"]);
   const [first, second] = bench.asked;
   if (first === undefined || second === undefined) throw new Error("two servers were to be asked");
@@ -337,7 +337,7 @@ test("all are those too that only others name; one that cannot be asked keeps it
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "deadline" });
 });
 
-test("who has given up cannot confirm: when the others have, the upload has failed without waiting", () => {
+test("a server that has given up cannot confirm: when the others have, the upload has failed without waiting", () => {
   const bench = new Bench(["a"], [], 0, "all");
   const conns = [bench.accept(0), bench.accept(1)] as const;
   bench.receipt(conns[0], 1, "disk_full");
@@ -347,7 +347,7 @@ test("who has given up cannot confirm: when the others have, the upload has fail
   expect(bench.stopped).toBe(true);
 });
 
-test("who has refused it, and says in the end that it holds it, is no reason to fail", () => {
+test("a server that has refused it, and says in the end that it holds it, is no reason to fail", () => {
   const bench = new Bench(["a"], [], 0, "all");
   const [first, second] = bench.asked;
   if (first === undefined || second === undefined) throw new Error("two servers were to be asked");
@@ -368,7 +368,7 @@ test("who has refused it, and says in the end that it holds it, is no reason to 
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("a number is not enough while who has refused for another image may take that one, nor when ours has lost", () => {
+test("a number is not enough while a server that has refused for another image may take that one, nor when ours has lost", () => {
   const bench = new Bench(["a"], [], 0, 1);
   const [first, second] = bench.asked;
   if (first === undefined || second === undefined) throw new Error("two servers were to be asked");
@@ -403,7 +403,7 @@ function withReceiptOf(
 }
 const THIRD = "3".padStart(32, "0") as MachineId;
 
-test("who is known by what another one tells of it alone is one of all, and is asked under its own name", () => {
+test("a server that is known only from another one is one of all, and is asked under its own name", () => {
   const bench = withReceiptOf(THIRD, "third", { third: "10.0.0.3:1" as Address });
   expect(bench.questions).toHaveLength(3);
   bench.holds(INDEX);
@@ -486,7 +486,7 @@ test("of more servers than can be known nothing is kept, and it cannot be said o
   expect([transfer.isCrowded, bench.stopped]).toEqual([true, false]);
 });
 
-test("who does not hold it yet is asked ever more seldom, and at once when it reports", () => {
+test("a server that lacks the image is asked ever more seldom, and at once when it reports", () => {
   const bench = new Bench(["a"], [], 0, "all");
   bench.receipt(bench.accept(0), 1, null);
   const second = bench.accept(1);

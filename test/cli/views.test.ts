@@ -91,7 +91,7 @@ test("an upload that failed says why and how far it came", () => {
   );
 });
 
-test("at the deadline it is said who was still waited for", () => {
+test("at the deadline the client names the servers that it still waited for", () => {
   const late = {
     ...finished(false),
     why: "deadline",
@@ -171,7 +171,7 @@ test("JSON tells errors as objects, and the result repeats the first", () => {
   expect(JSON.parse(result ?? "")).toMatchObject({ type: "result", status: 2, reason: "keys", ok: false });
 });
 
-test("at a signal it is said who has what", () => {
+test("at a signal the client tells how far each server is", () => {
   const stderr = keep();
   const view = createLines({ ...COMMON, stdout: keep(), stderr });
   view.interrupted("SIGINT");

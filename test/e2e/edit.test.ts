@@ -192,7 +192,7 @@ describe("nothing is changed", () => {
     });
   });
 
-  test("when somebody else was faster: the text is kept", async () => {
+  test("when another client was faster: the text is kept", async () => {
     const ended = await edit("/data.json", editor(`${faster("/data.json", "{}")}\necho mine > "$1"`));
     expect(ended).toMatchObject({ status: 3, stdout: "" });
     expect(ended.stderr).toMatch(/replace_doesnt_match_index/);
@@ -201,7 +201,7 @@ describe("nothing is changed", () => {
     await everywhere("/data.json", Buffer.from("{}"));
   });
 
-  test("in a file that somebody else has changed too, also when it is to be redone", async () => {
+  test("in a file that another client has changed too, also when it is to be redone", async () => {
     const script = `${faster("/data.json", "theirs")}\necho mine > "$1"`;
     const ended = await edit("/data.json", editor(script), "--redo", "3");
     expect(ended).toMatchObject({ status: 3, stdout: "" });
@@ -331,7 +331,7 @@ describe("at a terminal", () => {
     await everywhere("/data.json", content);
   });
 
-  test("who interrupts the question is told where the text is", async () => {
+  test("a user that interrupts the question is told where the text is", async () => {
     const { status, shown } = await editAtTerminal(`echo other > "$1"`, [[upload, INTERRUPT]]);
     expect(status).toBe(130);
     expect(textKept({ status, stdout: "", stderr: shown })).toBe("other\n");

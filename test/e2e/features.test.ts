@@ -16,7 +16,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("each server says on its page what it speaks, and who speaks something else", async () => {
+test("each server says on its page what it speaks, and which peers speak something else", async () => {
   const pageOf = async (server: number) =>
     (await rig.page(server)) as { peers: { other_features: unknown[] } };
   await until(

@@ -41,7 +41,7 @@ afterAll(() => rig.close());
 const client = (...words: readonly string[]): Promise<Ended> => rig.client(words);
 const dir = ["-d", "/site/current"];
 
-test("ls says every entry, of one part what is in it, and who has signed", async () => {
+test("ls says every entry, of one part its entries, and the key that has signed", async () => {
   const ended = await client("ls", ...dir, "-i", rig.keyFile, rig.addressOf(2));
   expect(ended).toMatchObject({ status: 0 });
   expect(ended.stdout.replace(/ +/g, " ").split("\n")).toEqual([
@@ -107,7 +107,7 @@ test("status names each server, its images and when they were signed, also serve
   });
 });
 
-test("what a server has no such path for is read from another that it names; from nobody when nobody has it", async () => {
+test("what a server has no such path for is read from another that it names; the command fails when no server has it", async () => {
   const sent = await rig.sync("--replace", `${source}:/alone/x`, rig.addressOf(1));
   expect(sent, sent.stderr).toMatchObject({ status: 0 });
   const ended = await client("ls", "-d", "/alone/x", "--json", rig.addressOf(2));

@@ -53,7 +53,7 @@ function plantOddTree(root: string): void {
   symlinkSync(Buffer.from("latin-\xe9", "latin1"), `${root}/to latin`);
 }
 
-test("odd trees are the same everywhere, also on a server that was down and on one that nobody lists", async () => {
+test("odd trees are the same everywhere, also on a server that was down and on one that no peer lists", async () => {
   const source = rig.path("source");
   plantOddTree(source);
   const wanted = readTree(source).digest;

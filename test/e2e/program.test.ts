@@ -208,7 +208,7 @@ describe("before anything is touched", () => {
     expect(stdout).toMatch(/: starts, but: own\.pem: no such file; own-key\.pem: no such file/);
   });
 
-  test("--check-config says where nobody may upload", async () => {
+  test("--check-config says where no key may upload", async () => {
     rig.configure(9, [9]);
     const master = rig.path("server-9/config/master.key");
     writeFileSync(master, "");

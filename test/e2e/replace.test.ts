@@ -69,7 +69,7 @@ test("a replace of one per cent moves that, keeps the other inodes, and takes aw
   }
 });
 
-test("what somebody has deleted on all servers is back when an upload of it has ended", async () => {
+test("a tree that was deleted by hand on all servers is back when an upload of it has ended", async () => {
   const source = rig.path("deleted");
   mkdirSync(source);
   writeFileSync(`${source}/a`, "here");
@@ -163,7 +163,7 @@ test("during sixty replaces a reader by descriptor sees one version, and one by 
   expect({ mixed, missing }).toEqual({ mixed: 0, missing: 0 });
 }, 200_000);
 
-test("whoever has opened the directory before a replace reads on in the version it has opened", async () => {
+test("a program that has opened the directory before a replace reads on in the version it has opened", async () => {
   const source = rig.path("held");
   mkdirSync(source);
   writeFileSync(`${source}/a`, "old");

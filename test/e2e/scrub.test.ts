@@ -118,7 +118,7 @@ test("an upload of what is damaged mends it, and ends when it is mended", { time
   expect(readFileSync(fileOf(2, "v1/sub/small"), "latin1")).toBe("small");
 });
 
-test("an upload finds and mends what nobody has read since it was damaged, and ends after that", {
+test("an upload finds and mends damage that no scrub has found yet, and ends after that", {
   timeout: 120_000,
 }, async () => {
   rig.configure(4, [4]);

@@ -5,7 +5,7 @@ import { memoryGroup } from "./memory-group.ts";
 
 const MIB = 1024 * 1024;
 
-test("who takes more than its group may have is ended, and counted", () => {
+test("a process that takes more than its group may have is ended, and counted", () => {
   const group = memoryGroup(`ciruela-${process.pid}`, 64 * MIB);
   if (group === null) throw new Error("no memory cgroup here: the bound is that of resident sizes alone");
   const run = (mib: number) => {

@@ -74,7 +74,7 @@ test.each([
   ["v1\u0085v2"],
   ["\u001b[01;34mv1\u001b[0m  \u001b[01;34mv2\u001b[0m"],
   [`v1 ${"#".repeat(5_000)}`],
-])("of %j nobody knows what it names", (line) => {
+])("the line %j counts as unread", (line) => {
   expect(meant(`v2\n${line}\n`)).toEqual({ kept: ["v2"], unread: [2] });
 });
 

@@ -22,7 +22,7 @@ const { cases } = JSON.parse(readFileSync(new URL("../vectors/cleanup.json", imp
   readonly cases: readonly Case[];
 };
 
-describe("the vectors of the specification", () => {
+describe("the cases of cleanup.json", () => {
   test.each(cases.map((each, at) => [`${at + 1}: ${each.note}`, each] as const))("%s", (_, each) => {
     const images = each.items.map(({ name, signature_ages_s }) => ({
       name,

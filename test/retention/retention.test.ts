@@ -84,7 +84,7 @@ test("the oldest signature counts, also after the image was signed again", () =>
   expect(live(again, 30)).toEqual([pathOf("a")]);
 });
 
-test("what was removed does not come back by its old signature, from nobody; a newer one counts", () => {
+test("what was removed does not come back by its old signature, from any source; a newer one counts", () => {
   const rig = started(OLD);
   live(rig, 30);
   const [refused] = sentFrames(rig.upload(9, 2, "a", imageOf(1), WALL - 100 * HOUR), 9);
@@ -274,7 +274,7 @@ test("an image that is on its way takes no other one's place", () => {
   expect(live(rig, 60)).toEqual([]);
 });
 
-test("an image that is on its way, perhaps from nobody, keeps out no other one that is offered", () => {
+test("an image that is on its way, perhaps without a source, keeps out no other one that is offered", () => {
   const directory = directoryOf("site", { ...SETTINGS, keepMax: 1 });
   const catalog = createCatalog();
   const now = { mono: 0, wall: WALL } as Now;

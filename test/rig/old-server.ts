@@ -2,7 +2,7 @@
  * A server as a client sees 0.6.12: its recorded pages, no feature, and its way of storing an upload. It requests each file that the
  * version before does not have at the same path, and reads blocks of a path from the new version as soon as that is uploaded.
  *
- * Source: specification of storage, sections 5 and 6; of the wire protocol, section 9.
+ * The tests of clients use it where no real 0.6.12 is installed.
  */
 import { createServer } from "node:http";
 import { type WebSocket, WebSocketServer } from "ws";

@@ -1,6 +1,6 @@
 /**
  * Images that come to servers whose clocks are a minute apart, in a directory with `keep-min 2, keep-max 20, keep-recent
- * 1 day` and a keep list: the same stay on all of them, those that config.md 5 names, and the run's oracle judges each
+ * 1 day` and a keep list: the same stay on all of them, those that the rule of auto-clean names, and the run's oracle judges each
  * removal on the way. `test/system/keep-list.system.ts` does it with a thousand and real servers.
  */
 import { expect, test } from "vitest";

@@ -47,7 +47,7 @@ function holds({ outcome }: Seen, host: string): boolean {
 }
 
 describe("members", () => {
-  test("who leaves is stopped and gets nothing; who comes back catches up", () => {
+  test("a server that leaves is stopped and gets nothing; one that comes back catches up", () => {
     const gone = runOf("at 100ms leave n3", UPLOAD);
     expect([gone.outcome.world.host("n3")?.state(), holds(gone, "n3"), holds(gone, "n2")]).toEqual([
       "down",
@@ -65,7 +65,7 @@ describe("members", () => {
     expect(seen.outcome.world.host("n4")?.state()).toBe("down");
   });
 
-  test("a peer file that names nobody is set right in the end", () => {
+  test("a peer file that names no server is set right in the end", () => {
     const seen = runOf("at 100ms peers n2 peers=", UPLOAD, "at 2s heal");
     expect(seen.heard.filter(({ event }) => event.kind === "peers_resolved")).toHaveLength(5);
     expect(holds(seen, "n2")).toBe(true);
@@ -141,7 +141,7 @@ describe("connections", () => {
     expect(reasons(seen)).toEqual(expect.arrayContaining(["c1 broken", "n1 silent"]));
   });
 
-  test("who reads late gets everything, in its order, later", () => {
+  test("a server that reads late gets everything, in its order, later", () => {
     const seen = runOf("at 400ms stall n1 for=2s", UPLOAD, "at 3s heal");
     const frames = seen.heard.filter(({ host, event }) => host === "n1" && event.kind === "frame");
     expect(frames.length).toBeGreaterThan(0);
@@ -154,7 +154,7 @@ describe("connections", () => {
   });
 });
 
-describe("who lies", () => {
+describe("a server that lies", () => {
   test.each([
     ["blocks", "block_refused"],
     ["index", "index_refused"],
@@ -230,7 +230,7 @@ describe("phases", () => {
     }
   });
 
-  test("what nobody comes to is named, and does not happen after the healing", () => {
+  test("a fault whose moment never comes is named, and does not happen after the healing", () => {
     const seen = runOf("when n2 cleaning nth=3 crash n2 disk=weak", UPLOAD);
     expect(seen.outcome.idle).toEqual(["when n2 cleaning nth=3 crash n2 disk=weak"]);
     expect(seen.outcome.faults["crash_weak"]).toBeUndefined();
@@ -250,7 +250,7 @@ describe("partitions", () => {
     expect(seen.outcome.idle).toEqual(["at 5s heal"]); // nothing was cut any more
   });
 
-  test("two groups reach nobody of the other; a server in neither reaches both", () => {
+  test("two groups do not reach each other; a server in neither reaches both", () => {
     const whole = runOf("at 100ms split n1 n2,n3", UPLOAD, "at 3s heal");
     expect(whole.outcome.faults).toMatchObject({ split: 1 });
     expect(whole.marks.filter((mark) => mark.startsWith("n2")).length).toBeGreaterThan(0);
@@ -299,7 +299,7 @@ describe("slow things", () => {
 });
 
 describe("configurations", () => {
-  test("who keeps its first image keeps it, while the others take the next", () => {
+  test("an append-only server keeps its first image, while the others take the next", () => {
     const seen = runOf("config n3 append=yes", UPLOAD, "at 3s upload c2 /site/current #8 files=4 to n1");
     const numbers = ["n1", "n2", "n3"].map((name) => {
       const entry = seen.outcome.world.host(name)?.disk.tree(IMAGES).get("current/number");
@@ -308,7 +308,7 @@ describe("configurations", () => {
     expect(numbers).toEqual(["8", "8", "7"]);
   });
 
-  test("who lacks a key does not take what it has signed, and takes the rest", () => {
+  test("a server that lacks a key does not take what it has signed, and takes the rest", () => {
     const second = "at 3s upload c2 /site/other #8 files=2 key=second to n1";
     const seen = runOf("config n3 keys=known", UPLOAD, second);
     const tree = seen.outcome.world.host("n3")?.disk.tree(IMAGES);
@@ -316,7 +316,7 @@ describe("configurations", () => {
     expect(seen.outcome.world.host("n2")?.disk.tree(IMAGES).has("other")).toBe(true);
   });
 
-  test("who has other levels has none of these paths", () => {
+  test("a server with other levels has none of these paths", () => {
     const seen = runOf("config n3 levels=2", UPLOAD);
     expect([holds(seen, "n2"), holds(seen, "n3")]).toEqual([true, false]);
   });
@@ -339,7 +339,7 @@ describe("all at once", () => {
 });
 
 describe("uploads", () => {
-  test("a key of nobody is refused", () => {
+  test("a key that no server knows is refused", () => {
     const seen = runOf("at 500ms upload c1 /site/current #7 files=2 key=stranger to n1");
     expect(seen.marks).toContain("n1 upload_refused signature_mismatch");
     expect(holds(seen, "n1")).toBe(false);

@@ -123,7 +123,7 @@ test("a rotten index is found, fetched again, and like that of the others", () =
   expect(problemsOf(outcome, "n2")).toEqual([]);
 });
 
-test("where nobody else has it, its bytes stay, and status says so", () => {
+test("where no other server has it, its bytes stay, and status says so", () => {
   const { outcome, marks } = runOf(
     "cluster 1",
     UPLOAD,

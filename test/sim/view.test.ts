@@ -69,7 +69,7 @@ describe("a recording", () => {
     }
   });
 
-  test("shows who knew what and who had what: a process that ends knows nothing any more", () => {
+  test("shows what each server knew and had: a process that ends knows nothing any more", () => {
     const { entries, states, disks } = record(SMALL);
     const at = (text: string): number =>
       entries.findLastIndex((entry) => entry.kind === "fault" && entry.text === text);

@@ -95,7 +95,7 @@ function lost(told: Told): string | null {
   return kept.some((path) => shown(below(tree, path)) === WANT_THEIRS) ? null : "theirs is gone";
 }
 
-describe("somebody else's tree where a replace goes", () => {
+describe("a foreign tree where a replace goes", () => {
   const whole = tell(begin("weak"), () => {});
 
   test("is kept beside ours, and its name is never empty", () => {

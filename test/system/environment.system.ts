@@ -231,7 +231,7 @@ test("BL2 a folder of a source that its user may not read is named, and nothing 
   expect(has(1, "closed")).toBe(false);
 });
 
-test("BF9 a tree with more levels than there are descriptors is told, and keeps nobody else waiting", async () => {
+test("BF9 a tree with more levels than there are descriptors is told, and delays no other upload", async () => {
   await rig.startUnder(["prlimit", "--nofile=100:100"], 3);
   const deep = rig.path("deep");
   plant(deep, { [`${"d/".repeat(120)}file`]: "deep" });

@@ -1,7 +1,7 @@
 /**
  * A thousand images that were signed over the last days, on three servers that have not the same of them, in a directory
- * with `keep-min 2, keep-max 100, keep-recent 1 day` and a keep list: what stays is what config.md 5 says, and nothing
- * that is listed ever goes. States, indexes and trees are written as the specification has them, by code of the tests.
+ * with `keep-min 2, keep-max 100, keep-recent 1 day` and a keep list: what stays is what the rule of auto-clean says, and nothing
+ * that is listed ever goes. States, indexes and trees are written as 0.6.12 has them, by code of the tests.
  */
 import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";

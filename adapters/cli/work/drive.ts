@@ -1,4 +1,4 @@
-/** A machine of a client over real ports, until it has stopped. */
+/** Runs a client's state machine on real sockets and disks, until it has stopped. */
 import { assert } from "../../../kernel/assert.ts";
 import { LIST_PAGE_BYTES_MAX } from "../../../kernel/page.ts";
 import type { Features } from "../../../kernel/features/feature.ts";
@@ -24,7 +24,7 @@ export type DriveOptions = {
   readonly report: (report: Report) => void;
   /** Ends the machine before its time. */
   readonly stop?: AbortSignal;
-  /** Of a reader that lives on: called once, when it may be asked for blocks; and what takes these. */
+  /** Mounts only: called once when blocks can be requested; `taker` receives them. */
   readonly ready?: (feed: Driver["feed"]) => void;
   readonly taker?: Taker;
   readonly pages?: Pick<PagesOptions, "forbidden" | "pageMs" | "silent">;
@@ -71,7 +71,7 @@ export async function drive(
         stopped,
         verifier: createVerifier(),
         pages: createPages({ localHost: "0.0.0.0", bytesMax: LIST_PAGE_BYTES_MAX, ...pages, ...dialler }),
-        // Of servers alone.
+        // Only servers send datagrams.
         datagrams: { send: () => never("datagrams") },
       });
       stop?.addEventListener("abort", end);

@@ -18,7 +18,7 @@ import type { Around, Cluster, Transfer, UploaderState, Waiting } from "./state.
 const LOOK_MS = 10_000;
 const AGAIN_MS = 1_000;
 const AGAIN_MS_MAX = 30_000;
-/** An upload that is over sooner has no need of it. */
+/** Shorter uploads start no survey. */
 const CURIOUS_MS = 2_000;
 /** So long a server that has taken an upload alone may hold up its end, until it has said which others it does not hear. */
 const ALONE_MS = 1_000;

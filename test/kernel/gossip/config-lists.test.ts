@@ -31,7 +31,7 @@ test("servers with hundreds of directories know those of each other, and send no
       },
     },
   });
-  // Two are configured alike, one has other directories, and one has few.
+  // Servers 1 and 2 have the same directories, 3 has others, 4 has one.
   const configured = [keysOf("a"), keysOf("a"), keysOf("b"), ["a-1000"]];
   const names = configured.map((_, at) => `n${at + 1}`);
   const states: (() => NodeState)[] = [];

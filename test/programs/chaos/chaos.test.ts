@@ -82,7 +82,7 @@ describe("a judge", () => {
     ["an image older than what was received", look(has(OLD)), "lost: aaaaaaaa is there, older than bbbbbbbb"],
     ["a tree that nobody uploaded", look(has(OTHER)), "cccccccc was never uploaded there"],
     [
-      "a tree that nobody promised",
+      "a tree that no server promised",
       look({ tree: YOUNG, state: OLD }),
       "bbbbbbbb is there, and aaaaaaaa and nothing are promised",
     ],
@@ -93,7 +93,7 @@ describe("a judge", () => {
     expect(judge().judge(seen)).toEqual([expect.stringContaining(says)]);
   });
 
-  test("sees a rollback of what nobody was told, and lets a power cut take it", () => {
+  test("sees a rollback of a version that no client was told of, and lets a power cut take it", () => {
     const one = judge();
     expect(one.judge(look(has(YOUNG), { server: 2 }))).toEqual([]);
     expect(one.judge(look(has(OLD), { server: 2 }))).toEqual([expect.stringContaining("rolled back")]);

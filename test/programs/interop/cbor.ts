@@ -1,4 +1,4 @@
-/** CBOR as 0.6.12 writes it (wire.md 4): short heads, maps of text keys in order, numbers from 2^32 up as bigint. */
+/** CBOR as 0.6.12 writes it: short heads, maps of text keys in order, numbers from 2^32 up as bigint. */
 import { Encoder } from "cbor-x";
 
 const codec = new Encoder({

@@ -1,4 +1,4 @@
-/** What a server keeps of an image in its database, read from the files that both kinds share (storage.md 2 and 3). */
+/** What a server keeps of an image in its database, read from the files that both kinds share. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { asArray, asHex, asMap, decode, encode, map } from "./cbor.ts";

@@ -1,4 +1,4 @@
-/** Indexes and signatures from the specification alone, so that nothing is judged by the code that made it. */
+/** Indexes and signatures made without code of the product, so that nothing is judged by the code that made it. */
 import * as ed25519 from "@noble/ed25519";
 import { blake2b } from "@noble/hashes/blake2.js";
 import { sha512 } from "@noble/hashes/sha2.js";
@@ -25,7 +25,7 @@ export function hash(bytes: Uint8Array): string {
 
 const known = new WeakMap<Tree, Image>();
 
-/** The index of a tree (index-format.md 1 to 7). */
+/** The index of a tree, as `DIRSIGNATURE.v1`. */
 export function imageOf(content: Tree): Image {
   const before = known.get(content);
   if (before !== undefined) return before;
@@ -76,7 +76,7 @@ export type Key = {
   readonly privateText: string;
 };
 
-/** What an upload signs (wire.md 7). */
+/** The signed bytes of an upload. */
 export function payload(path: string, id: string, timestamp: number): Buffer {
   return encode([path, Buffer.from(id, "hex"), BigInt(timestamp)]);
 }

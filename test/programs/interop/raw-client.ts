@@ -1,4 +1,4 @@
-/** A connection made by hand from wire.md: requests, answers, notices, and what it is asked for. */
+/** A connection made by hand: requests, answers, notices, and what it is asked for. */
 import { WebSocket } from "ws";
 import { asArray, asHex, asMap, decode, encode, type Fields, map } from "./cbor.ts";
 import { type Image, type Key, imageOf, payload, sign } from "./image.ts";

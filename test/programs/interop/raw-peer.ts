@@ -1,4 +1,4 @@
-/** A server made by hand from gossip.md: datagrams from an address that the others list, and a listing that is asked for there. */
+/** A server made by hand: datagrams from an address that the others list, and a listing that is asked for there. */
 import { createSocket, type Socket } from "node:dgram";
 import { WebSocketServer } from "ws";
 import { asArray, asHex, asMap, decode, encode, type Fields, map } from "./cbor.ts";
@@ -14,7 +14,7 @@ export type Packet = {
   readonly body: Fields;
 };
 
-/** The hash of a config list (gossip.md 4). */
+/** The hash of a config list, as 0.6.12 computes it. */
 export function configHash(paths: readonly string[]): string {
   return hash(encode(paths));
 }

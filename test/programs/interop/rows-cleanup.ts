@@ -1,4 +1,4 @@
-/** Removal with identical settings: what goes, what is kept, and what is said about it (config.md 5). */
+/** Removal with identical settings: what goes, what is kept, and what is said about it. */
 import { writeFileSync } from "node:fs";
 import { imagesIn } from "./disk.ts";
 import { configured } from "./faults.ts";

@@ -179,7 +179,7 @@ export const DATABASES: readonly Row[] = [
   },
   {
     id: "database-foreign-tree",
-    title: "a directory that nobody uploaded stays, until a replace goes there",
+    title: "a directory that was never uploaded stays, until a replace goes there",
     cluster: "so",
     async run(scene) {
       await scene.startAll();

@@ -40,7 +40,7 @@ export const FEATURE_ROWS: readonly Row[] = [
   },
   {
     id: "features-baseline",
-    title: "who offers no feature is answered without the header, and asked what 0.6.12 asks",
+    title: "a side that offers no feature is answered without the header, and asked what 0.6.12 asks",
     cluster: "so",
     needs: servers("features"), // else the plant would be seen by nobody
     async run(scene) {

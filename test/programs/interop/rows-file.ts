@@ -121,7 +121,7 @@ export const FILES: readonly Row[] = [
   },
   {
     id: "edit-second-writer",
-    title: "who edits what somebody else has replaced meanwhile is told, and changes nothing",
+    title: "a client that edits what another has replaced meanwhile is told, and changes nothing",
     cluster: "so",
     async run(scene) {
       const after = site("two");

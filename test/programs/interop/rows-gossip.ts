@@ -1,4 +1,4 @@
-/** Datagrams of gossip.md, as either kind sends them to a peer that the suite plays by hand, and takes them from it. */
+/** The datagrams of 0.6.12, as either kind sends them to a peer that the suite plays by hand, and takes them from it. */
 import { asArray, asHex, asMap, encode } from "./cbor.ts";
 import { hash, imageOf, payload, sign } from "./image.ts";
 import { configHash, RawPeer, serveByHand } from "./raw-peer.ts";
@@ -17,7 +17,7 @@ const bytesOf = (hex: string) => Buffer.from(hex, "hex");
 export const GOSSIPS: readonly Row[] = [
   gossip(
     "gossip-config-sync",
-    "who does not know the list of directories is told, in order, and no further once it does",
+    "a peer that does not know the list of directories is told, in order, and no further once it does",
     async (scene, peer) => {
       const list = ["/another", "/site"];
       for (const node of scene.all) {
@@ -69,7 +69,7 @@ export const GOSSIPS: readonly Row[] = [
   ),
   gossip(
     "gossip-complete-ack",
-    "a completion is acknowledged to its sender, whether somebody waits for it or not",
+    "a completion is acknowledged to its sender, whether a client waits for it or not",
     async (scene, peer) => {
       for (const node of scene.all) {
         const path = scene.planted ? "/site/elsewhere" : PATH;

@@ -145,7 +145,7 @@ export const JOINS: readonly Row[] = [
   ),
   {
     id: "join-unlisted",
-    title: "who is in nobody's list but lists somebody gets what it misses",
+    title: "a server that no peer lists, but that lists a peer, gets what it misses",
     cluster: "so",
     needs: servers("answers to servers that it does not list"),
     async run(scene) {

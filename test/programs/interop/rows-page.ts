@@ -1,4 +1,4 @@
-/** Every page of behaviour.md 9, from either kind, as a script of an operator reads it. */
+/** Every status page of 0.6.12, from either kind, as a script of an operator reads it. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { readState, stateFile } from "./disk.ts";
 import { configured } from "./faults.ts";
@@ -126,7 +126,7 @@ const named = (what: string, act: (scene: Scene) => void, says: RegExp) => confi
 export const PAGES: readonly Row[] = [
   page(
     "page-status",
-    "/status/: who it is, and of which version",
+    "/status/: the server's identity and version",
     (scene) =>
       shows(scene, "/status/", (body, node) => {
         const { machine_id, hostname, version } = fieldsOf(body);
@@ -239,7 +239,7 @@ export const PAGES: readonly Row[] = [
   ),
   page(
     "page-cluster-dirs",
-    "/cluster/dirs/: who has which directory",
+    "/cluster/dirs/: which server has which directory",
     (scene) =>
       shows(scene, "/cluster/dirs/", (body, node) => {
         const found = fieldsOf(body)["/site"];
@@ -295,7 +295,7 @@ export const PAGES: readonly Row[] = [
   ),
   byHand(
     "page-cluster-complete",
-    "/cluster/complete/: what the others have that somebody waits for",
+    "/cluster/complete/: what the others have that a client waits for",
     "/cluster/complete/",
     (image) => ({
       complete: new Map([[PATH, image]]),
@@ -340,7 +340,7 @@ export const PAGES: readonly Row[] = [
   },
 ];
 
-/** The hash of a listing (gossip.md 5), from the state files of a server. */
+/** The hash of a listing, from the state files of a server. */
 export function listingHash(scene: Scene, node: number, names: readonly string[]): string {
   const states = names.map((name) => {
     const state =

@@ -1,4 +1,4 @@
-/** Frames, answers and notices of wire.md, as either kind gives them to a connection that is made by hand. */
+/** Frames, answers and notices of 0.6.12, as either kind gives them to a connection that is made by hand. */
 import { writeFileSync } from "node:fs";
 import { request } from "node:http";
 import { asHex, asMap, encode, map } from "./cbor.ts";
@@ -253,7 +253,7 @@ export const WIRES: readonly Row[] = [
   ),
   {
     id: "wire-received-forwarded",
-    title: "who watches one server hears of the other by its machine id and its name in peers.txt",
+    title: "a client that watches one server hears of the other by its machine id and its name in peers.txt",
     cluster: "so",
     async run(scene) {
       await scene.startAll();

@@ -61,7 +61,7 @@ export function writeTree(folder: string, content: Tree): string {
   return folder;
 }
 
-/** 0.6.12 gives every file that has bytes the first second of 1970, ours that of the signature: never its own moment. */
+/** Files with bytes have the first second of 1970 in 0.6.12, and the time of the signature in ours; none has the time of writing. */
 const hasSetTime = ({ mtimeMs }: Stats): boolean =>
   mtimeMs >= 1_000 && Math.abs(mtimeMs - Math.round(mtimeMs)) < ROUNDED_MS;
 const ROUNDED_MS = 0.001; // of a time that a fault has put back

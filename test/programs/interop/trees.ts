@@ -51,7 +51,7 @@ export const ODD: Tree = tree({
   "/Z": "capitals first",
 });
 
-/** More than 1,400 blocks: all fifteen slices of a progress mask (behaviour.md 3). */
+/** More than 1,400 blocks: all fifteen slices of a progress mask. */
 export const LARGE: Tree = tree({
   "/one": noise("large", 1_000 * BLOCK),
   "/two": noise("also large", 450 * BLOCK + 5),

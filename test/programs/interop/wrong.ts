@@ -1,4 +1,4 @@
-/** What a row throws when a server, a client or a disk is not as the specification says; anything else is a bug of the suite. */
+/** What a row throws when a server, a client or a disk differs from what the row expects; anything else is a bug of the suite. */
 export class Wrong extends Error {}
 
 export function wrong(what: string): never {

@@ -67,7 +67,7 @@ test.each([
   },
 );
 
-test("somebody else than root is told so, and of no option that there is not", () => {
+test("a user other than root is told so, and of no option that there is not", () => {
   const { status, stderr } = spawnSync(process.execPath, [...CHAOS, "--minutes", "1"], {
     encoding: "utf8",
     uid: 65_534,

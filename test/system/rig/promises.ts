@@ -1,6 +1,5 @@
 /**
- * What was promised, against what is there: checks C1 to C12 of the reliability notes, section 2.8, as far as one server
- * and one path can break them.
+ * Compares the disk with the promises of `docs/guarantees.md`, as far as one server and one path can break them.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
