@@ -8,7 +8,7 @@ import { huntCommand } from "./hunt.ts";
 import { keepCommand } from "./keep.ts";
 import { mapCommand } from "./map.ts";
 import { mergeCommand } from "./merge.ts";
-import { mutantsCommand } from "./mutants.ts";
+import { gapsCommand, mutantsCommand } from "./bugs/mutants.ts";
 import { propertyCommand } from "./property.ts";
 import { replayCommand } from "./replay.ts";
 import { runCommand } from "./run.ts";
@@ -35,6 +35,7 @@ export const COMMANDS: ReadonlyMap<string, Command> = new Map([
   ["property", propertyCommand],
   ["merge", mergeCommand],
   ["mutants", mutantsCommand],
+  ["gaps", gapsCommand],
   ["sweep", sweepCommand],
   ["speed", speedCommand],
   ["swarm", swarmCommand],

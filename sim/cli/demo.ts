@@ -19,7 +19,7 @@ export const demoCommand = command({
 
 async function demo({ jobs }: Pick<Hunters, "jobs">): Promise<number> {
   const say = (text: string): void => void process.stdout.write(`${text}\n`);
-  const { file, before, after } = await readMutant(MUTANT);
+  const { file, before, after } = readMutant(MUTANT);
   say(`The bug, in ${file}: a server reports an image while it is still moving it into its place.\n`);
   say(`${before.replace(/^/gm, "  - ")}\n${after.replace(/^/gm, "  + ")}\n`);
 

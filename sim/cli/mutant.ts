@@ -1,61 +1,121 @@
 /**
- * Bugs on purpose: one place of one file is changed when the simulator is packed. The kernel has no hook for it.
- *
- *   // why this has to be found
- *   file kernel/catalog/version.ts
- *   - what stands there, exactly once; several of these lines are one place
- *   + what stands there instead; nothing, when the lines are left out
- *
- * A line `needs PATTERN` says what a script has to have for the bug to make a difference: other seeds are counted and not run.
- *
- * `test/mutants/others/` has bugs that were not written for the simulator. Each has a line `origin planted`, `origin unseen` or
- * `origin fix: SUBJECT` of the commit that it takes back.
+ * Bugs on purpose, each in a file `test/mutants/NAME.mutant`. One place of one source is changed when the simulator is packed:
+ * the kernel has no hook for it. `docs/dev/simulator.md` describes the lines of such a file under "Planted bugs".
  */
-import { readFile, readdir } from "node:fs/promises";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { readdirSync, readFileSync } from "node:fs";
+import { Usage } from "./command.ts";
 
-export type Mutant = { readonly file: string; readonly before: string; readonly after: string };
+export type Change = { readonly file: string; readonly before: string; readonly after: string };
 
-const MUTANTS = fileURLToPath(new URL("../../test/mutants", import.meta.url));
+/** Written with the simulator; by readers before and after its plans; a fix taken back; a mistake of ciruela 0.6.12. */
+export const ORIGINS = ["simulator", "planted", "unseen", "fix", "0.6.12"] as const;
+export type Origin = (typeof ORIGINS)[number];
+
+/** @member title  as it is written in the file, with its placeholders */
+export type NamedTest = { readonly file: string; readonly title: string };
+
+export type Mutant = Change & {
+  readonly name: string;
+  readonly why: string;
+  readonly origin: Origin;
+  /** The commit whose fix it takes back. */
+  readonly fix: string | null;
+  /** Only a script that matches this can reach the bug. */
+  readonly needs: RegExp | null;
+  /** Each passes without the bug, and with it breaks one of its guarantees. */
+  readonly scripts: readonly { readonly oracles: readonly string[]; readonly text: string }[];
+  /** Fails with the bug; null where seeds look for it. */
+  readonly test: NamedTest | null;
+};
+
+export const MUTANTS = new URL("../../test/mutants/", import.meta.url);
 const SUFFIX = ".mutant";
+const LINE = /^(?:(?:\/\/|origin|needs|file|-|\+|script|>|test) |$)/;
 
-export type MutantSet = "own" | "others";
-
-/** Names of all mutants of a set, sorted. */
-export async function mutantNames(set: MutantSet = "own"): Promise<readonly string[]> {
-  const names = (await readdir(folderOf(set))).filter((name) => name.endsWith(SUFFIX));
+/** Sorted. */
+export function mutantNames(): readonly string[] {
+  const names = readdirSync(MUTANTS).filter((name) => name.endsWith(SUFFIX));
   return names.map((name) => name.slice(0, -SUFFIX.length)).toSorted((a, b) => (a < b ? -1 : 1));
 }
 
-export async function readMutant(name: string): Promise<Mutant> {
-  return parseMutant(await mutantText(name));
+export function allMutants(): readonly Mutant[] {
+  return mutantNames().map(fileOf);
 }
 
-/** The file of a mutant of either set; no name is in both. */
-export async function mutantText(name: string): Promise<string> {
-  const set = (await mutantNames("others")).includes(name) ? "others" : "own";
-  return await readFile(join(folderOf(set), `${name}${SUFFIX}`), "utf8");
+/** @throws Usage */
+export function readMutant(name: string): Mutant {
+  const names = mutantNames();
+  if (!names.includes(name)) throw new Usage(`${name} is none of the mutants ${names.join(", ")}`);
+  return fileOf(name);
 }
 
-function folderOf(set: MutantSet): string {
-  return set === "own" ? MUTANTS : join(MUTANTS, set);
+function fileOf(name: string): Mutant {
+  return parseMutant(name, readFileSync(new URL(`${name}${SUFFIX}`, MUTANTS), "utf8"));
 }
 
-export function parseMutant(text: string): Mutant {
-  const lines = text.split("\n");
-  const after = (mark: string): string[] =>
-    lines.filter((line) => line.startsWith(mark)).map((line) => line.slice(mark.length));
-  const [file, more] = after("file ");
-  const before = after("- ");
-  if (file === undefined || more !== undefined || before.length === 0) {
-    throw new Error("a mutant has one `file` line, and `-` lines that it changes");
-  }
-  return { file, before: before.join("\n"), after: after("+ ").join("\n") };
+/** @throws Usage */
+export function parseMutant(name: string, text: string): Mutant {
+  const wrong = (what: string): Usage => new Usage(`test/mutants/${name}${SUFFIX} ${what}`);
+  const strange = text.split("\n").find((line) => !LINE.test(line));
+  if (strange !== undefined) throw wrong(`has a line of no known kind: ${strange}`);
+  const one = (mark: string): string | null => {
+    const [first = null, more] = linesOf(text, mark);
+    if (more !== undefined) throw wrong(`has two \`${mark}\` lines`);
+    return first;
+  };
+  const [why, before, file] = [linesOf(text, "//").join(" "), linesOf(text, "-").join("\n"), one("file")];
+  if (why === "") throw wrong("needs a `//` line that says what goes wrong");
+  if (file === null || before === "") throw wrong("needs a `file` line, and `-` lines that it changes");
+  const [from, fix = null] = (one("origin") ?? "simulator").split(": ");
+  const origin = ORIGINS.find((each) => each === from);
+  if (origin === undefined) throw wrong(`has an origin that is none of ${ORIGINS.join(", ")}`);
+  const [needs, named] = [one("needs"), one("test")];
+  const test = named === null ? null : parseNamedTest(named);
+  if (test === null && (named !== null || origin === "0.6.12"))
+    throw wrong("needs a line `test FILE > title`");
+  const scripts = Array.from(
+    text.matchAll(/^script (.+)\n((?:> .*\n)+)/gm),
+    ([, oracles = "", lines = ""]) => ({
+      oracles: oracles.split(" "),
+      text: `${linesOf(lines, ">").join("\n")}\n`,
+    }),
+  );
+  if (scripts.length !== linesOf(text, "script").length)
+    throw wrong("needs `>` lines behind each `script` line");
+  const after = linesOf(text, "+").join("\n");
+  return {
+    name,
+    why,
+    origin,
+    fix,
+    file,
+    before,
+    after,
+    needs: needs === null ? null : new RegExp(needs),
+    scripts,
+    test,
+  };
 }
 
-/** The text with the bug in it. What it changes has to be there exactly once. */
-export function mutate(text: string, { file, before, after }: Mutant): string {
+/** The rest of each line that begins with this mark and a space. */
+export function linesOf(text: string, mark: string): readonly string[] {
+  return text
+    .split("\n")
+    .flatMap((line) => (line.startsWith(`${mark} `) ? [line.slice(mark.length + 1)] : []));
+}
+
+/** `FILE > title`. */
+export function parseNamedTest(text: string): NamedTest | null {
+  const [, file, title] = /^(\S+) > (.+)$/.exec(text) ?? [];
+  return file === undefined || title === undefined ? null : { file, title };
+}
+
+export function sourceOf(file: string): string {
+  return readFileSync(new URL(`../../${file}`, MUTANTS), "utf8");
+}
+
+/** The text with the bug in it. The lines that it changes must be there exactly once. */
+export function mutate(text: string, { file, before, after }: Change): string {
   const parts = text.split(before);
   if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} times: ${before}`);
   return parts.join(after);

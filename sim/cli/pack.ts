@@ -9,7 +9,7 @@ import { join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { build, type BuildFailure, type BuildOptions, type Plugin } from "esbuild";
 import { Usage } from "./command.ts";
-import { type Mutant, mutate } from "./mutant.ts";
+import { type Change, mutate } from "./mutant.ts";
 
 /**
  * Memory for short-lived objects: in a smaller one more of a run is moved before it is of no use. With 32 MB five servers are
@@ -27,7 +27,7 @@ const KERNEL = join(PROJECT, "kernel");
 const PLAYED = join(PROJECT, "sim/run/played.ts");
 
 /** No bug, one, or several at different places. */
-export type Planted = Mutant | readonly Mutant[] | null;
+export type Planted = Change | readonly Change[] | null;
 
 /** The program in a folder of its own, until it is removed or this process exits. */
 export type Packed = { readonly program: URL; readonly remove: () => void };

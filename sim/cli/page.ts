@@ -5,7 +5,7 @@ import { gzipSync } from "node:zlib";
 import type { Embedded } from "../view/embedded.ts";
 import type { Recording } from "../view/recording.ts";
 import { Usage } from "./command.ts";
-import { readMutant } from "./mutant.ts";
+import { type Mutant, readMutant } from "./mutant.ts";
 import { bundled } from "./pack.ts";
 
 export type PageOf = {
@@ -40,7 +40,7 @@ export async function writePage(file: string, page: PageOf): Promise<number> {
 
 /** Leaves out what processes knew and disks held when the page would be too large: it computes that itself. */
 async function pageOf({ name, recording, digest, mutant, cast = null }: PageOf): Promise<string> {
-  const bug = mutant === null ? null : { name: mutant, ...(await readMutant(mutant)) };
+  const bug = mutant === null ? null : shownOf(readMutant(mutant));
   const [simulator, script, style] = await Promise.all([
     bundled(SIMULATOR, bug, BROWSER, { cast }),
     bundled(PAGE, null, BROWSER),
@@ -55,6 +55,10 @@ async function pageOf({ name, recording, digest, mutant, cast = null }: PageOf):
   throw new Error(
     `the page of ${recording.steps} events would have ${smaller.length} bytes: shrink the script first`,
   );
+}
+
+function shownOf({ name, file, before, after }: Mutant): Embedded["mutant"] {
+  return { name, file, before, after };
 }
 
 type Parts = { readonly simulator: string; readonly script: string; readonly style: string };

@@ -131,7 +131,7 @@ export async function replayRecorded({ file, mutant, html }: Asked): Promise<num
 
 /** By the kernel as it is, or with a bug planted in a copy of it. */
 async function lookAt({ parts }: Recorded, mutant: string | null, shown: boolean): Promise<Looked> {
-  const { program, remove } = await pack(LOOK, mutant === null ? null : await readMutant(mutant));
+  const { program, remove } = await pack(LOOK, mutant === null ? null : readMutant(mutant));
   const unpacked: Parts = function* () {
     for (const part of parts) yield inflateRawSync(part, { maxOutputLength: PART_BYTES_MAX });
   };

@@ -8,7 +8,7 @@ import { findBugs } from "../sweep/faults.ts";
 import { STORIES, type Story } from "../sweep/stories.ts";
 import { type Swept, sweepStory } from "../sweep/sweep.ts";
 import { command, EXIT, type Given, Usage } from "./command.ts";
-import { writeOrder } from "./mutants-page.ts";
+import { writeOrder } from "./bugs/report.ts";
 import { huntersOf } from "./options.ts";
 
 const MAIN = fileURLToPath(new URL("../main.ts", import.meta.url));
@@ -105,7 +105,7 @@ function summary(swept: readonly Swept[]): string {
   return `${share.toFixed(0)} % of the points covered, ${points} with those of starts; ${subsets} subsets, ${states} states that differ; ${wrong === 0 ? "none is wrong" : `${wrong} WRONG`}`;
 }
 
-async function sweepFaults({ stories, json }: Asked): Promise<number> {
+function sweepFaults({ stories, json }: Asked): number {
   const found = findBugs(stories, (planted) => {
     if (json) process.stdout.write(`${JSON.stringify(planted)}\n`);
     else process.stderr.write(planted.found === null ? "-" : ".");
@@ -116,6 +116,6 @@ async function sweepFaults({ stories, json }: Asked): Promise<number> {
     for (const [bug, by] of found) process.stdout.write(`${bug}\n    ${by ?? "NOT FOUND"}\n`);
     process.stdout.write(`${found.size - missed} of ${found.size} are found\n`);
   }
-  if (stories.length > 1) await writeOrder(found);
+  if (stories.length > 1) writeOrder(found);
   return missed === 0 ? EXIT.ok : EXIT.violation;
 }

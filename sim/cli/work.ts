@@ -7,7 +7,7 @@ import type { Finding } from "../check/check.ts";
 import { parseScript } from "../script/parse.ts";
 import { printScript } from "../script/script.ts";
 import { EXIT, Usage } from "./command.ts";
-import { type Mutant, mutantNames, readMutant } from "./mutant.ts";
+import { readMutant } from "./mutant.ts";
 import { type Hunters, type ScriptFile, type Seeds, type Shard, type What, WHOLE } from "./options.ts";
 import { pack, packWhole } from "./pack.ts";
 import { runTasks, WorkerEnded } from "./pool.ts";
@@ -109,7 +109,7 @@ export async function findingsOf(
   { mutant, jobs, cast = null, kernel = null }: Hunters,
   asked: Asked,
 ): Promise<readonly Finding[]> {
-  const bug = mutant === null ? null : await Promise.all(mutant.split(",").map(mutantOf));
+  const bug = mutant === null ? null : mutant.split(",").map(readMutant);
   // Of another protocol the kernel's functions tell nothing.
   const whole =
     asked.reached === undefined || cast !== null || kernel !== null ? null : await packWhole(WORKER, bug);
@@ -146,12 +146,6 @@ export async function findingsOf(
     process.off("SIGINT", leave);
     remove();
   }
-}
-
-async function mutantOf(name: string): Promise<Mutant> {
-  const names = [...(await mutantNames()), ...(await mutantNames("others"))];
-  if (!names.includes(name)) throw new Usage(`${name} is none of the mutants ${names.join(", ")}`);
-  return await readMutant(name);
 }
 
 /** The one finding of a seed or a script, with what else is asked of it. */

@@ -12,7 +12,7 @@ const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as Pick<Kno
 
 /** All sources beside the program that a script runs last, since they have its `--help`. */
 function sourcesOf(script: string): string | null {
-  const file = /\btsx\b.* (\S+\.ts)$/.exec(scripts[script] ?? "")?.[1];
+  const file = /\btsx\b.* (\S+\.ts)(?: \w+)?$/.exec(scripts[script] ?? "")?.[1];
   if (file === undefined) return null;
   const names = readdirSync(dirname(file), { recursive: true, encoding: "utf8" });
   return names

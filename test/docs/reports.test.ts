@@ -1,6 +1,5 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { rowsOn, seedsText } from "../../sim/cli/mutants-page.ts";
 import { pathOf, withPart } from "../reports.ts";
 import { STORIES } from "../system/rig/stories.ts";
 
@@ -33,10 +32,3 @@ test.each(["hostile", "crash-tables"] as const)(
     expect(() => withPart(page, "missing", "x")).toThrow("<!-- missing -->");
   },
 );
-
-test("the page of planted bugs has the text that its commands write", () => {
-  const page = readFileSync("docs/dev/reports/mutants.md", "utf8");
-  const rows = rowsOn(page);
-  expect(rows.length).toBeGreaterThan(50);
-  expect(page.startsWith(`${seedsText(rows)}\n## Order of disk calls\n`)).toBe(true);
-});

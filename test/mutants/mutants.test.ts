@@ -1,8 +1,13 @@
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+/**
+ * Bugs are planted and found. After a change of the kernel, this checks in a second or two that every bug still fits its place:
+ *
+ *   npx vitest run test/mutants/files.test.ts
+ */
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { mutantNames, mutate, parseMutant, readMutant } from "../../sim/cli/mutant.ts";
+import { allMutants } from "../../sim/cli/mutant.ts";
 import { verdictsOf } from "../sim/planted.ts";
 import { simulator } from "../sim/program.ts";
 
@@ -17,147 +22,13 @@ const BY_SEEDS: Readonly<Record<string, readonly [oracle: RegExp, seeds: string]
   moved_bytes_not_owed: [/too_fast/, "38..57"],
   reported_early: [/acked_lost|false_success/, "10..29"],
 };
-/** The same by a few lines, which no change of the plans makes slow. */
-const BY_LINES: Readonly<Record<string, readonly [oracle: RegExp, ...lines: readonly string[]]>> = {
-  comeback_dates_others: [
-    /image_changed/,
-    "cluster 1 levels=1 versions=2",
-    "at 1500ms upload c1 /site/current #7 files=3 to n1",
-    "at 3s upload c2 /site/other #7 files=3 to n1",
-    "at 5s upload c3 /site/current #8 files=3 to n1",
-    "at 7s upload c4 /site/current #7 files=3 back=c1 to n1",
-  ],
-  kept_version_at_name: [
-    /reading_failed/,
-    "cluster 1 levels=1 versions=1",
-    "at 1500ms upload c1 /site/current #7 files=3 to n1",
-    "at 5s read c9 /site/current blocks=10s from n1",
-    "at 8s upload c2 /site/current #8 files=3 to n1",
-  ],
-  names_suffice: [
-    /damage_unfound/,
-    "cluster 1",
-    "at 1500ms upload c1 /site/current #7 files=3 bytes=70000 to n1",
-    "at 4s rot n1 images nth=1",
-    "at 4500ms upload c2 /site/current #7 files=3 bytes=70000 to n1",
-  ],
-  newest_not_counted: [
-    /signed_early/,
-    "cluster 1",
-    "at 1500ms upload c1 /site/current #7 files=3 to n1",
-    "at 4s upload c2 /site/current #8 files=3 skew=-9s look=yes to n1",
-  ],
-  far_time_believed: [
-    /signed_ahead/,
-    "cluster 1",
-    "at 1500ms upload c1 /site/current #7 files=1 to n1",
-    "at 4s upload c2 /site/current #8 files=1 skew=-900s key=second look=yes to n1",
-  ],
-  far_time_ignored: [
-    /signed_early/,
-    "cluster 1",
-    "at 1500ms upload c1 /site/current #7 files=1 to n1",
-    "at 4s upload c2 /site/current #8 files=1 skew=-900s look=yes to n1",
-  ],
-  version_kept_twice: [
-    /version_lost/,
-    "cluster 1 levels=1 versions=3",
-    ...[1, 2, 3, 4].map((nth) => `at ${2 * nth}s upload c${nth} /site/current #${nth % 2} files=3 to n1`),
-  ],
-  version_record_left: [
-    /version_lost/,
-    "cluster 1 levels=1 versions=1",
-    ...[1, 2, 3].map((nth) => `at ${2 * nth}s upload c${nth} /site/current #${nth} files=3 to n1`),
-  ],
-  versions_unbounded: [
-    /version_lost/,
-    "cluster 1 levels=1 versions=1",
-    ...[1, 2, 3].map((nth) => `at ${2 * nth}s upload c${nth} /site/current #${nth} files=3 to n1`),
-  ],
-  prepared_block_misplaced: [
-    /wrong_answer/,
-    "at 1500ms upload c1 /site/current #7 files=6 bytes=150000 to n1",
-    "at 5s upload c2 /site/current #8 files=6 bytes=150000 old=c1 part=yes to n2",
-  ],
-  announced_before_stored: [
-    /told_too_much/,
-    ...[1, 2, 3].map((each) => `at 1400ms slow n${each} factor=200`),
-    "at 1500ms upload c1 /site/current #7 files=8 bytes=1500000 to n1",
-  ],
-  digest_forgotten: [
-    /not_converged/,
-    "at 1500ms upload c1 /site/current #7 files=8 to n1",
-    "at 60s join n4 peers=n1",
-  ],
-  future_accepted: [/future_taken/, "at 1500ms upload c1 /site/current #7 files=2 skew=400s to n1 n2"],
-  image_swapped_in_two_steps: [
-    /went_back/,
-    "at 1500ms upload c1 /site/current #7 files=8 to n1",
-    "at 6s upload c2 /site/current #8 files=4 to n2",
-  ],
-  closed_not_followed: [
-    /cluster_opened/,
-    "secure * closed keys=K1",
-    "secure n3 mixed keys=K1 follows=yes",
-    "at 0s cut n3 n1 only=connections",
-    "at 0s cut n3 n2 only=connections",
-    "run until 9s",
-  ],
-  pages_in_plain: [/spoke_plainly/, "secure * closed keys=K1", "run until 5s"],
-  plain_after_proof: [/deceived/, "secure * mixed keys=K1", "at 1s deceive n2 for=9s", "run until 10s"],
-  receiver_ignored: [/deceived/, "secure * closed keys=K1", "at 1s deceive n2 for=9s", "run until 10s"],
-  recorded_before_start: [
-    /deceived/,
-    "secure * closed keys=K1",
-    "at 1s deceive n2 for=19s",
-    "at 10s restart n2",
-    "run until 20s",
-  ],
-  removed_key_stays: [
-    /removed_key_opens/,
-    "secure * closed keys=K1,K2",
-    "at 1500ms upload c1 /site/current #7 files=3 to n1",
-    "at 4s secure * closed keys=K2",
-  ],
-  removed_user_stays: [
-    /removed_key_opens/,
-    "secure * closed keys=K1",
-    "at 1500ms upload c1 /site/current #7 files=3 to n1",
-    "at 4s read c9 /site/current blocks=6s key=second from n1",
-    "at 6s keys * second=no",
-  ],
-  repeated_believed: [/deceived/, "secure * closed keys=K1", "at 1s deceive n2 for=9s", "run until 10s"],
-  sender_unproved: [/deceived/, "secure * closed keys=K1", "at 1s deceive n2 for=9s", "run until 10s"],
-  stranger_reads: [
-    /read_by_stranger/,
-    "secure * closed keys=K1",
-    "at 1500ms upload c1 /site/current #7 files=8 to n1",
-    "at 6s read c9 /site/current key=stranger from n1",
-  ],
-  winner_reversed: [
-    /went_back|acked_lost|not_converged|older_taken|wrongly_refused/,
-    "at 1500ms upload c1 /site/current #7 files=8 to n1",
-    "at 6s upload c2 /site/current #8 files=4 to n2",
-  ],
-};
-
-test("each mutant fits the kernel as it is, says why, and is one place", async () => {
-  const names = await mutantNames();
-  expect(names.length).toBeGreaterThanOrEqual(60);
-  expect(names).toEqual(expect.arrayContaining(Object.keys({ ...BY_SEEDS, ...BY_LINES })));
-  for (const name of names) {
-    const mutant = await readMutant(name);
-    const text = await readFile(new URL(`../../${mutant.file}`, import.meta.url), "utf8");
-    expect(mutate(text, mutant), name).not.toBe(text);
-  }
-});
+const SCRIPTS = allMutants().flatMap(({ name, scripts }) => scripts.map((script) => ({ name, ...script })));
 
 describe("a bug in one line is found", { timeout: 240_000 }, () => {
-  test.each(Object.entries(BY_LINES))("%s, by a story of a few lines", async (name, [broken, ...lines]) => {
-    const script = ["seed 2", "cluster 3 levels=1 append=no disk=weak", ...lines, ""].join("\n");
-    const { healthy, planted } = await verdictsOf(script, name);
+  test.each(SCRIPTS)("$name, by its script", async ({ name, oracles, text }) => {
+    const { healthy, planted } = await verdictsOf(text, name);
     expect(healthy).toBeNull();
-    expect(planted).toMatch(broken);
+    expect(oracles).toContain(planted);
   });
 
   test.each(Object.entries(BY_SEEDS))("%s, by seeds", async (name, [broken, seeds]) => {
@@ -235,12 +106,4 @@ test("help goes to standard output", async () => {
   expect(code).toBe(0);
   expect(out).toContain("--seeds A..B");
   expect((await sim("why", "--help")).out).toMatch(/^npm run sim -- why /);
-});
-
-test("a mutant whose line is not there, or there twice, is refused", () => {
-  const mutant = parseMutant("// why\nfile a.ts\n- one\n+ two\n");
-  expect(mutate("zero\none\n", mutant)).toBe("zero\ntwo\n");
-  expect(() => mutate("zero\n", mutant)).toThrow("0 times");
-  expect(() => mutate("one\none\n", mutant)).toThrow("2 times");
-  expect(() => parseMutant("file a.ts\n+ two\n")).toThrow("`-` lines");
 });

@@ -25,8 +25,8 @@ test("each promise of the guarantees has its row", () => {
   expect(rows.map(([name]) => name).slice(0, promised.length)).toEqual(promised);
 });
 
-test("each row names two oracles and two bugs that exist, and no bug stands twice", async () => {
-  const names = [...(await mutantNames()), ...(await mutantNames("others"))];
+test("each row names two oracles and two bugs that exist, and no bug stands twice", () => {
+  const names = mutantNames();
   for (const [promise, most, first, least, second] of rows) {
     for (const oracle of [most, least]) expect(Object.keys(PROMISES), promise).toContain(oracle);
     for (const bug of [first, second]) expect(names, promise).toContain(bug);

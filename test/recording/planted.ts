@@ -10,7 +10,7 @@ const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 
 /** @returns the program, in the new folder */
 export async function plantedServer(folder: string, name: string): Promise<string> {
-  const mutant = await readMutant(name);
+  const mutant = readMutant(name);
   cpSync(join(ROOT, "dist"), folder, { recursive: true });
   symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"), "dir");
   await build({

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { afterAll, describe, expect, test } from "vitest";
 import type { Finding } from "../../sim/check/check.ts";
-import type { Mutant } from "../../sim/cli/mutant.ts";
+import type { Change } from "../../sim/cli/mutant.ts";
 import { pack } from "../../sim/cli/pack.ts";
 import { runTasks } from "../../sim/cli/pool.ts";
 import type { Answer, Task } from "../../sim/cli/worker.ts";
@@ -46,7 +46,7 @@ test("another time zone, another language and no compiler change nothing", { tim
 });
 
 describe("what makes runs differ is found", { timeout: 240_000 }, () => {
-  async function found(mutant: Mutant): Promise<Finding> {
+  async function found(mutant: Change): Promise<Finding> {
     const { program, remove } = await pack(WORKER, mutant);
     try {
       const [finding] = await runTasks({

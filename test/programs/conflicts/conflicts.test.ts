@@ -16,7 +16,7 @@ test("every schedule ends with the calculated winner on every server", async () 
 });
 
 test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])("the bug %s is found", async (name) => {
-  const mutant = await mutantOf(name);
+  const mutant = mutantOf(name);
   const { found } = await search({ ...asked, schedules: 150, mutant });
   expect(found?.wrong).toMatch(/is the winner|shows image|has the signatures|still promises/);
   // The same again, and only with the bug.

@@ -71,7 +71,7 @@ async function readOptions(args: readonly string[]): Promise<Options | number> {
       schedules: numberOf("--schedules", values.schedules) ?? SCHEDULES,
       seed: numberOf("--seed", values.seed) ?? 1,
       jobs: numberOf("--jobs", values.jobs) ?? availableParallelism(),
-      mutant: values.mutant === undefined ? null : await mutantOf(values.mutant),
+      mutant: values.mutant === undefined ? null : mutantOf(values.mutant),
     };
     return { asked, json: values.json === true };
   } catch (error) {

@@ -76,8 +76,8 @@ function silence({ from, count }: Task, answerMs: number): Answer {
 }
 
 /** @throws RangeError for a bug that there is not */
-export async function mutantOf(name: string): Promise<Mutant> {
-  const names = await mutantNames();
+export function mutantOf(name: string): Mutant {
+  const names = mutantNames();
   if (!names.includes(name)) throw new RangeError(`--mutant is one of ${names.join(", ")}`);
   return readMutant(name);
 }

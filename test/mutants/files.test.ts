@@ -1,0 +1,111 @@
+/** The files of this folder fit the sources and the tests, and the page says what they say. Nothing is planted here. */
+import { expect, test } from "vitest";
+import { readMistakes } from "../../sim/cli/bugs/mistakes.ts";
+import { REPORT, type Result, reportWith, resultsOn, summaryOf, tableOf } from "../../sim/cli/bugs/report.ts";
+import { allMutants, mutate, type NamedTest, ORIGINS, parseMutant, sourceOf } from "../../sim/cli/mutant.ts";
+
+const bugs = allMutants();
+const mistakes = readMistakes();
+
+/** How many mistakes each part has; weaknesses, with `W`, have gaps in their numbers. */
+const PARTS = { S: 15, C: 11, B: 31, K: 11 };
+
+/** A title as it is written between quotes; the id and the text of a row of `test.each` may be apart. */
+function exists({ file, title }: NamedTest): boolean {
+  const literal = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+  const quoted = (part: string): string =>
+    `(?:"${literal(part.replaceAll('"', '\\"'))}"|\`${literal(part)}\`)`;
+  const [id = "", ...rest] = title.split(" ");
+  return new RegExp(`${quoted(title)}|${quoted(id)},\\s+${quoted(rest.join(" "))}`).test(sourceOf(file));
+}
+
+test("each bug fits one place of the kernel as it is", () => {
+  for (const origin of ORIGINS)
+    expect(bugs.filter((bug) => bug.origin === origin).length, origin).toBeGreaterThanOrEqual(20);
+  for (const bug of bugs) {
+    expect(bug.file, bug.name).toMatch(/^kernel\//);
+    expect(bug.after, bug.name).not.toBe(bug.before);
+    expect.soft(() => mutate(sourceOf(bug.file), bug), bug.name).not.toThrow();
+  }
+});
+
+test("each test that a bug or a mistake names is there", () => {
+  const named = [...bugs.flatMap((bug) => bug.test ?? []), ...mistakes.flatMap(({ tests }) => tests)];
+  expect(named.filter((each) => !exists(each))).toEqual([]);
+});
+
+test("each mistake of 0.6.12 is listed once, with something that keeps it out", () => {
+  const ids = Object.entries(PARTS).flatMap(([part, count]) =>
+    Array.from({ length: count }, (_, at) => `${part}${at + 1}`),
+  );
+  expect(mistakes.slice(0, ids.length).map(({ id }) => id)).toEqual(ids);
+  const numbers = mistakes.slice(ids.length).map(({ id }) => Number(/^W(\d+)$/.exec(id)?.[1]));
+  expect(numbers).toEqual([...new Set(numbers)].toSorted((a, b) => a - b));
+  for (const { id, bugs: planted, tests, see, accepted } of mistakes) {
+    expect([...planted, ...tests, ...see, ...accepted], id).not.toEqual([]);
+    // Only a weakness refers to another mistake, and never to a weakness: no circle.
+    for (const other of see) expect([ids.includes(id), ids.includes(other)], id).toEqual([false, true]);
+  }
+});
+
+test("the mistakes name all bugs of 0.6.12, and otherwise only bugs that a seed has found", () => {
+  const named = new Set(mistakes.flatMap((mistake) => mistake.bugs));
+  const old = bugs.filter(({ origin }) => origin === "0.6.12").map(({ name }) => name);
+  expect(old.filter((name) => !named.has(name))).toEqual([]);
+  const results = resultsOn(sourceOf(REPORT));
+  expect([...named].filter((name) => !old.includes(name) && results.get(name)?.seed == null)).toEqual([]);
+});
+
+test("the page says what the files say: `npm run gaps -- --write` writes it", () => {
+  expect(resultsOn(sourceOf(REPORT)).size).toBeGreaterThan(200);
+  expect(sourceOf(REPORT)).toBe(reportWith());
+});
+
+const TEXT = "// why\nfile a.ts\n- one\n+ two\n";
+
+test("the page counts the found bugs, says how long the others were looked for, and is read back", () => {
+  const some = ["a", "b", "c", "d"].map((name) => parseMutant(name, `${TEXT}origin fix: 635d971\n`));
+  const unfound = { seed: null, tried: 90, kept: null, oracle: null, lines: null };
+  const results = new Map<string, Result>([
+    ["a", { seed: 7, tried: 7, kept: null, oracle: "went_back", lines: 2 }],
+    ["b", unfound],
+    ["c", { ...unfound, kept: "client-dies", oracle: "went_back" }],
+  ]);
+  const table = tableOf(some, results);
+  expect(table.split("\n").slice(2)).toEqual([
+    "| `a` | why Fixed in `635d971`. | 7 | - | `went_back` | 2 |",
+    "| `b` | why Fixed in `635d971`. | (90) | - | **not found** | - |",
+    "| `c` | why Fixed in `635d971`. | (90) | `client-dies` | `went_back` | - |",
+    "| `d` | why Fixed in `635d971`. | - | - | not looked for | - |",
+  ]);
+  expect(resultsOn(table)).toEqual(results);
+  expect(summaryOf(some, results)).toMatch(
+    /^Found: 1 of 3 by seeds, and 1 more by kept .* 1 more were not looked/,
+  );
+});
+
+test("a bug says how it is found", () => {
+  const bug = parseMutant("x", `${TEXT}test b.test.ts > a > b\nscript x y\n> seed 1\n> run until 1s\n`);
+  expect(bug).toMatchObject({ why: "why", origin: "simulator", test: { file: "b.test.ts", title: "a > b" } });
+  expect(bug.scripts).toEqual([{ oracles: ["x", "y"], text: "seed 1\nrun until 1s\n" }]);
+});
+
+test.each([
+  [TEXT.replace("// why\n", ""), "says what goes wrong"],
+  [TEXT.replace("- one\n", ""), "`-` lines"],
+  [`${TEXT}file b.ts\n`, "two `file` lines"],
+  [`${TEXT}origin elsewhere\n`, "none of simulator, planted"],
+  [`${TEXT}origin 0.6.12\n`, "test FILE > title"],
+  [`${TEXT}script went_back\n`, "`>` lines"],
+  [`${TEXT}+three\n`, "no known kind: +three"],
+])("a wrong file is refused with its name: %j", (text, what) => {
+  expect(() => parseMutant("X1-x", text)).toThrow(what);
+  expect(() => parseMutant("X1-x", text)).toThrow("X1-x.mutant");
+});
+
+test("a bug whose line is not there, or there twice, is refused", () => {
+  const bug = parseMutant("x", TEXT);
+  expect(mutate("zero\none\n", bug)).toBe("zero\ntwo\n");
+  expect(() => mutate("zero\n", bug)).toThrow("0 times");
+  expect(() => mutate("one\none\n", bug)).toThrow("2 times");
+});

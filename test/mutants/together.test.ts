@@ -1,0 +1,31 @@
+/** Many bugs in one pass over the seeds. */
+import { expect, test } from "vitest";
+import { findTogether, groupsOf, type Search } from "../../sim/cli/bugs/together.ts";
+
+test("of bugs that are planted together, each gets the first seed that it makes fail alone", async () => {
+  const failing: Readonly<Record<number, readonly (readonly string[])[]>> = {
+    3: [["d"], ["b"]],
+    4: [["a", "c"]], // only both
+    5: [[]], // without any
+    7: [["c"], ["b"]],
+  };
+  const search: Search<string> = (names, from, to) => {
+    const fails = (seed: number): boolean =>
+      (failing[seed] ?? []).some((all) => all.every((name) => names.includes(name)));
+    const seed = Array.from({ length: to - from + 1 }, (_, at) => from + at).find(fails);
+    return Promise.resolve({ tried: seed ?? to, oracle: seed === undefined ? null : "went_back" });
+  };
+  const heard: string[] = [];
+  const last = await findTogether(["a", "b", "c", "d", "e"], { from: 1, to: 9 }, search, {
+    found: (name, seed) => void heard.push(`${name} ${seed}`),
+    failsAnyway: (seed) => void heard.push(`none ${seed}`),
+  });
+  expect(heard).toEqual(["b 3", "d 3", "none 5", "c 7"]);
+  expect(last).toEqual({ left: ["a", "e"], last: 9 });
+});
+
+test("bugs in the same lines are not planted together", () => {
+  const bug = (before: string) => ({ file: "a.ts", before, after: "" });
+  const [a, b, c] = [bug("one"), bug("one two"), bug("three")];
+  expect(groupsOf([a, b, c], () => "one two three")).toEqual([[a, c], [b]]);
+});
