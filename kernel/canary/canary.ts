@@ -6,18 +6,18 @@
  *   held -> (steps before are done) -> taken -> done      one of them fails -> the version before comes back, signed by the same user
  */
 import { getEntry } from "../catalog/catalog.ts";
+import { directoryAt } from "../config.ts";
 import { areMarksKnown, hasFailed, isOwing } from "../hooks/owed.ts";
 import { speaksFeature } from "../features/feature.ts";
 import { sendTo } from "../gossip/rounds.ts";
 import { type Peer, peersOf } from "../gossip/view.ts";
 import { stateOf } from "../catalog/version.ts";
-import { keyOf, type MachineId, type VPath } from "../ids.ts";
+import type { MachineId, VPath } from "../ids.ts";
 import { happened } from "../node/facts.ts";
 import { type NodeState, disk } from "../node/state.ts";
 import { sampleOf } from "../prng.ts";
 import { receive } from "../publish/publish.ts";
 import { OF_FOLLOWER } from "../reconcile/reconcile.ts";
-import { perform, publishView } from "../uploads/uploads.ts";
 import { bitsOf } from "../index/some-blocks.ts";
 import type { GossipMessage } from "../wire/packet.ts";
 import { CANARY_FAILED, canaryDone, canaryEnded, canaryFailed, canaryOf, endedBy } from "./plans.ts";
@@ -55,7 +55,7 @@ export function lookAtCanaries(node: NodeState): void {
  */
 function forgetPlan(node: NodeState, path: VPath): boolean {
   const { committed, promised, work } = getEntry(node.catalog, path);
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   if (committed === null || promised !== null || work !== "none" || directory === undefined) return false;
   if (node.publish.turns.has(path) || isOwing(node, path, committed.image)) return false;
   const place = { path, root: directory.root };
@@ -82,8 +82,7 @@ function takeBack(node: NodeState, canary: Canary): void {
   const [peer] = peersOf(node.gossip.view);
   if (peer === undefined) return;
   const origin = { kind: "peer", address: peer.address, listing: OF_FOLLOWER } as const;
-  const arrival = { origin, path, mode: "replace", version: plan.retreat } as const;
-  perform(node, receive(node.publish, arrival, publishView(node)));
+  receive(node, { origin, path, mode: "replace", version: plan.retreat });
 }
 
 /** There is no version before: the directory stays as it is, without the image. */
@@ -93,7 +92,7 @@ function leave(node: NodeState, canary: Canary, machine: MachineId): void {
   canaryEnded(node, path, version, machine);
   const download = node.downloads.running.get(path);
   if (download?.promised.image !== version.image || download.promised.timestamp !== version.timestamp) return;
-  happened<"given_up">(node, { kind: "given_up", download, reason: CANARY_FAILED });
+  happened(node, { kind: "given_up", download, reason: CANARY_FAILED });
 }
 
 /** Once a round, since a packet may be lost. What is over is told to servers that ask. */

@@ -5,7 +5,7 @@ import { type ImageId, type VPath, keyOf } from "../ids.ts";
 import { dropCached } from "../index/cache.ts";
 import type { KeepFile, ListPlace } from "../keep-list.ts";
 import { next } from "../prng.ts";
-import { commitEnded } from "../publish/publish.ts";
+import { judgeNext } from "../publish/publish.ts";
 import { forgetContainedOf } from "../reconcile/reconcile.ts";
 import {
   type CollectOut,
@@ -34,7 +34,6 @@ import { removalsOver } from "../problems/texts.ts";
 import { happened } from "../node/facts.ts";
 import { type NodeState, type Waiting, disk, trace } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
-import { perform, publishView } from "../uploads/uploads.ts";
 
 export function retain(node: NodeState): void {
   retentionOuts(node, look(node.retention, retentionView(node)));
@@ -98,7 +97,7 @@ export function removed(node: NodeState, waiting: Removing, result: DiskResult):
     node.chores.unremoved.push({ waiting: { ...waiting, tries: tries + 1 }, at: againAt(tries, node.now) });
     return retentionOuts(node, removalStuck(node.retention, path, retentionView(node)));
   }
-  if (result.ok) happened<"removed">(node, { kind: "removed", removal: waiting });
+  if (result.ok) happened(node, { kind: "removed", removal: waiting });
   removalOver(node, path);
 }
 
@@ -106,7 +105,7 @@ function removalOver(node: NodeState, path: VPath): void {
   setWork(node.catalog, path, "none");
   const outs = removalEnded(node.retention, path, retentionView(node));
   retentionOuts(node, outs);
-  perform(node, commitEnded(node.publish, path, publishView(node)));
+  judgeNext(node, path);
 }
 
 /** A start has found it decided, and could not end it. */

@@ -16,7 +16,7 @@ import { type MonoMs, type Now, type VPath, keyOf } from "../ids.ts";
 import { indexesKnown } from "../chores/state.ts";
 import { takeKept } from "../history/history.ts";
 import { happened } from "../node/facts.ts";
-import { commitEnded } from "../publish/publish.ts";
+import { judgeNext } from "../publish/publish.ts";
 import { forgetAllContained, forgetContainedOf } from "../reconcile/reconcile.ts";
 import { agree, roundSoon } from "../gossip/state.ts";
 import { forgetKeepList, rulesChanged } from "../retention/retention.ts";
@@ -35,7 +35,6 @@ import { next } from "../prng.ts";
 import { failureOf, startFailed, takeAll } from "./start.ts";
 import { type NodeState, disk, enter, pollSoon, sweepBy, trace } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
-import { perform, publishView } from "../uploads/uploads.ts";
 
 export function configChanged(node: NodeState, wanted: readonly DirectoryConfig[]): void {
   if (node.life.phase === "stopping" || node.life.phase === "failed") return;
@@ -96,9 +95,8 @@ function setDirectories(node: NodeState, directories: readonly DirectoryConfig[]
 }
 
 function drop(node: NodeState, directory: DirectoryConfig): void {
-  happened<"directory_gone">(node, { kind: "directory_gone", directory });
-  for (const path of node.publish.turns.keys())
-    if (keyOf(path) === directory.key) perform(node, commitEnded(node.publish, path, publishView(node)));
+  happened(node, { kind: "directory_gone", directory });
+  for (const path of node.publish.turns.keys()) if (keyOf(path) === directory.key) judgeNext(node, path);
 }
 
 function newRules(node: NodeState, { key, ...rules }: DirectoryConfig): void {

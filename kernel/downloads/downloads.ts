@@ -215,7 +215,7 @@ export function reuseFor(node: NodeState, path: VPath, image: ImageId): Download
 export function cancelDownload(node: NodeState, path: VPath, stage: string, by: Rank): void {
   const download = node.downloads.running.get(path);
   if (download === undefined || download.promised.stage !== stage) return;
-  happened<"superseded">(node, { kind: "superseded", download, by });
+  happened(node, { kind: "superseded", download, by });
   sweepBy(node.life, node.now.mono + SWEEP_MS);
 }
 
@@ -289,11 +289,10 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
         if (isRunning(node, each.download)) checkDue(node, each.download);
         break;
       case "done":
-        if (isRunning(node, each.download))
-          happened<"committed">(node, { kind: "committed", download: each.download });
+        if (isRunning(node, each.download)) happened(node, { kind: "committed", download: each.download });
         break;
       case "aborted":
-        if (isRunning(node, each.download)) happened<"given_up">(node, { ...each, kind: "given_up" });
+        if (isRunning(node, each.download)) happened(node, { ...each, kind: "given_up" });
         break;
       default:
         unreachable(each);

@@ -6,10 +6,8 @@
  */
 import type { Download } from "../fetch/state.ts";
 import { parentOf } from "../ids.ts";
-import { commitEnded, waitingPaths } from "../publish/publish.ts";
 import { forgetContained } from "../reconcile/reconcile.ts";
 import type { NodeState } from "../node/state.ts";
-import { perform, publishView } from "../uploads/uploads.ts";
 import { giversOf } from "./givers.ts";
 
 /** Notes of each download since when it cannot end unless its uploader comes back. */
@@ -32,10 +30,4 @@ function isFed(node: NodeState, download: Download): boolean {
   const isBeside = aloneSince !== null && (phase.kind === "waiting" || phase.kind === "loading");
   if (!isBeside && phase.kind !== "asking" && phase.kind !== "blocks") return true; // the disk is at work
   return giversOf(node, download) !== null;
-}
-
-/** Once a round: uploads that have met such a promise are judged again. */
-export function judgeAgain(node: NodeState): void {
-  for (const path of waitingPaths(node.publish))
-    perform(node, commitEnded(node.publish, path, publishView(node)));
 }

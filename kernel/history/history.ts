@@ -22,7 +22,7 @@ import {
 } from "../catalog/version.ts";
 import { endGrace, keepOldTree } from "../chores/old-trees.ts";
 import { forgetLineages } from "../chores/spares.ts";
-import { type DirectoryConfig, settingsOf } from "../config.ts";
+import { directoryAt, type DirectoryConfig, settingsOf } from "../config.ts";
 import type { Download } from "../fetch/state.ts";
 import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../ids.ts";
 import { type NodeState, disk, trace } from "../node/state.ts";
@@ -91,7 +91,7 @@ export function versionKept(
 /** What a start has found. The trees of a directory with other levels stay, as its images do. */
 export function takeKept(node: NodeState, trees: readonly KeptTree[]): void {
   for (const { path, state, ...record } of trees) {
-    const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+    const directory = directoryAt(node.config, path);
     const version = versionOf(state);
     if (directory === undefined || directory.numLevels !== levelOf(path) || version === null) continue;
     put(node, path, [...keptAt(node.history, path), { version, directory, ...record }]);

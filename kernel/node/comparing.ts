@@ -18,7 +18,8 @@ import {
 } from "../ids.ts";
 import { isPage, membersOf, pageOf, textIn } from "../page.ts";
 import { sample } from "../prng.ts";
-import { type Arrival, isRefusedAtOnce, receive } from "../publish/publish.ts";
+import { admit, receive } from "../publish/publish.ts";
+import type { Upload } from "../publish/state.ts";
 import {
   type ReconcileOut,
   type ReconcileView,
@@ -42,7 +43,6 @@ import { isAvoided, takeUnavoided } from "../downloads/avoided.ts";
 import { levelsDiffer } from "../problems/texts.ts";
 import { type NodeState, type Tag, trace } from "./state.ts";
 import { problem } from "../problems/state.ts";
-import { perform, publishView } from "../uploads/uploads.ts";
 import { operation } from "../operations.ts";
 
 export const DIGEST_INLINE_BYTES = 64 * 1024;
@@ -253,7 +253,7 @@ export function admitTakes(node: NodeState): void {
     const needsPlace = !take.light && !node.downloads.running.has(take.path);
     if (needsPlace && !hasPlace(take.path)) return false;
     // No download would end for it, so nothing would give its place to the next offer.
-    if (isRefusedAtOnce(arrivalOf(node, take), publishView(node))) return true;
+    if (admit(node, uploadOf(node, take)).kind === "refused") return true;
     if (needsPlace) count(take.path);
     pending += 1;
     return true;
@@ -267,11 +267,11 @@ export function admitTakes(node: NodeState): void {
       if (isRefused(node, path, version)) refusedOffered(node, path, version);
       continue;
     }
-    perform(node, receive(node.publish, arrivalOf(node, take), publishView(node)));
+    receive(node, uploadOf(node, take));
   }
 }
 
-function arrivalOf(node: NodeState, { path, version, address, key }: Take): Arrival {
+function uploadOf(node: NodeState, { path, version, address, key }: Take): Upload {
   const canary = offeredPlan(node, path, version);
   const origin = { kind: "peer", address, listing: key } as const;
   return { origin, path, mode: "replace", version, ...(canary === undefined ? {} : { canary }) };

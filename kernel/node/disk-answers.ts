@@ -3,7 +3,7 @@ import { downloadInto } from "../downloads/state.ts";
 import { problem } from "../problems/state.ts";
 import { changesListed, marked, marksRead } from "../hooks/running.ts";
 import { besideLookedAt, treeLookedAt } from "../hooks/written.ts";
-import { type NodeState, trace } from "./state.ts";
+import type { NodeState } from "./state.ts";
 import { isRefusal } from "../fetch/download.ts";
 import type { OpId } from "../ids.ts";
 import { diskAnswered, fetchOuts } from "../downloads/downloads.ts";
@@ -16,8 +16,7 @@ import { timesRead } from "../serving/times.ts";
 import { adopted, begin } from "../directories/reload.ts";
 import { recovered, restored } from "../directories/start.ts";
 import { makeRoom, versionKept } from "../history/history.ts";
-import { perform, publishView } from "../uploads/uploads.ts";
-import { commitEnded, stored } from "../publish/publish.ts";
+import { judgeNext, stored } from "../publish/publish.ts";
 import { grant } from "../chores/grants.ts";
 import { cleaned } from "../chores/cleaning.ts";
 import { heirAnswered, spareTrimmed } from "../chores/spares.ts";
@@ -41,13 +40,8 @@ export function diskAnswer(node: NodeState, op: OpId, result: DiskResult): void 
       return begin(node);
     case "adopt":
       return adopted(node, waiting.directory, result);
-    case "store": {
-      const code = result.ok ? null : result.code;
-      // Another entry has the name of the image, so the upload is refused. The disk works.
-      if (!result.ok && result.code !== "already_exists")
-        trace(node, "disk_failed", { what: "store", code: result.code, detail: result.detail });
-      return perform(node, stored(node.publish, waiting.ticket, code, publishView(node)));
-    }
+    case "store":
+      return stored(node, waiting.ticket, result);
     case "fetch": {
       const download = downloadInto(node.downloads, waiting.path, waiting.stage);
       if (download === undefined) return;
@@ -69,8 +63,7 @@ export function diskAnswer(node: NodeState, op: OpId, result: DiskResult): void 
       } else if (result.ok && waiting.purpose.kind === "commit")
         problem(node, `download ${waiting.path}`, null);
       diskAnswered(node, download, waiting.purpose, result);
-      if (waiting.purpose.kind === "commit")
-        perform(node, commitEnded(node.publish, waiting.path, publishView(node)));
+      if (waiting.purpose.kind === "commit") judgeNext(node, waiting.path);
       return;
     }
     case "hook_marks":

@@ -15,7 +15,7 @@ import { operation, type Operations } from "../operations.ts";
 import type { PeersState, PeersWaiting } from "../peers/state.ts";
 import type { Prng } from "../prng.ts";
 import type { ProblemsState } from "../problems/state.ts";
-import type { PublishState, Ticket } from "../publish/publish.ts";
+import type { PublishState, Ticket } from "../publish/state.ts";
 import type { WatchState } from "../receipts/watchers.ts";
 import type { ReconcileState } from "../reconcile/reconcile.ts";
 import type { RetentionState } from "../retention/retention.ts";

@@ -4,7 +4,7 @@ import { endMissing, getEntry, headOf } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import type { DirectoryConfig } from "../config.ts";
 import { type Address, type MonoMs, type Now, type VPath, keyOf, levelOf } from "../ids.ts";
-import type { Arrival } from "../publish/publish.ts";
+import type { Upload } from "../publish/state.ts";
 import { scrubForget } from "../scrub/scrub.ts";
 import type { RootName } from "../storage/call.ts";
 import { rfc3339 } from "../rfc3339.ts";
@@ -129,7 +129,7 @@ const OBSTACLES: readonly string[] = [
  * Peers offer an image several times a second, and the disk would refuse it each time. So the next try waits for as long as
  * the disk has refused it, within bounds.
  */
-export function offerRefused(node: NodeState, { path, version }: Arrival, code: string): void {
+export function offerRefused(node: NodeState, { path, version }: Upload, code: string): void {
   if (!OBSTACLES.includes(code)) return;
   const avoid = (restMs: number): void =>
     avoidFor(node.downloads, path, version, (node.now.mono + restMs) as MonoMs);
@@ -146,12 +146,12 @@ const REST_MS = 1_000;
 const REST_MS_MAX = 120_000;
 
 /** If the image is stored already, only a further signature was refused, which is no problem. */
-function isHere({ catalog }: NodeState, path: VPath, { image }: Arrival["version"]): boolean {
+function isHere({ catalog }: NodeState, path: VPath, { image }: Upload["version"]): boolean {
   return headOf(getEntry(catalog, path))?.image === image;
 }
 
 /** One problem for a directory: a peer can list unsigned images under any number of names. */
-export function offerUnsigned(node: NodeState, { path, version }: Arrival): void {
+export function offerUnsigned(node: NodeState, { path, version }: Upload): void {
   if (isHere(node, path, version)) return;
   const about: About = `upload-keys of ${keyOf(path)}`;
   if (node.problems.list.has(about) && !node.problems.sightings.has(about)) return; // it lacks a key, which may be the one

@@ -4,11 +4,11 @@ import { assert } from "../assert.ts";
 import { planOf } from "../canary/plans.ts";
 import { basesOf, entriesOf, getEntry, type Promised, putPromise, resting } from "../catalog/catalog.ts";
 import { isInheriting } from "../chores/spares.ts";
+import { directoryAt, directoryFor } from "../config.ts";
 import { type ImageId, joinVPath, keyOf, type MonoMs, type VPath } from "../ids.ts";
 import { cachedIndex } from "../index/cache.ts";
 import { piecesOf } from "../index/pieces.ts";
 import { next } from "../prng.ts";
-import { directoryFor } from "../publish/publish.ts";
 import {
   foundWrong,
   isKnownWrong,
@@ -43,7 +43,7 @@ export function scrub(node: NodeState): void {
 
 function requestOf(node: NodeState, asked: ScrubAsk): DiskRequest {
   const { path } = asked;
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "an image that rests has a directory");
   const place = { path, root: directory.root };
   if (asked.kind === "shape") return { kind: "scrub_shape", place, image: asked.image };
@@ -131,7 +131,7 @@ function isRepaired(node: NodeState, path: VPath): boolean {
 function repair(node: NodeState, path: VPath): void {
   const { committed } = getEntry(node.catalog, path);
   assert(committed !== null, "what is repaired is here");
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "what is repaired has a directory");
   const promised: Promised = { ...committed, stage: next(node.life.prng).toString(16), mode: "replace" };
   const place = { path, root: directory.root };
@@ -152,7 +152,7 @@ export function recheckUploaded(node: NodeState, path: VPath, image: ImageId): v
   const { committed, promised } = getEntry(node.catalog, path);
   if (isKnownWrong(node.scrub, path) && committed?.image === image && promised === null)
     return repair(node, path);
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   if (directory === undefined) return;
   const recheck = { path, root: directory.root, image };
   if (addRecheck(node.scrub, recheck)) compareNames(node, recheck);

@@ -3,11 +3,12 @@
  * that image. A question for many names its image, which may also be a kept version: a client that has opened it reads on.
  */
 import { getEntry, readable } from "../catalog/catalog.ts";
+import { directoryAt } from "../config.ts";
 import { findHinted } from "../fetch/hint.ts";
 import { recentBytes } from "../fetch/recent.ts";
 import { type Download, hasStored } from "../fetch/state.ts";
 import { isKept, keptAt } from "../history/state.ts";
-import { type ImageId, type VPath, keyOf, levelOf } from "../ids.ts";
+import { type ImageId, type VPath, levelOf } from "../ids.ts";
 import { cacheIndex, cachedIndex } from "../index/cache.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { bitsOf, placesOf, wholeBlocks } from "../index/some-blocks.ts";
@@ -110,7 +111,7 @@ function serveFrom(
   { download, kept }: Source,
 ): boolean {
   const { path } = question;
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   const isAtName = download === null && kept === null;
   if (directory === undefined || (isAtName && readable(getEntry(node.catalog, path)) !== index.image))
     return false;

@@ -2,13 +2,15 @@
 import { canariesIn } from "../canary/plans.ts";
 import { unreachable } from "../assert.ts";
 import { getEntry } from "../catalog/catalog.ts";
-import { type ConnId, keyOf, levelOf } from "../ids.ts";
+import { directoryAt } from "../config.ts";
+import { type ConnId, levelOf } from "../ids.ts";
 import { TIME_BYTES } from "../index/packed.ts";
 import { isPeersHost } from "../gossip/view.ts";
 import { cachedIndex } from "../index/cache.ts";
 import { keptAt } from "../history/state.ts";
 import { heldListing, partOfListing } from "../catalog/listings.ts";
-import { type Arrival, receive } from "../publish/publish.ts";
+import { receive } from "../publish/publish.ts";
+import type { Upload } from "../publish/state.ts";
 import { watchPath } from "../receipts/watchers.ts";
 import { begin, INDEX_CREDIT_BYTES_MAX, next, stuck } from "../rpc/credit.ts";
 import { answerBytesMax, beginAnswer, proofOf, send, speaks } from "../rpc/links.ts";
@@ -26,7 +28,6 @@ import type { Asker, BulkRequest, Parked } from "./state.ts";
 import { type NodeState, trace } from "../node/state.ts";
 import { MAY_NOT_READ, type Proof } from "../security.ts";
 import { mayRead, mayUploadTo, seesAll } from "../trust/reading.ts";
-import { perform, publishView } from "../uploads/uploads.ts";
 
 export function request(node: NodeState, conn: ConnId, id: number, message: Request): void {
   const asker: Asker = { conn, request: id, credit: 0 };
@@ -43,7 +44,7 @@ export function request(node: NodeState, conn: ConnId, id: number, message: Requ
       if (!watchPath(node.watch, conn, message, node.config.limits))
         return answerError(node, asker, "too_many_watches");
       const { path, image, timestamp, signatures, canary } = message;
-      const arrival: Arrival = {
+      const upload: Upload = {
         origin: {
           kind: "client",
           conn,
@@ -55,7 +56,7 @@ export function request(node: NodeState, conn: ConnId, id: number, message: Requ
         version: { timestamp, image, signatures },
         ...(canary === undefined ? {} : { canary }),
       };
-      return perform(node, receive(node.publish, arrival, publishView(node)));
+      return receive(node, upload);
     }
     case "GetSums":
       return serveSums(node, asker, message);
@@ -204,7 +205,7 @@ function serve(node: NodeState, question: Parked): void {
     case "GetTimes":
       return serveTimes(node, asker, message);
     case "GetBaseDir": {
-      const directory = node.config.directories.find(({ key }) => key === keyOf(message.path));
+      const directory = directoryAt(node.config, message.path);
       if (directory === undefined) return answerError(node, asker, "No such config");
       const listing =
         message.part === undefined

@@ -1,8 +1,8 @@
 /** Sums of blocks for other servers: those that a download has got itself, or of a file that is whole here. */
 import { getEntry } from "../catalog/catalog.ts";
+import { directoryAt } from "../config.ts";
 import { sumsFor } from "../fetch/moved.ts";
 import { isPeersHost } from "../gossip/view.ts";
-import { keyOf } from "../ids.ts";
 import { speaks } from "../rpc/links.ts";
 import type { DiskResult } from "../storage/request.ts";
 import type { Request } from "../wire/message.ts";
@@ -21,7 +21,7 @@ export function serveSums(
   const isServer = address !== undefined && isPeersHost(node.gossip.view, address);
   if (!isServer || !speaks(node.links, asker.conn, "moved-blocks"))
     return answerError(node, asker, "not for clients");
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   if (directory !== undefined && getEntry(node.catalog, path).committed?.image === image) {
     for (const waiting of node.life.operations.waiting.values())
       if (waiting.kind === "serve_sums" && waiting.image === image && waiting.block === block)

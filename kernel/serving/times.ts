@@ -1,6 +1,7 @@
 /** When the files of a version were changed on this server, for clients that show them. */
 import { getEntry, readable } from "../catalog/catalog.ts";
-import { keyOf, levelOf } from "../ids.ts";
+import { directoryAt } from "../config.ts";
+import { levelOf } from "../ids.ts";
 import type { DiskResult } from "../storage/request.ts";
 import type { Request } from "../wire/message.ts";
 import { answer } from "./answers.ts";
@@ -13,7 +14,7 @@ export function serveTimes(
   asker: Asker,
   { image, path, from }: Extract<Request, { type: "GetTimes" }>,
 ): void {
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   const isThere = levelOf(path) > 0 && readable(getEntry(node.catalog, path)) === image;
   if (directory === undefined || !isThere) return answer(node, asker, { type: "GetTimes", data: null });
   const place = { path, root: directory.root };

@@ -4,8 +4,8 @@
  *
  * In the modes `open` and `mixed` everything is allowed.
  */
-import type { DirectoryConfig } from "../config.ts";
-import { type ConnId, keyOf, parseVPath, type VPath } from "../ids.ts";
+import { directoryAt, type DirectoryConfig } from "../config.ts";
+import { type ConnId, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { narrowedTarget } from "./narrowed.ts";
 import { HISTORY, percentDecode } from "../page.ts";
@@ -91,7 +91,7 @@ function isAmong(
   path: VPath,
   keysOf: (node: NodeState, directory: DirectoryConfig) => readonly PublicKey[],
 ): boolean {
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   return directory === undefined ? mayOpen(node, proof) : isOneOf(proof, keysOf(node, directory));
 }
 

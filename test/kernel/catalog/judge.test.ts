@@ -1,9 +1,10 @@
 import { expect, test } from "vitest";
 import { type Entry, type Promised, NOTHING } from "../../../kernel/catalog/catalog.ts";
 import { rareAt } from "../../../kernel/catalog/rare.ts";
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import { judge, type Offer, type Rules } from "../../../kernel/publish/judge.ts";
+import type { ConnId, ImageId, VPath } from "../../../kernel/ids.ts";
+import { judge, type Rules } from "../../../kernel/publish/judge.ts";
 import { mergeVersions, signedAgain, type Version } from "../../../kernel/catalog/version.ts";
+import type { Upload } from "../../../kernel/publish/state.ts";
 
 const NOW = 1000;
 const SKEW = 10;
@@ -25,7 +26,14 @@ const rules = (appendOnly: boolean): Rules => ({
   isAlone: () => false,
 });
 
-type Case = { entry: Entry; offer: Offer; appendOnly: boolean };
+type Asked = { version: Version; mode: Upload["mode"]; oldImage: ImageId | null };
+const uploadOf = ({ oldImage, ...rest }: Asked): Upload => ({
+  origin: { kind: "client", conn: 1 as ConnId, request: 1, oldImage },
+  path: "/k/a" as VPath,
+  ...rest,
+});
+
+type Case = { entry: Entry; offer: Asked; appendOnly: boolean };
 /** Rows are tried from the top, the first whose conditions all hold answers. */
 type Row = readonly [answer: string, ...conditions: ((of: Case) => boolean)[]];
 
@@ -72,7 +80,7 @@ function* cases(): Generator<Case> {
   const times = [0, 1, 2, NOW + SKEW, NOW + SKEW + 1];
   const here: (Version | null)[] = [null];
   for (const image of IMAGES) here.push(version(1, image), version(2, image));
-  const wants: Offer[] = [];
+  const wants: Asked[] = [];
   for (const image of IMAGES) {
     for (const time of times) {
       for (const seed of [1, 2]) {
@@ -96,7 +104,7 @@ test("every combination is answered as in the table, and nothing is changed by a
   const reached = new Map<string, number>();
   for (const one of cases()) {
     const before = JSON.stringify(one);
-    const verdict = judge(one.entry, one.offer, rules(one.appendOnly), NOW);
+    const verdict = judge(one.entry, uploadOf(one.offer), rules(one.appendOnly), NOW);
     if (JSON.stringify(one) !== before) expect(one).toEqual(JSON.parse(before));
     const row = TABLE.find(([, ...conditions]) => conditions.every((holds) => holds(one)));
     const answer = row?.[0] ?? "no row";
@@ -127,7 +135,7 @@ test("a newer signing of the same image replaces its list, one at the same time 
   const ask = (timestamp: number, seed: number) =>
     judge(
       entry,
-      { version: version(timestamp, "0a", seed), mode: "append", oldImage: null },
+      uploadOf({ version: version(timestamp, "0a", seed), mode: "append", oldImage: null }),
       rules(true),
       NOW,
     );
@@ -143,7 +151,7 @@ test("a newer signing of the same image replaces its list, one at the same time 
 test("what replaces never goes back: the head after a start is greater than before", () => {
   let starts = 0;
   for (const { entry, offer, appendOnly } of cases()) {
-    if (judge(entry, offer, rules(appendOnly), NOW).kind !== "start") continue;
+    if (judge(entry, uploadOf(offer), rules(appendOnly), NOW).kind !== "start") continue;
     const head = entry.promised ?? entry.committed;
     if (head === null) continue;
     starts += 1;

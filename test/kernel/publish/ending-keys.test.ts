@@ -2,7 +2,8 @@
 import { expect, test } from "vitest";
 import { directoryConfig, type EndingKey } from "../../../kernel/config.ts";
 import type { Address, ConnId, MonoMs, UnixMs } from "../../../kernel/ids.ts";
-import { keysOf, type Origin } from "../../../kernel/publish/publish.ts";
+import { keysOf } from "../../../kernel/publish/publish.ts";
+import type { Origin } from "../../../kernel/publish/state.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { createRig, imageOf, sentFrames, WALL } from "../rig.ts";

@@ -1,7 +1,6 @@
 /** Nothing is known of a path, and a tree may stand there all the same: its state went with the database. */
 import { expect, test } from "vitest";
-import { publishView } from "../../../kernel/uploads/uploads.ts";
-import { createPublish, receive, verified } from "../../../kernel/publish/publish.ts";
+import { receive } from "../../../kernel/publish/publish.ts";
 import { addressOf, createRig, imageOf, pathOf, WALL } from "../rig.ts";
 
 test.each([
@@ -10,11 +9,11 @@ test.each([
 ] as const)("what a peer has, append-only %s: %s", (appendOnly, mode) => {
   const rig = createRig({ settings: { appendOnly } });
   rig.start();
-  const view = publishView(rig.node);
-  const state = createPublish();
   const version = { timestamp: WALL, image: imageOf(1), signatures: [new Uint8Array(64)] };
   const origin = { kind: "peer", address: addressOf(1), listing: "/site" } as const;
-  const [asked] = receive(state, { origin, path: pathOf("a"), mode: "append", version }, view);
-  expect(asked).toMatchObject({ kind: "verify", ticket: 1 });
-  expect(verified(state, 1, [true], view)).toMatchObject([{ kind: "put_promise", promised: { mode } }]);
+  receive(rig.node, { origin, path: pathOf("a"), mode: "append", version });
+  const [asked] = rig.node.out.splice(0);
+  if (asked?.kind !== "verify") throw new Error("its signature is verified first");
+  rig.feed({ kind: "verified", op: asked.op, holds: [true] });
+  expect(rig.pending).toMatchObject([{ request: { kind: "put_promise", mode } }]);
 });
