@@ -6,7 +6,7 @@ export type Source = { readonly path: string; readonly text: string };
 export type Violation = { readonly path: string; readonly rule: string; readonly what: string };
 
 /** Rooms of the kernel that are machines: each knows itself, and what all may use. */
-const MACHINES = ["fetch", "gossip", "reconcile", "retention", "rpc", "scrub"];
+const MACHINES = ["fetch", "gossip", "retention", "rpc", "scrub"];
 /** Rooms that compose them to a server. */
 const SERVER = [
   "canary",
@@ -20,6 +20,7 @@ const SERVER = [
   "problems",
   "publish",
   "receipts",
+  "reconcile",
   "recording",
   "repairs",
   "serving",

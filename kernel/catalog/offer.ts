@@ -2,7 +2,7 @@
  * The one rule for a version that is offered at a path, whether a client uploads it, a peer lists it, or a start finds it. The
  * greater version wins: servers with the same rules agree, whatever the order in which they hear of it.
  *
- *   same | newer | older | conflict | held | unwelcome
+ *   same | newer | older | conflict | future | unwelcome
  *
  * `version.ts` says which of two versions is the greater one.
  */
@@ -30,7 +30,7 @@ export type Weighed =
   /** Another image in an append-only directory. */
   | { readonly kind: "conflict"; readonly ours: Version }
   /** Signed too far ahead: not believed yet. */
-  | { readonly kind: "held" }
+  | { readonly kind: "future" }
   /** Removed here, or something greater was published here before. */
   | { readonly kind: "unwelcome"; readonly why: "removed" | "past" };
 
@@ -38,7 +38,7 @@ export function weigh(entry: Entry, offered: Version, rules: OfferRules): Weighe
   const ours = headOf(entry);
   const order = ours === null ? 1 : compareVersions(offered, ours);
   if (ours !== null && order === 0) return { kind: "same", ours };
-  if (offered.timestamp > rules.latest) return { kind: "held" };
+  if (offered.timestamp > rules.latest) return { kind: "future" };
   if (ours !== null && ours.image !== offered.image && rules.appendOnly) {
     const givesWay = entry.committed === null && order > 0 && rules.isAlone();
     if (!givesWay) return { kind: "conflict", ours };

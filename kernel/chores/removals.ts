@@ -6,7 +6,7 @@ import { dropCached } from "../index/cache.ts";
 import type { KeepFile, ListPlace } from "../keep-list.ts";
 import { next } from "../prng.ts";
 import { judgeNext } from "../publish/publish.ts";
-import { forgetContainedOf } from "../reconcile/reconcile.ts";
+import { forgetContainedOf } from "../reconcile/state.ts";
 import {
   type CollectOut,
   type CollectView,

@@ -6,8 +6,8 @@
  */
 import type { Download } from "../fetch/state.ts";
 import { parentOf } from "../ids.ts";
-import { forgetContained } from "../reconcile/reconcile.ts";
 import type { NodeState } from "../node/state.ts";
+import { forgetContained } from "../reconcile/state.ts";
 import { giversOf } from "./givers.ts";
 
 /** Notes of each download since when it cannot end unless its uploader comes back. */

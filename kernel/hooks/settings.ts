@@ -9,7 +9,7 @@ import { versionsWait } from "../history/state.ts";
 import { keyOf, parentOf, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
-import { forgetContained } from "../reconcile/reconcile.ts";
+import { forgetContained } from "../reconcile/state.ts";
 import { putMark, remember } from "./owed.ts";
 
 export function settingsChanged(node: NodeState, settings: ServerSettings): void {

@@ -1,7 +1,8 @@
 /** What comes over connections: requests, answers and announcements. Each goes to the room that it is about. */
 import { unreachable } from "../assert.ts";
 import { downloadInto, forgetSentIndex } from "../downloads/state.ts";
-import { plansListed } from "../canary/plans.ts";
+import { newsCame } from "../reconcile/offers.ts";
+import { baseOfKey } from "../reconcile/state.ts";
 import { type NodeState, type Tag, trace } from "./state.ts";
 import {
   answeredWith,
@@ -13,7 +14,6 @@ import {
 } from "../fetch/download.ts";
 import type { ConnId } from "../ids.ts";
 import { dataIn } from "../serving/answers.ts";
-import { DIGEST_INLINE_BYTES, reconcileOuts, reconcileView } from "./comparing.ts";
 import { fetchOuts, fetchView } from "../downloads/downloads.ts";
 import { indexSent } from "../downloads/early.ts";
 import { watchSources } from "../downloads/lost-sources.ts";
@@ -22,17 +22,14 @@ import { requestEnded } from "../downloads/pacing.ts";
 import { doubtDialects } from "../peers/dialect.ts";
 import { listingUnreadable } from "../problems/texts.ts";
 import { followed, followingClosed, followedFor, unfollowed } from "../downloads/following.ts";
-import { newsCame } from "./news.ts";
 import { connectionEnded, declareImage } from "../receipts/watchers.ts";
-import { baseOfKey, listingCame, listingFailed } from "../reconcile/reconcile.ts";
+import { listingAnswered, listingFailed } from "../reconcile/reconcile.ts";
 import { answered, awaitsAnswer, closed, countRefusal, isOpen, proofOf, send } from "../rpc/links.ts";
 import { ended } from "../rpc/credit.ts";
 import { answerCame, suspect } from "../standstill/lines.ts";
 import { seesAll } from "../trust/reading.ts";
 import { decodeFrame, isResponse } from "../wire/frame.ts";
 import { BUSY, type Response, type Notification } from "../wire/message.ts";
-import { digestOfListing, encodeListing } from "../wire/state-file.ts";
-import { operation } from "../operations.ts";
 
 export function connClosed(node: NodeState, conn: ConnId): void {
   const line = node.links.conns.get(conn);
@@ -120,22 +117,7 @@ function notified(node: NodeState, conn: ConnId, notification: Notification): vo
 }
 
 function response(node: NodeState, tag: Tag, message: Response): void {
-  if (tag.kind === "listing") {
-    if (message.type !== "GetBaseDir") return tagFailed(node, tag, "refused");
-    const { listing, canaries } = message;
-    if (canaries !== undefined) plansListed(node, baseOfKey(tag.key), listing, canaries);
-    const bytes = encodeListing(listing);
-    if (bytes.length > DIGEST_INLINE_BYTES) {
-      node.out.push({
-        kind: "digest",
-        op: operation(node.life.operations, { kind: "listing_digest", key: tag.key, listing }),
-        bytes,
-      });
-      return;
-    }
-    const outs = listingCame(node.reconcile, tag.key, listing, digestOfListing(listing), reconcileView(node));
-    return reconcileOuts(node, outs);
-  }
+  if (tag.kind === "listing") return listingAnswered(node, tag.key, message);
   const { purpose } = tag;
   const download = downloadInto(node.downloads, tag.path, tag.stage);
   if (download === undefined) return requestEnded(node, purpose, dataIn(message));
@@ -157,7 +139,7 @@ function response(node: NodeState, tag: Tag, message: Response): void {
 }
 
 export function tagFailed(node: NodeState, tag: Tag, why: "refused" | "lost"): void {
-  if (tag.kind === "listing") return reconcileOuts(node, listingFailed(node.reconcile, tag.key));
+  if (tag.kind === "listing") return listingFailed(node, tag.key);
   requestEnded(node, tag.purpose, 0);
   const download = downloadInto(node.downloads, tag.path, tag.stage);
   if (download === undefined) return;

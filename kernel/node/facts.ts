@@ -40,7 +40,7 @@ import { cacheIndex } from "../index/cache.ts";
 import { problem } from "../problems/state.ts";
 import { directoryMended, keyForgotten, missingOver, startMended } from "../problems/texts.ts";
 import { sendReceipts, tellAborted } from "../receipts/receipts.ts";
-import { forgetBasesOf, forgetContained } from "../reconcile/reconcile.ts";
+import { forgetBasesOf, forgetContained } from "../reconcile/state.ts";
 import { isListed, type Removal, rulesChanged } from "../retention/retention.ts";
 import { scrubFirst, scrubForget } from "../scrub/scrub.ts";
 import { forgetLack } from "../standstill/paths.ts";

@@ -32,10 +32,10 @@ import {
 } from "../gossip/view.ts";
 import { type Address, type ImageId, type MachineId, type VPath, compareVPath, levelOf } from "../ids.ts";
 import { mayBeAwaited, servers } from "../receipts/watchers.ts";
+import { ownDigest } from "../reconcile/digests.ts";
 import { heardDigest } from "../reconcile/reconcile.ts";
 import { readPacket } from "../wire/packet-memo.ts";
 import { type GossipMessage, MASK_INDEX, MASK_WHOLE, decodePacket } from "../wire/packet.ts";
-import { ownDigest, reconcileOuts, reconcileView } from "./comparing.ts";
 import { configDigestHeard, configListHeard } from "../peers/config-lists.ts";
 import { sourcesNews } from "../downloads/downloads.ts";
 import { forgetDialect } from "../peers/dialect.ts";
@@ -174,7 +174,7 @@ function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: 
       for (const [base, digest] of message.baseDirs) {
         if (ownDigest(node, base) === digest) continue;
         agrees = false;
-        reconcileOuts(node, heardDigest(node.reconcile, base, digest, from, reconcileView(node)));
+        heardDigest(node, base, digest, from);
       }
       if (agrees) agree(node.gossip, message);
       if (peer === null || (isAtRest(message) && isSilent(peer))) return;
@@ -209,10 +209,7 @@ function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: 
     }
     case "Reconcile": {
       for (const [path, machines] of message.watches) if (levelOf(path) > 0) addWatches(node, path, machines);
-      return reconcileOuts(
-        node,
-        heardDigest(node.reconcile, message.path, message.digest, from, reconcileView(node)),
-      );
+      return heardDigest(node, message.path, message.digest, from);
     }
     case "Complete": {
       if (peer === null || levelOf(message.path) < 1) return;

@@ -17,7 +17,7 @@ import type { Prng } from "../prng.ts";
 import type { ProblemsState } from "../problems/state.ts";
 import type { PublishState, Ticket } from "../publish/state.ts";
 import type { WatchState } from "../receipts/watchers.ts";
-import type { ReconcileState } from "../reconcile/reconcile.ts";
+import type { ReconcileState } from "../reconcile/state.ts";
 import type { RetentionState } from "../retention/retention.ts";
 import type { Links } from "../rpc/links.ts";
 import type { RecheckWaiting } from "../scrub/rechecks.ts";

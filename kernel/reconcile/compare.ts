@@ -1,5 +1,5 @@
 /**
- * Compares what is here with a peer's listing and decides, name by name: keep, take, yield or hold. Everything in a
+ * Compares what is here with a peer's listing and decides, name by name: keep, take, yield or future. Everything in a
  * listing is a claim: its signatures are verified before anything is taken or learnt from it.
  *
  * The rule is that of `catalog/offer.ts`, so an upload and a listing of the same version have the same result.
@@ -42,7 +42,7 @@ export type Decision =
   /** We are ahead, or the peer has nothing of this name: tell it. */
   | { readonly kind: "yield"; readonly name: string; readonly ours: Version; readonly theirs: Version | null }
   /** Signed further in the future than allowed: believed when its time has come. */
-  | { readonly kind: "hold"; readonly name: string; readonly theirs: Version };
+  | { readonly kind: "future"; readonly name: string; readonly theirs: Version };
 
 /**
  * Decisions for every name that either side has, newest first, then by name. A state without a signature claims
@@ -84,8 +84,8 @@ function decide(name: string, entry: Entry, theirs: Version, rules: OfferRules):
       return { kind: "keep", name, ours: weighed.ours, theirs, learn: [], conflict: true };
     case "older":
       return { kind: "yield", name, ours: weighed.ours, theirs };
-    case "held":
-      return { kind: "hold", name, theirs };
+    case "future":
+      return { kind: "future", name, theirs };
     case "newer": {
       const { ours, isCommitted } = weighed;
       return { kind: "take", name, ours, theirs, present: isCommitted, isWelcome: true };
@@ -114,7 +114,7 @@ function newestFirst(a: Decision, b: Decision): number {
 function greatestOf(decision: Decision): Version {
   switch (decision.kind) {
     case "take":
-    case "hold":
+    case "future":
       return decision.theirs;
     case "yield":
       return decision.ours;

@@ -50,7 +50,7 @@ test.each([
     { kind: "keep", learn: version(2, "aa").signatures },
   ],
   ["signed again here", committed(version(2, "aa")), version(1, "aa"), { kind: "yield" }],
-  ["of the future", committed(version(1, "aa")), version(NOW + 11, "bb"), { kind: "hold" }],
+  ["of the future", committed(version(1, "aa")), version(NOW + 11, "bb"), { kind: "future" }],
   ["at the edge", committed(version(1, "aa")), version(NOW + 10, "bb"), { kind: "take" }],
   ["of the future, here too", committed(version(NOW + 11, "aa")), version(NOW + 11, "aa"), { kind: "keep" }],
   [

@@ -1,0 +1,65 @@
+/** The digests of a server's own base directories: each change is computed once, and told to peers. */
+import { revisionOf, takeDirty, takeReceded } from "../catalog/catalog.ts";
+import { listingBytes } from "../catalog/listings.ts";
+import { sendWave, watchesWithin } from "../gossip/rounds.ts";
+import { agree } from "../gossip/state.ts";
+import { type Digest, keyOf, type MonoMs, type VPath } from "../ids.ts";
+import type { NodeState } from "../node/state.ts";
+import { operation } from "../operations.ts";
+import { digestOf, digestOfListing } from "../wire/state-file.ts";
+import { settled } from "./glances.ts";
+import { forgetContained, keyFor, remember } from "./state.ts";
+
+export const DIGEST_INLINE_BYTES = 64 * 1024;
+const EMPTY_DIGEST = digestOfListing([]);
+
+export function refreshDigests(node: NodeState): void {
+  for (const base of takeDirty(node.catalog)) {
+    if (!node.directories.paths.has(`/${keyOf(base)}` as VPath)) continue; // of a directory that has gone
+    const revision = revisionOf(node.catalog, base);
+    const { bytes, sameSince } = listingBytes(node.catalog, base, node.config.limits.longListingEntries);
+    const known = node.reconcile.digests.get(base);
+    // A commit leaves the listing as it was.
+    if (known?.revision === sameSince) setOwnDigest(node, base, known.digest, revision);
+    else if (bytes.length <= DIGEST_INLINE_BYTES) setOwnDigest(node, base, digestOf(bytes), revision);
+    // These bytes change only with the revision, and the digest of an old revision is dropped.
+    else
+      node.out.push({
+        kind: "digest",
+        op: operation(node.life.operations, { kind: "own_digest", base, revision }),
+        bytes,
+      });
+  }
+}
+
+export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revision: number): void {
+  if (revisionOf(node.catalog, base) !== revision) return; // a newer one is on its way
+  const { digests, glances } = node.reconcile;
+  const before = digests.get(base);
+  settled(glances, base, digest, null);
+  // A base directory without images has no digest.
+  if (revision === 0) {
+    glances.delete(base);
+    digests.delete(base);
+  } else digests.set(base, { digest, revision, at: node.now.wall });
+  agree(node.gossip, null);
+  const receded = takeReceded(node.catalog, base);
+  if (before?.digest === digest) return;
+  if (receded) {
+    forgetContained(node.reconcile, base); // what we had is news again
+  } else if (before !== undefined) {
+    // The new listing covers the one before.
+    const until = (node.now.mono + node.config.limits.containedMs) as MonoMs;
+    remember(node.reconcile, keyFor(base, before.digest), { until, heldUntil: Infinity, isBehind: true });
+  }
+  const { view } = node.gossip;
+  const watches = watchesWithin(view, base, node.watch.paths.keys());
+  sendWave(view, base, { type: "Reconcile", path: base, digest, watches }, node.life.prng, node.out);
+}
+
+/** Null while it is being computed. */
+export function ownDigest(node: NodeState, base: VPath): Digest | null {
+  const known = node.reconcile.digests.get(base);
+  if (known === undefined) return revisionOf(node.catalog, base) === 0 ? EMPTY_DIGEST : null;
+  return known.digest;
+}
