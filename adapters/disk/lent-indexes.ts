@@ -6,11 +6,12 @@
 import type { ImageId } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import type { Parsed } from "../../kernel/storage/parsed-indexes.ts";
+import { rowOf } from "../../kernel/storage/program.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { free } from "../net/own-frame.ts";
 
 /** Of parsed indexes that stay for the next update: 500,000 small files, or two versions of half as many. */
-const HELD_BYTES_MAX = 32 * 1024 * 1024;
+const RECENT_INDEX_BYTES_MAX = 32 * 1024 * 1024;
 
 export type LentIndexes = {
   /** A thread has parsed an index. */
@@ -21,20 +22,20 @@ export type LentIndexes = {
 
 type Kept = Omit<Parsed, "index"> & { readonly index: WeakRef<PackedIndex> };
 
-export function createLentIndexes(heldBytesMax = HELD_BYTES_MAX): LentIndexes {
+export function createLentIndexes(recentBytesMax = RECENT_INDEX_BYTES_MAX): LentIndexes {
   const kept = new Map<ImageId, Kept>();
   /** The one that was used last is the last. */
-  const held = new Map<ImageId, PackedIndex>();
+  const recent = new Map<ImageId, PackedIndex>();
 
-  function hold(index: PackedIndex): void {
-    if (bytesOf(index) > heldBytesMax) return;
-    held.delete(index.image);
-    held.set(index.image, index);
+  function remember(index: PackedIndex): void {
+    if (bytesOf(index) > recentBytesMax) return;
+    recent.delete(index.image);
+    recent.set(index.image, index);
     let bytes = 0;
-    for (const each of held.values()) bytes += bytesOf(each);
-    for (const [image, each] of held) {
-      if (bytes <= heldBytesMax) return;
-      held.delete(image);
+    for (const each of recent.values()) bytes += bytesOf(each);
+    for (const [image, each] of recent) {
+      if (bytes <= recentBytesMax) return;
+      recent.delete(image);
       bytes -= bytesOf(each);
     }
   }
@@ -45,34 +46,21 @@ export function createLentIndexes(heldBytesMax = HELD_BYTES_MAX): LentIndexes {
       kept.set(from.index.image, { ...from, index: new WeakRef(from.index) });
       // The version before is needed until this one is in place. The one before that is needed no more.
       const before = from.since === undefined ? undefined : kept.get(from.since.image)?.since?.image;
-      if (before !== undefined) held.delete(before);
-      hold(from.index);
+      if (before !== undefined) recent.delete(before);
+      remember(from.index);
     },
     forRequest(request) {
       if (kept.size === 0) return [];
-      if (request.kind === "drop_index") held.delete(request.image);
-      return imagesIn(request).flatMap((image) => {
-        const found = kept.get(image);
+      if (request.kind === "drop_index") recent.delete(request.image);
+      return (rowOf(request).indexes?.(request) ?? []).flatMap((image) => {
+        const found = typeof image === "string" ? kept.get(image) : undefined;
         const index = found?.index.deref();
         if (found === undefined || index === undefined) return [];
-        hold(index);
+        remember(index);
         return [{ ...found, index }];
       });
     },
   };
-}
-
-function imagesIn(request: DiskRequest): readonly ImageId[] {
-  if (request.kind === "write_block" || request.kind === "drop_index") return [];
-  const images = [
-    ...("sources" in request ? request.sources.map(({ image }) => image) : []),
-    request.kind === "find_moved" ? request.older.image : null,
-    request.kind === "trim_spare" ? request.present.image : null,
-    "before" in request ? request.before : null,
-    request.kind === "store_index" || request.kind === "check_index" ? request.like : null,
-    "image" in request ? request.image : null,
-  ];
-  return images.filter((image) => typeof image === "string");
 }
 
 /** An index in shared memory. Its own is gone then, one array after the other, so that there is never much of it twice. */

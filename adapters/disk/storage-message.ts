@@ -46,39 +46,28 @@ export type FromThread = readonly {
   readonly parsed: readonly Parsed[];
 }[];
 
-/** The request with bytes of its own, and the buffers that may now be moved. */
-export function detachRequest(request: DiskRequest, moved: ArrayBuffer[]): DiskRequest {
-  switch (request.kind) {
-    case "write_blocks": {
-      const own = ownBufferOf(request.bytes);
-      if (own === null) return withCopy(request, moved);
-      moved.push(own);
-      return request;
-    }
-    case "write_block":
-      return withCopy(request, moved);
-    case "store_index": {
-      const own = ownBufferOf(request.text);
-      if (own !== null) {
-        moved.push(own);
-        return request;
-      }
-      const text = new Uint8Array(request.text);
-      moved.push(text.buffer);
-      return { ...request, text };
-    }
-    default:
-      return request; // names and numbers; the tree of an uploader stays with it and is cloned
-  }
+/** The buffer that came with a request and is of no use after it. An index is kept as it was parsed, without its text. */
+export function ownOf(request: DiskRequest): ArrayBuffer | null {
+  if (request.kind === "store_index") return ownBufferOf(request.text);
+  return request.kind === "write_blocks" ? ownBufferOf(request.bytes) : null;
 }
 
-function withCopy<R extends DiskRequest & { readonly bytes: Uint8Array }>(
-  request: R,
-  moved: ArrayBuffer[],
-): R {
-  const bytes = new Uint8Array(request.bytes); // copies, also from a Buffer
-  moved.push(bytes.buffer);
-  return { ...request, bytes };
+/** The request with bytes of its own, and the buffers that may now be moved. The tree of an uploader stays with it, and is cloned. */
+export function detachRequest(request: DiskRequest, moved: ArrayBuffer[]): DiskRequest {
+  const own = ownOf(request);
+  if (own !== null) {
+    moved.push(own);
+    return request;
+  }
+  if (request.kind === "store_index") return { ...request, text: movedCopy(request.text, moved) };
+  const isWrite = request.kind === "write_block" || request.kind === "write_blocks";
+  return isWrite ? { ...request, bytes: movedCopy(request.bytes, moved) } : request;
+}
+
+function movedCopy(bytes: Uint8Array, moved: ArrayBuffer[]): Uint8Array {
+  const copy = new Uint8Array(bytes); // copies, also from a Buffer
+  moved.push(copy.buffer);
+  return copy;
 }
 
 /** The buffers of a result that move to its receiver. A small view into something large is cloned by itself instead. */

@@ -14,17 +14,18 @@ import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { driven, resume } from "../../kernel/storage/run.ts";
 import { createFileSystem } from "./file-system.ts";
 import { bytesOf, shareIndex } from "./lent-indexes.ts";
-import { free, ownBufferOf } from "../net/own-frame.ts";
+import { free } from "../net/own-frame.ts";
 import { bytesIn } from "./shared-room.ts";
 import {
   detachResult,
   type FromThread,
+  ownOf,
   type ProgramModule,
   type ThreadData,
   type ToThread,
 } from "./storage-message.ts";
 
-const HOLD_MS = 2; // longer than this no result waits for the turn's end
+const BATCH_MS = 2; // longer than this no result waits for the turn's end
 const MOVES_MS = 1_000; // so often a long request says that it goes on
 
 const kernelProgram: ProgramModule = {
@@ -60,7 +61,7 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
       else ended.push({ op: each.op, result, parsed });
       if (result !== null && each.own !== null) free(each.own);
       if (result !== null) for (const index of [...each.lent, ...parsed]) giveBack(index);
-      if (ended.length > 0 && performance.now() - sentAt > HOLD_MS) {
+      if (ended.length > 0 && performance.now() - sentAt > BATCH_MS) {
         send(port, ended);
         ended = [];
         sentAt = performance.now();
@@ -117,12 +118,6 @@ function moduleAt(url: string): ProgramModule {
 function requestOf({ request, slot }: ToThread[number], slots: SharedArrayBuffer): DiskRequest {
   if (slot === null || !("bytes" in request)) return request;
   return { ...request, bytes: bytesIn(slots, slot) };
-}
-
-/** An index is kept as it was parsed, without its text. */
-function ownOf(request: DiskRequest): ArrayBuffer | null {
-  if (request.kind === "store_index") return ownBufferOf(request.text);
-  return request.kind === "write_blocks" ? ownBufferOf(request.bytes) : null;
 }
 
 function advance(fs: FileSystem, program: DrivenProgram<DiskResult>): DiskResult | null {

@@ -15,18 +15,19 @@ import { Worker } from "node:worker_threads";
 import { assert } from "../../kernel/assert.ts";
 import type { OpId } from "../../kernel/ids.ts";
 import { createDispatch, enqueue, finished, next } from "../../kernel/storage/dispatch.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
+import { rowOf } from "../../kernel/storage/program.ts";
+import type { DiskResult } from "../../kernel/storage/request.ts";
 import { compiledUrl } from "../compiled.ts";
 import { keepYoungSmall } from "../engine.ts";
 import { createGarbage } from "../garbage.ts";
 import { bytesOf, createLentIndexes } from "./lent-indexes.ts";
-import { ownBufferOf } from "../net/own-frame.ts";
 import type { Storage } from "../port.ts";
 import { createSharedRoom, type Slot } from "./shared-room.ts";
 import { prepare } from "../start.ts";
 import {
   detachRequest,
   type FromThread,
+  ownOf,
   type ThreadData,
   type ThreadStart,
   type ToThread,
@@ -37,6 +38,7 @@ const QUICK_PER_THREAD_MAX = 16; // half a millisecond of block writes: a messag
 const SHARED_BYTES = 4 * 1024 * 1024; // what may be on its way for one image, twice; none of it takes memory at rest
 const YOUNG_MIB = 4; // Node's 48 cost 25 MiB a thread resident, and are no faster: blocks are not objects
 const SLOW_WEIGHT = 8; // a thread with a slow program gets its blocks last
+const NO_BYTES = new Uint8Array();
 
 export type StorageThreads = Storage & {
   /** Ends the threads; what they have begun is cut off, as a crash would. */
@@ -153,16 +155,19 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       if (closing || threads.every((thread) => thread.quick >= QUICK_PER_THREAD_MAX)) return;
       const started = next(dispatch);
       if (started === null) return;
-      const slow = isSlow(started.request);
-      const thread = choose(slow, isRead(started.request));
+      const { op, request: whole } = started;
+      const { isQuick, isUrgent } = rowOf(whole).work;
+      const slow = !isQuick;
+      const thread = choose(slow, isUrgent);
       if (thread.slow + thread.quick > 0) startOneMore();
       if (slow) thread.slow += 1;
       else thread.quick += 1;
-      const slot = isShort(started.request) ? room.put(started.request.bytes) : null;
-      placed.set(started.op, { thread, slow, slot });
-      const request = slot === null ? started.request : withoutBytes(started.request);
+      // Blocks that share their buffer with other frames are copied into a slot. The others are moved.
+      const slot = isQuick && "bytes" in whole && ownOf(whole) === null ? room.put(whole.bytes) : null;
+      placed.set(op, { thread, slow, slot });
+      const request = slot === null ? whole : { ...whole, bytes: NO_BYTES };
       const lent = indexes.forRequest(request);
-      thread.outbox.push({ op: started.op, request, slot, lent });
+      thread.outbox.push({ op, request, slot, lent });
     }
   }
 
@@ -195,7 +200,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
         return done({ ok: false, code: "queue_full", detail: "too many storage requests" });
       }
       waiting.set(op, done);
-      if (moves !== undefined && isSlow(request)) moving.set(op, moves);
+      if (moves !== undefined && !rowOf(request).work.isQuick) moving.set(op, moves);
       tickSoon();
     },
     async close() {
@@ -214,32 +219,4 @@ function flush(thread: Thread): void {
   }));
   thread.outbox = [];
   thread.worker.postMessage(message, moved);
-}
-
-const NO_BYTES = new Uint8Array();
-
-function withoutBytes(request: DiskRequest): DiskRequest {
-  return isWrite(request) ? { ...request, bytes: NO_BYTES } : request;
-}
-
-/** Blocks that share their buffer with other frames: copied. The others are moved. */
-function isShort(request: DiskRequest): request is WriteRequest {
-  return isWrite(request) && (request.kind === "write_block" || ownBufferOf(request.bytes) === null);
-}
-
-type WriteRequest = Extract<DiskRequest, { kind: "write_block" | "write_blocks" }>;
-
-function isWrite(request: DiskRequest): request is WriteRequest {
-  return request.kind === "write_block" || request.kind === "write_blocks";
-}
-
-const READS: readonly DiskRequest["kind"][] = ["read_block", "read_blocks", "read_source", "read_sources"];
-
-/** May sync, list, or read more than a few blocks. */
-function isSlow(request: DiskRequest): boolean {
-  return !(isRead(request) || isWrite(request));
-}
-
-function isRead(request: DiskRequest): boolean {
-  return READS.includes(request.kind);
 }

@@ -4,6 +4,7 @@
  */
 import type { OpId } from "../ids.ts";
 import type { RootName } from "../storage/call.ts";
+import { rowOf } from "../storage/program.ts";
 import type { DiskRequest } from "../storage/request.ts";
 
 export const DATABASE = "the database";
@@ -23,39 +24,17 @@ export type Disks = {
   frozen: readonly DiskName[];
 };
 
-/** These name a path, and work in the database. */
-const OF_RECORDS: readonly DiskRequest["kind"][] = ["put_promise", "put_state", "put_mark", "forget_version"];
-const READS: readonly DiskRequest["kind"][] = [
-  "read_block",
-  "read_blocks",
-  "read_index",
-  "load_index",
-  "cut_index",
-  "sum_index",
-  "join_index",
-  "read_marks",
-  "list_changes",
-  "list_times",
-  "list_index_folders",
-  "list_indexes",
-  "sum_blocks",
-  "find_moved",
-  "find_written",
-  "scrub_shape",
-  "scrub_blocks",
-];
-
 export function createDisks(): Disks {
   return { asked: new Map(), moved: new Set(), stillMs: new Map(), frozen: [] };
 }
 
 function diskOf(request: DiskRequest): DiskName {
   if (request.kind === "adopt") return request.root;
-  return "place" in request && !OF_RECORDS.includes(request.kind) ? request.place.root : DATABASE;
+  return "place" in request && !rowOf(request).work.isRecord ? request.place.root : DATABASE;
 }
 
 export function diskAsked({ asked }: Disks, op: OpId, request: DiskRequest): void {
-  asked.set(op, `${READS.includes(request.kind) ? "reads" : "writes"} ${diskOf(request)}`);
+  asked.set(op, `${rowOf(request).work.isChange ? "writes" : "reads"} ${diskOf(request)}`);
 }
 
 /** A request has its answer, or goes on. */

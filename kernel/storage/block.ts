@@ -1,6 +1,7 @@
 /** U7: one block into a stage, and one block out of a tree. */
 import { type BlockHash, nameOf } from "../ids.ts";
-import { type ByteString, toHex } from "../text.ts";
+import type { Piece } from "../index/pieces.ts";
+import { toHex } from "../text.ts";
 import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
 import {
   close,
@@ -21,29 +22,18 @@ import {
 } from "./calls.ts";
 import { imageFolders, imageName, partsOfPath, stageName } from "./names.ts";
 import { refuse } from "./refusal.ts";
-import type { Place } from "./request.ts";
+import type { Block, DiskRequest, Place } from "./request.ts";
 
-export function* writeBlock(
-  place: Place,
-  stage: string,
-  file: ByteString,
-  offset: number,
-  hash: BlockHash,
-  bytes: Uint8Array,
-): StorageProgram<void> {
+export function* writeBlock(request: DiskRequest<"write_block">): StorageProgram<void> {
+  const { place, stage } = request;
   const top = yield* imagesRoot(place.root);
-  yield* usingPath(top, [...imageFolders(place.path), stageName(nameOf(place.path), stage)], (dir) =>
-    writeBlockIn(dir, file, offset, hash, bytes, writeMarked),
-  );
+  yield* usingPath(top, treeOf(place, stage), (dir) => writeBlockIn(dir, request, writeMarked));
 }
 
 /** Into a file of the stage `dir`, if it is the block that it should be. */
 export function* writeBlockIn(
   dir: Handle,
-  file: ByteString,
-  offset: number,
-  hash: BlockHash,
-  bytes: Uint8Array,
+  { file, offset, hash, bytes }: Block,
   put: typeof writeInto = writeInto,
 ): StorageProgram<void> {
   if (!(yield* isBlock(bytes, hash))) {
@@ -137,9 +127,7 @@ export function* openOrCreate(dir: Handle, name: FileName, likelyNew: boolean): 
 export function* readBlock(
   place: Place,
   stage: string | null,
-  file: ByteString,
-  offset: number,
-  length: number,
+  { file, offset, length }: Piece,
 ): StorageProgram<Uint8Array> {
   const parts = [...treeOf(place, stage), ...partsOfPath(file)];
   return yield* usingFileAt(yield* imagesRoot(place.root), parts, (handle) =>

@@ -9,13 +9,11 @@ import { utf8Encode } from "../text.ts";
 import type { RootName, StorageProgram } from "./call.ts";
 import { loadIndex } from "./index-file.ts";
 import { StorageRefusal } from "./refusal.ts";
+import type { DiskRequest } from "./request.ts";
 
 /** Without directories. Of an image before that is not known any more, everything was added. */
-export function* listChanges(
-  db: RootName,
-  image: ImageId,
-  before: ImageId | null,
-): StorageProgram<Uint8Array> {
+export function* listChanges(db: RootName, request: DiskRequest<"list_changes">): StorageProgram<Uint8Array> {
+  const { image, before } = request;
   const index = yield* loadIndex(db, image);
   const old = before === null ? null : yield* indexOrNull(db, before);
   const lines = old === null ? pathsOf(index).map((path) => `added ${path}\n`) : changesBetween(old, index);

@@ -1,7 +1,7 @@
 /** `clean` in the database: the last run ended in order. It goes before a start changes anything else. */
 import { replaceFile } from "./own-file.ts";
-import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
-import { sync, unlink } from "./calls.ts";
+import { type FileName, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
+import { root, sync, unlink } from "./calls.ts";
 
 const FILE = "clean" as FileName;
 const TAG = "end";
@@ -18,6 +18,6 @@ export function* takeClean(db: Handle): StorageProgram<boolean> {
   return true;
 }
 
-export function* markClean(db: Handle): StorageProgram<void> {
-  yield* replaceFile(db, FILE, new Uint8Array(0), TAG);
+export function* markClean(db: RootName): StorageProgram<void> {
+  yield* replaceFile(yield* root(db), FILE, new Uint8Array(0), TAG);
 }

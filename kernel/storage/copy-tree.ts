@@ -2,28 +2,18 @@
  * A tree that a client brings home: written aside under a name of its own, completed and read again like a stage of a
  * server, and then given its name, which nothing may have. Until then nothing stands there, and never a part of it.
  */
-import type { BlockHash } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
-import type { ByteString } from "../text.ts";
 import { openMade, writeBlockIn } from "./block.ts";
 import type { StorageProgram } from "./call.ts";
 import { removeTree, rename, root, statName, sync, unless, using } from "./calls.ts";
 import { imageName, stageName } from "./names.ts";
 import { readyStage } from "./ready-stage.ts";
 import { refuse } from "./refusal.ts";
-import type { Copy } from "./request.ts";
+import type { Block, Copy } from "./request.ts";
 
-export function* copyBlock(
-  copy: Copy,
-  file: ByteString,
-  offset: number,
-  hash: BlockHash,
-  bytes: Uint8Array,
-): StorageProgram<void> {
+export function* copyBlock(copy: Copy & Block): StorageProgram<void> {
   const top = yield* root(copy.root);
-  yield* using(openMade(top, stageName(copy.name, copy.stage)), (dir) =>
-    writeBlockIn(dir, file, offset, hash, bytes),
-  );
+  yield* using(openMade(top, stageName(copy.name, copy.stage)), (dir) => writeBlockIn(dir, copy));
 }
 
 export function* finishCopy({ root: rootName, name, stage }: Copy, index: PackedIndex): StorageProgram<void> {

@@ -6,15 +6,16 @@
  * Requests that change the names of one path exclude each other and everything else on that path; blocks of one path
  * are read and written side by side. Reads go before the rest, and apart from that the oldest goes first, but never
  * past an older request that waits for the same path: otherwise a stream of blocks would starve a commit for ever.
+ * The table in `program.ts` has the lock of each request.
  */
 import { assert } from "../assert.ts";
 import type { OpId } from "../ids.ts";
+import { rowOf } from "./program.ts";
 import type { DiskRequest } from "./request.ts";
 
 /** Requests that wait or run at once. A download keeps some tens in flight, and a server at most 20 downloads. */
 export const STORAGE_QUEUE_MAX = 16_384;
 
-type Access = "alone" | "beside";
 type Waiting = { readonly op: OpId; readonly request: DiskRequest };
 
 export type DispatchState = {
@@ -23,17 +24,17 @@ export type DispatchState = {
   readonly others: Waiting[];
   readonly running: Map<OpId, DiskRequest>;
   /** Running requests a lock: how many, and whether one of them is alone. */
-  readonly held: Map<string, { alone: boolean; count: number }>;
+  readonly locks: Map<string, { alone: boolean; count: number }>;
 };
 
 export function createDispatch(): DispatchState {
-  return { reads: [], others: [], running: new Map(), held: new Map() };
+  return { reads: [], others: [], running: new Map(), locks: new Map() };
 }
 
 /** Takes a request into the queue, or says that the queue is full: the newest is refused. */
 export function enqueue(state: DispatchState, op: OpId, request: DiskRequest): boolean {
   if (state.reads.length + state.others.length + state.running.size >= STORAGE_QUEUE_MAX) return false;
-  (isRead(request) ? state.reads : state.others).push({ op, request });
+  (rowOf(request).work.isUrgent ? state.reads : state.others).push({ op, request });
   return true;
 }
 
@@ -48,10 +49,10 @@ export function finished(state: DispatchState, op: OpId): void {
   state.running.delete(op);
   const lock = lockOf(request);
   if (lock === null) return;
-  const held = state.held.get(lock);
-  assert(held !== undefined && held.count > 0, "a running request holds its lock");
-  held.count -= 1;
-  if (held.count === 0) state.held.delete(lock);
+  const taken = state.locks.get(lock);
+  assert(taken !== undefined && taken.count > 0, "a running request holds its lock");
+  taken.count -= 1;
+  if (taken.count === 0) state.locks.delete(lock);
 }
 
 /** @param passed  by lock, the request that was asked for first of those that have to go before */
@@ -60,7 +61,7 @@ function startFirst(state: DispatchState, queue: Waiting[], passed: Map<string, 
     const waiting = queue[at];
     assert(waiting !== undefined, "the queue has no holes");
     const lock = lockOf(waiting.request);
-    if (lock !== null && (isBehind(passed, lock, waiting) || !free(state, lock, accessOf(waiting.request)))) {
+    if (lock !== null && (isBehind(passed, lock, waiting) || !free(state, lock, waiting.request))) {
       if (!isBehind(passed, lock, waiting)) passed.set(lock, waiting.op);
       continue;
     }
@@ -75,16 +76,16 @@ function start(state: DispatchState, waiting: Waiting, lock: string | null): voi
   assert(!state.running.has(waiting.op), "an operation runs once");
   state.running.set(waiting.op, waiting.request);
   if (lock === null) return;
-  const held = state.held.get(lock) ?? { alone: false, count: 0 };
-  assert(!held.alone, "nothing starts beside one that runs alone");
-  held.alone = accessOf(waiting.request) === "alone";
-  held.count += 1;
-  state.held.set(lock, held);
+  const taken = state.locks.get(lock) ?? { alone: false, count: 0 };
+  assert(!taken.alone, "nothing starts beside one that runs alone");
+  taken.alone = !isShared(waiting.request);
+  taken.count += 1;
+  state.locks.set(lock, taken);
 }
 
-function free(state: DispatchState, lock: string, access: Access): boolean {
-  const held = state.held.get(lock);
-  return held === undefined || (access === "beside" && !held.alone);
+function free(state: DispatchState, lock: string, request: DiskRequest): boolean {
+  const taken = state.locks.get(lock);
+  return taken === undefined || (isShared(request) && !taken.alone);
 }
 
 function isBehind(passed: ReadonlyMap<string, OpId>, lock: string, { op }: Waiting): boolean {
@@ -97,84 +98,15 @@ function waitingAlone(state: DispatchState): Map<string, OpId> {
   const first = new Map<string, OpId>();
   for (const { op, request } of state.others) {
     const lock = lockOf(request);
-    if (lock !== null && accessOf(request) === "alone" && !first.has(lock)) first.set(lock, op);
+    if (lock !== null && !isShared(request) && !first.has(lock)) first.set(lock, op);
   }
   return first;
 }
 
-function isRead(request: DiskRequest): boolean {
-  return (
-    request.kind === "read_block" ||
-    request.kind === "read_blocks" ||
-    request.kind === "read_source" ||
-    request.kind === "read_sources" ||
-    request.kind === "read_index" ||
-    request.kind === "cut_index" ||
-    request.kind === "sum_index" ||
-    request.kind === "load_index"
-  );
+function isShared(request: DiskRequest): boolean {
+  return rowOf(request).lock?.isShared === true;
 }
 
-const BESIDE: readonly DiskRequest["kind"][] = [
-  "read_block",
-  "read_blocks",
-  "read_source",
-  "read_sources",
-  "write_block",
-  "write_blocks",
-  "repeat_blocks",
-  "find_moved",
-  "sum_blocks",
-  "sum_source",
-  "list_times",
-  "copy_block",
-  "scrub_shape",
-  "scrub_blocks",
-  "find_written",
-];
-
-function accessOf(request: DiskRequest): Access {
-  return BESIDE.includes(request.kind) ? "beside" : "alone";
-}
-
-/**
- * Images lock their path, indexes their id, files of the server itself each other; recovery runs before anything else of
- * its key is asked.
- */
 function lockOf(request: DiskRequest): string | null {
-  switch (request.kind) {
-    case "recover":
-    case "adopt":
-    case "list_index_folders":
-    case "list_indexes":
-    case "list_changes":
-    case "read_marks":
-    case "walk":
-    case "keep_digests":
-    case "digest_files":
-    case "check_index":
-    case "cut_index":
-    case "sum_index":
-    case "join_index":
-    case "seal_index":
-    case "read_source":
-    case "read_sources":
-    case "sum_source":
-      return null;
-    case "copy_block":
-    case "finish_copy":
-    case "drop_copy":
-      return `copy ${request.root} ${request.name}`;
-    case "save_transfer":
-    case "save_time":
-    case "mark_clean":
-      return "own"; // each has a temporary of one name, and the mark comes last
-    case "store_index":
-    case "load_index":
-    case "read_index":
-    case "drop_index":
-      return `index ${request.image}`;
-    default:
-      return `path ${request.place.path}`;
-  }
+  return rowOf(request).lock?.name(request) ?? null;
 }

@@ -18,6 +18,7 @@ import {
 import { hookFile, hookFolders, HOOK_SUFFIX } from "./names.ts";
 import { below } from "./other-levels.ts";
 import { readOwn, replaceFile } from "./own-file.ts";
+import type { DiskRequest } from "./request.ts";
 
 const MARK_BYTES_MAX = 4_096; // of a few versions
 const TAG = "hook";
@@ -42,7 +43,10 @@ function* remove(dir: Handle, file: FileName): StorageProgram<void> {
 }
 
 /** All of a key. */
-export function* readMarks(db: RootName, key: string): StorageProgram<readonly MarkAt[]> {
+export function* readMarks(
+  db: RootName,
+  { key }: DiskRequest<"read_marks">,
+): StorageProgram<readonly MarkAt[]> {
   const found: MarkAt[] = [];
   const top = `/${key}` as VPath;
   const folders = hookFolders(`${top}/-` as VPath);

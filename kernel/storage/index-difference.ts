@@ -1,5 +1,4 @@
 /** The three steps by which an index travels as a difference (`index/sections.ts`). Each reads a whole text, so a disk thread does it. */
-import type { ImageId } from "../ids.ts";
 import { applyDifference, differenceOf, sumsOfSections } from "../index/sections.ts";
 import type { RootName, StorageProgram } from "./call.ts";
 import { loadIndex, readUnverified } from "./index-file.ts";
@@ -10,7 +9,7 @@ import type { DiskRequest, DiskValue } from "./request.ts";
 /** A damaged older text does no harm here: what is made of it counts by its own digest. */
 export function* loadOrSum(
   db: RootName,
-  { image, orSumsOf }: Extract<DiskRequest, { kind: "load_index" }>,
+  { image, orSumsOf }: DiskRequest<"load_index">,
 ): StorageProgram<DiskValue> {
   try {
     return { kind: "index", index: ownIndex(yield* loadIndex(db, image)) };
@@ -33,8 +32,7 @@ export const OLDER_GONE = "the older index cannot be read any more";
 /** Refuses: `index_invalid`. */
 export function* joinIndex(
   db: RootName,
-  like: ImageId | Uint8Array,
-  difference: Uint8Array,
+  { like, difference }: DiskRequest<"join_index">,
 ): StorageProgram<Uint8Array> {
   const before = typeof like === "string" ? yield* readUnverified(db, like) : like;
   if (before === null) return refuse("index_invalid", OLDER_GONE);

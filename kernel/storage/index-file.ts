@@ -16,6 +16,7 @@ import { digest, list, orElse, root, unless, unlink, usingMadePath, usingPath } 
 import { keepParsed, lentIndex, takeParsed } from "./parsed-indexes.ts";
 import { INDEX_FOLDERS, INDEX_SUFFIX, indexFile, indexFolder, indexFolders } from "./names.ts";
 import { refuse } from "./refusal.ts";
+import type { DiskRequest } from "./request.ts";
 
 const TAG = "index";
 const LF = 0x0a;
@@ -60,8 +61,7 @@ function bodyOf(text: Uint8Array): Body | null {
 /** The index of a text that came without an id: its footer has one, which is verified. */
 export function* checkIndex(
   db: RootName,
-  text: Uint8Array,
-  like?: ImageId | Older,
+  { text, like }: DiskRequest<"check_index">,
 ): StorageProgram<PackedIndex> {
   const image = parseImageId(byteString(text.subarray(-FOOTER_BYTES, -1)));
   if (image === null) return refuse("index_invalid", "no footer");
@@ -70,12 +70,8 @@ export function* checkIndex(
 }
 
 /** U4. */
-export function* storeIndex(
-  db: RootName,
-  image: ImageId,
-  text: Uint8Array,
-  like?: ImageId,
-): StorageProgram<PackedIndex> {
+export function* storeIndex(db: RootName, request: DiskRequest<"store_index">): StorageProgram<PackedIndex> {
+  const { image, text, like } = request;
   const parsed = yield* parseText(text, image, yield* readLike(db, like));
   if (!parsed.ok) return refuse("index_invalid", `${parsed.code} ${parsed.detail}`);
   yield* usingMadePath(yield* root(db), indexFolders(image), (dir) =>
@@ -97,7 +93,10 @@ export function* knownIndex(db: RootName, image: ImageId): StorageProgram<Packed
  * The bytes of an index for a peer: never any that do not have the id.
  * @param textOnly  refuses an index with a file whose path is not UTF-8
  */
-export function* readIndexText(db: RootName, image: ImageId, textOnly: boolean): StorageProgram<Uint8Array> {
+export function* readIndexText(
+  db: RootName,
+  { image, textOnly }: DiskRequest<"read_index">,
+): StorageProgram<Uint8Array> {
   const { text, index } = yield* readVerified(db, image);
   if (textOnly) refuseNoText(index);
   return text;
@@ -116,7 +115,10 @@ export function* listIndexFolders(db: RootName): StorageProgram<readonly string[
 }
 
 /** Images whose indexes are in one folder; files with other names are ignored. */
-export function* listIndexes(db: RootName, folder: string): StorageProgram<readonly ImageId[]> {
+export function* listIndexes(
+  db: RootName,
+  { folder }: DiskRequest<"list_indexes">,
+): StorageProgram<readonly ImageId[]> {
   const names = yield* unless("missing", usingPath(yield* root(db), indexFolder(folder), list));
   return (names ?? []).flatMap((name) => {
     const image = name.endsWith(INDEX_SUFFIX) ? parseImageId(name.slice(0, -INDEX_SUFFIX.length)) : null;
@@ -125,7 +127,7 @@ export function* listIndexes(db: RootName, folder: string): StorageProgram<reado
 }
 
 /** Not synced: an index that comes back is dropped again. */
-export function* dropIndex(db: RootName, image: ImageId): StorageProgram<void> {
+export function* dropIndex(db: RootName, { image }: DiskRequest<"drop_index">): StorageProgram<void> {
   const folders = indexFolders(image);
   yield* unless(
     "missing",

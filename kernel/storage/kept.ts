@@ -27,7 +27,7 @@ import {
 import { imageFolders, imageName, parseTag, recordFile, recordFolders, stageName } from "./names.ts";
 import { readOwn, replaceFile } from "./own-file.ts";
 import { refuse } from "./refusal.ts";
-import type { KeptTree, Place } from "./request.ts";
+import type { DiskRequest, KeptTree, Place } from "./request.ts";
 
 /** Temporary name of a record; its path's lock excludes other writers. */
 const TAG = "kept";
@@ -37,11 +37,8 @@ const RECORD_BYTES_MAX = 64 * 1024; // sixteen signatures and the longest path h
 const FILES_AT_ONCE = 64;
 
 /** Refuses: `stage_incomplete` when no tree has the name of the stage. */
-export function* keepVersion(
-  db: RootName,
-  place: Place,
-  { state, stage, isTakenBack, hasFailed }: Omit<KeptTree, "path">,
-): StorageProgram<void> {
+export function* keepVersion(db: RootName, request: DiskRequest<"keep_version">): StorageProgram<void> {
+  const { place, state, stage, isTakenBack, hasFailed } = request;
   const { path } = place;
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
     refuse("stage_incomplete", `${path} has no replaced version of the stage ${stage}`);

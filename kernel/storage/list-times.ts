@@ -19,7 +19,7 @@ type Times = { readonly from: number; readonly to: number; readonly view: DataVi
 
 export function* listTimes(
   db: RootName,
-  { place, image, from }: Extract<DiskRequest, { kind: "list_times" }>,
+  { place, image, from }: DiskRequest<"list_times">,
 ): StorageProgram<Uint8Array> {
   const index = yield* loadIndex(db, image);
   const to = Math.min(index.entryCount, from + TIMES_ENTRIES);

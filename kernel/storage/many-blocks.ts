@@ -9,7 +9,6 @@ import { StorageRefusal } from "./refusal.ts";
 import type { Blocks, DiskRequest } from "./request.ts";
 import { readSource } from "./source-tree.ts";
 
-type Asked<Kind extends DiskRequest["kind"]> = Extract<DiskRequest, { kind: Kind }>;
 type Part = {
   readonly file: ByteString;
   readonly offset: number;
@@ -18,9 +17,9 @@ type Part = {
   readonly bytes: Uint8Array;
 };
 
-export function* readBlocks(asked: Asked<"read_blocks">): StorageProgram<Uint8Array> {
+export function* readBlocks(asked: DiskRequest<"read_blocks">): StorageProgram<Uint8Array> {
   const { place, stage } = asked;
-  const readOne = ({ file, offset, length }: Part) => readBlock(place, stage, file, offset, length);
+  const readOne = (part: Part) => readBlock(place, stage, part);
   const read = function* (): StorageProgram<Uint8Array> {
     return yield* usingPath(yield* imagesRoot(place.root), treeOf(place, stage), (tree) =>
       readByFolders(tree, { ...asked, hashes: NO_BYTES }, false, readOne),
@@ -29,7 +28,7 @@ export function* readBlocks(asked: Asked<"read_blocks">): StorageProgram<Uint8Ar
   return yield* orElse(NO_BYTES, read());
 }
 
-export function* readSources(asked: Asked<"read_sources">): StorageProgram<Uint8Array> {
+export function* readSources(asked: DiskRequest<"read_sources">): StorageProgram<Uint8Array> {
   return yield* readByFolders(yield* root(asked.root), asked, !asked.unchecked, (part) =>
     readSource({ kind: "read_source", root: asked.root, ...part }),
   );

@@ -45,8 +45,6 @@ const SAMPLES = 4;
 const IDLE_BYTES_MAX = 256 * 1024 * 1024;
 const MISTAKES_MAX = 1_000;
 
-type Asked<Kind extends DiskRequest["kind"]> = Extract<DiskRequest, { kind: Kind }>;
-
 export function* findMovable(
   db: RootName,
   index: PackedIndex,
@@ -119,7 +117,7 @@ type Search = {
 };
 
 /** Which blocks of the file are in the stage now. An older version that cannot be read has none. */
-export function* findMoved(db: RootName, asked: Asked<"find_moved">): StorageProgram<Uint8Array> {
+export function* findMoved(db: RootName, asked: DiskRequest<"find_moved">): StorageProgram<Uint8Array> {
   const { place, stage, older, sums, sampledAfterBytes } = asked;
   const index = yield* loadIndex(db, asked.image);
   const { entry } = placeOfBlock(index, asked.block);
@@ -228,7 +226,7 @@ function clear(bits: Uint8Array, at: number): void {
 
 export function* sumCommitted(
   db: RootName,
-  { place, image, block }: Asked<"sum_blocks">,
+  { place, image, block }: DiskRequest<"sum_blocks">,
 ): StorageProgram<Uint8Array> {
   const index = yield* loadIndex(db, image);
   if (block >= index.blockCount) throw new FsFailure("io", "sum_blocks", "no such block");
@@ -249,7 +247,7 @@ export function* sumSource({
   file,
   offset,
   length,
-}: Asked<"sum_source">): StorageProgram<Uint8Array> {
+}: DiskRequest<"sum_source">): StorageProgram<Uint8Array> {
   return yield* usingFileAt(yield* root(name), partsOfPath(file), (handle) =>
     sumRange(handle, offset, length, BLOCK_BYTES),
   );

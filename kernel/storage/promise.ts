@@ -84,7 +84,7 @@ export function promiseOf({ state, promise, canary }: StateFile): StoredPromise 
 export function* putPromise(db: RootName, request: PutPromise): StorageProgram<void> {
   yield* usingStates(yield* root(db), request.place.path, (dir) => promise(dir, request));
 }
-type PutPromise = Extract<DiskRequest, { kind: "put_promise" }>;
+type PutPromise = DiskRequest<"put_promise">;
 
 function* promise(dir: Handle, { place, state, stage, mode, canary }: PutPromise): StorageProgram<void> {
   const name = nameOf(place.path);
@@ -146,15 +146,15 @@ function* standsAt(place: Place): StorageProgram<boolean> {
 }
 
 /** The promise goes after the state is there: of what was accepted, one or the other is on disk at any moment. */
-export function* putState(db: RootName, path: VPath, request: PutState): StorageProgram<void> {
+export function* putState(db: RootName, request: DiskRequest<"put_state">): StorageProgram<void> {
+  const { path } = request.place;
   yield* usingMadePath(yield* root(db), stateFolders(path), (dir) => replaceState(dir, path, request));
 }
-type PutState = Omit<Extract<DiskRequest, { kind: "put_state" }>, "kind" | "place">;
 
 function* replaceState(
   dir: Handle,
   path: VPath,
-  { state, supersedes, canary }: PutState,
+  { state, supersedes, canary }: DiskRequest<"put_state">,
 ): StorageProgram<void> {
   const name = nameOf(path);
   const version = versionOf(state);
@@ -181,7 +181,7 @@ export function* abort(db: RootName, { place, stage, isKept }: Abort): StoragePr
   );
   if (isKept !== true) yield* discardStage(place, stage);
 }
-type Abort = Omit<Extract<DiskRequest, { kind: "abort" }>, "kind">;
+type Abort = Omit<DiskRequest<"abort">, "kind">;
 
 /** Unless another promise has taken its place. */
 function* dropPromise(dir: Handle, name: string, stage: string): StorageProgram<void> {
@@ -192,7 +192,7 @@ function* dropPromise(dir: Handle, name: string, stage: string): StorageProgram<
 }
 
 /** U15, and the end of a kept version. A stage that a promise still waits for is not old. */
-export function* deleteOld(db: RootName, place: Place, stage: string): StorageProgram<void> {
+export function* deleteOld(db: RootName, { place, stage }: DiskRequest<"delete_old">): StorageProgram<void> {
   const promised = yield* unless(
     "missing",
     usingPath(yield* root(db), stateFolders(place.path), (dir) => readPromise(dir, nameOf(place.path))),

@@ -22,14 +22,14 @@ import { STATE_BYTES_MAX, readPromise } from "./promise.ts";
 import { imageFolders, imageName, stageName, stateFile, stateFolders } from "./names.ts";
 import { spareBelow } from "./other-levels.ts";
 import { refuse } from "./refusal.ts";
-import type { Place } from "./request.ts";
+import type { DiskRequest } from "./request.ts";
 
 /**
  * RM1 to RM4. `stage` names what the tree becomes.
  *
  * Refuses: `state_changed`, `images_of_other_levels`, `removal_begun`. Fails with `missing` when the base directory is not there: its disk may not be mounted.
  */
-export function* remove(db: RootName, place: Place, floor: Floor, stage: string): StorageProgram<void> {
+export function* remove(db: RootName, { place, floor, stage }: DiskRequest<"remove">): StorageProgram<void> {
   const { path } = place;
   const images = yield* imagesRoot(place.root);
   yield* usingPath(yield* root(db), stateFolders(path), (states) =>

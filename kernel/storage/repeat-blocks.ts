@@ -8,7 +8,7 @@ import { imageFolders, partsOfPath, stageName } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
 
-type Repeat = Extract<DiskRequest, { kind: "repeat_blocks" }>;
+type Repeat = DiskRequest<"repeat_blocks">;
 
 export function* repeatBlocks(asked: Repeat): StorageProgram<void> {
   const { place, stage } = asked;

@@ -6,7 +6,7 @@ import type { BlockHash, ImageId, UnixMs, VPath } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import type { Older } from "../index/parse-alike.ts";
-import type { Pieces } from "../index/pieces.ts";
+import type { Piece, Pieces } from "../index/pieces.ts";
 import type { Printed } from "../index/print.ts";
 import type { ByteString } from "../text.ts";
 import type { Floor, RemovedFloor } from "../wire/floor-file.ts";
@@ -25,289 +25,205 @@ export type Mode = "append" | "replace";
 /** Of an image that comes back to its path: the stage of its kept tree, and of all trees of the path that no reader finds. */
 export type Comeback = { readonly kept: string; readonly hidden: readonly string[] };
 
-export type DiskRequest =
+export type RequestKind = keyof Members;
+export type DiskRequest<Kind extends RequestKind = RequestKind> = {
+  [Each in Kind]: { readonly kind: Each } & Readonly<Members[Each]>;
+}[Kind];
+
+/** The members of each kind of request. The table in `program.ts` says how each one runs. */
+type Members = {
   /** Lock and database at a start, before anything else. `keys`: of the configured directories. */
-  | { readonly kind: "recover"; readonly keys: readonly string[]; readonly tag: string }
+  recover: { keys: readonly string[]; tag: string };
   /** Recovery and inventory of a directory, before it is served: nothing of its key is asked for meanwhile. */
-  | {
-      readonly kind: "adopt";
-      readonly key: string;
-      readonly root: RootName;
-      readonly numLevels: number;
-      /** Never used before: names what is set aside, and the stage of a promise that 0.6.12 left. */
-      readonly tag: string;
-    }
+  adopt: {
+    key: string;
+    root: RootName;
+    numLevels: number;
+    /** Never used before: names what is set aside, and the stage of a promise that 0.6.12 left. */
+    tag: string;
+  };
   /** U3: makes an accepted upload durable. `stage` names the stage directory to be. */
-  | {
-      readonly kind: "put_promise";
-      readonly place: Place;
-      readonly state: SignedState;
-      readonly stage: string;
-      readonly mode: Mode;
-      /** Stays beside the state until another state takes its place. */
-      readonly canary?: CanaryPlan;
-    }
+  put_promise: {
+    place: Place;
+    state: SignedState;
+    stage: string;
+    mode: Mode;
+    /** Stays beside the state until another state takes its place. */
+    canary?: CanaryPlan;
+  };
   /** New signatures of the image that is here already. `supersedes`: the stage of the promise that loses to them. */
-  | {
-      readonly kind: "put_state";
-      readonly place: Place;
-      readonly state: SignedState;
-      readonly supersedes: string | null;
-      /** Of the same version, while it is tried. */
-      readonly canary?: CanaryPlan;
-    }
+  put_state: {
+    place: Place;
+    state: SignedState;
+    supersedes: string | null;
+    /** Of the same version, while it is tried. */
+    canary?: CanaryPlan;
+  };
   /** U4: checks an index against its id, parses it, and makes it durable. `like`: a stored one, to which only the difference is parsed. */
-  | {
-      readonly kind: "store_index";
-      readonly image: ImageId;
-      readonly text: Uint8Array;
-      readonly like?: ImageId;
-    }
+  store_index: { image: ImageId; text: Uint8Array; like?: ImageId };
   /** `orSumsOf`: where it is missing, answers with the `sums` of the sections of another one, if that has so many bytes. */
-  | {
-      readonly kind: "load_index";
-      readonly image: ImageId;
-      readonly orSumsOf?: { readonly like: ImageId; readonly bytesMin: number };
-    }
+  load_index: { image: ImageId; orSumsOf?: { readonly like: ImageId; readonly bytesMin: number } };
   /**
    * `textOnly`: refuses an image with a file whose path is not UTF-8, as in `prepare_stage`. `sums`: answers with a `difference` to the
    * text that has them, if that is shorter.
    */
-  | {
-      readonly kind: "read_index";
-      readonly image: ImageId;
-      readonly textOnly?: true;
-      readonly sums?: Uint8Array;
-    }
+  read_index: { image: ImageId; textOnly?: true; sums?: Uint8Array };
   /** The same of a text in memory. */
-  | { readonly kind: "cut_index"; readonly text: Uint8Array; readonly sums: Uint8Array }
+  cut_index: { text: Uint8Array; sums: Uint8Array };
   /** Sums of the sections of a text. */
-  | { readonly kind: "sum_index"; readonly text: Uint8Array }
+  sum_index: { text: Uint8Array };
   /** The text that a difference makes of a stored index or of a text, not verified yet. */
-  | { readonly kind: "join_index"; readonly like: ImageId | Uint8Array; readonly difference: Uint8Array }
+  join_index: { like: ImageId | Uint8Array; difference: Uint8Array };
   /** Folders of the indexes that there are, `00` to `ff`. */
-  | { readonly kind: "list_index_folders" }
+  list_index_folders: object;
   /** Names of one folder of the indexes, `00` to `ff`. */
-  | { readonly kind: "list_indexes"; readonly folder: string }
+  list_indexes: { folder: string };
   /** An index that nothing refers to any more. */
-  | { readonly kind: "drop_index"; readonly image: ImageId }
+  drop_index: { image: ImageId };
   /** U5, U6: creates or resumes a stage, links what is reusable, and says which blocks are there. */
-  | {
-      readonly kind: "prepare_stage";
-      readonly place: Place;
-      readonly image: ImageId;
-      readonly stage: string;
-      /** Committed images of the same base directory to link from, best first. */
-      readonly sources: readonly { readonly path: VPath; readonly image: ImageId }[];
-      /** No block in the stage may be used: it was not made durable, and that cannot be verified any more. */
-      readonly afresh: boolean;
-      /** Stage of a kept version that is this image: its files are linked. */
-      readonly kept?: string;
-      /** That version is large: its files are not read before. */
-      readonly isKeptTrusted?: true;
-      /** Of a large image: the version that it replaces, and a tree whose unchanged parts are moved into a new stage. */
-      readonly heritage?: Heritage;
-      /** Files that lack so many bytes are named if an older version is here: `find_moved` may help. */
-      readonly movedBytesMin?: number;
-      /** No more is copied from the sources: the disk has no room for it. */
-      readonly copyBytesMax?: number;
-      /** Some server of the cluster may be one that ends at a file whose path is not UTF-8: such an image is refused. */
-      readonly textOnly?: true;
-    }
+  prepare_stage: Staged & {
+    /** Committed images of the same base directory to link from, best first. */
+    sources: readonly { readonly path: VPath; readonly image: ImageId }[];
+    /** No block in the stage may be used: it was not made durable, and that cannot be verified any more. */
+    afresh: boolean;
+    /** Stage of a kept version that is this image: its files are linked. */
+    kept?: string;
+    /** That version is large: its files are not read before. */
+    isKeptTrusted?: true;
+    /** Of a large image: the version that it replaces, and a tree whose unchanged parts are moved into a new stage. */
+    heritage?: Heritage;
+    /** Files that lack so many bytes are named if an older version is here: `find_moved` may help. */
+    movedBytesMin?: number;
+    /** No more is copied from the sources: the disk has no room for it. */
+    copyBytesMax?: number;
+    /** Some server of the cluster may be one that ends at a file whose path is not UTF-8: such an image is refused. */
+    textOnly?: true;
+  };
   /** U7: digests a received block and writes it where it belongs. */
-  | {
-      readonly kind: "write_block";
-      readonly place: Place;
-      readonly image: ImageId;
-      readonly stage: string;
-      readonly file: ByteString;
-      readonly offset: number;
-      readonly hash: BlockHash;
-      readonly bytes: Uint8Array;
-    }
+  write_block: Block & Staged;
   /** Many of them at once: none is written when the bytes of one are wrong. */
-  | ({
-      readonly kind: "write_blocks";
-      readonly place: Place;
-      readonly stage: string;
-      /** Of each block 32 bytes. */
-      readonly hashes: Uint8Array;
-      /** The blocks, one after the other. */
-      readonly bytes: Uint8Array;
-    } & Blocks)
+  write_blocks: Blocks & {
+    place: Place;
+    stage: string;
+    /** Of each block 32 bytes. */
+    hashes: Uint8Array;
+    /** The blocks, one after the other. */
+    bytes: Uint8Array;
+  };
   /** Blocks of a stage are copied to other places of it: of each block, `counts` says how many of `to` are its own. */
-  | ({
-      readonly kind: "repeat_blocks";
-      readonly place: Place;
-      readonly stage: string;
-      /** Of each block 32 bytes. */
-      readonly hashes: Uint8Array;
-      readonly counts: readonly number[];
-      readonly to: Omit<Blocks, "lengths">;
-    } & Blocks)
+  repeat_blocks: Blocks & {
+    place: Place;
+    stage: string;
+    /** Of each block 32 bytes. */
+    hashes: Uint8Array;
+    counts: readonly number[];
+    to: Omit<Blocks, "lengths">;
+  };
   /** Copies wanted blocks of a file into a stage from wherever an older version has them. */
-  | {
-      readonly kind: "find_moved";
-      readonly place: Place;
-      readonly image: ImageId;
-      readonly stage: string;
-      /** First block of the file. */
-      readonly block: number;
-      readonly older: OlderFile;
-      /** Of each block of the file `SUM_BYTES`, and one bit that says whether it is looked for. */
-      readonly sums: Uint8Array;
-      readonly wanted: Uint8Array;
-      /** After so many bytes of the older version without a find, only samples of it are searched. */
-      readonly sampledAfterBytes: number;
-    }
+  find_moved: Staged & {
+    /** First block of the file. */
+    block: number;
+    older: OlderFile;
+    /** Of each block of the file `SUM_BYTES`, and one bit that says whether it is looked for. */
+    sums: Uint8Array;
+    wanted: Uint8Array;
+    /** After so many bytes of the older version without a find, only samples of it are searched. */
+    sampledAfterBytes: number;
+  };
   /** Weak sums of up to `SUMS_BLOCKS` blocks of a file, from this block of a committed image on. */
-  | {
-      readonly kind: "sum_blocks";
-      readonly place: Place;
-      readonly image: ImageId;
-      readonly block: number;
-    }
+  sum_blocks: { place: Place; image: ImageId; block: number };
   /** The same of a range of a source's file. */
-  | {
-      readonly kind: "sum_source";
-      readonly root: RootName;
-      readonly file: ByteString;
-      readonly offset: number;
-      readonly length: number;
-    }
+  sum_source: Piece & { root: RootName };
   /** When up to `TIMES_ENTRIES` entries of a committed image were changed, from this one on: `TIME_BYTES` each. */
-  | { readonly kind: "list_times"; readonly place: Place; readonly image: ImageId; readonly from: number }
+  list_times: { place: Place; image: ImageId; from: number };
   /** U8 to U10 alone: a check looks at the complete tree, before `commit` gives that its name. */
-  | {
-      readonly kind: "ready_stage";
-      readonly place: Place;
-      readonly image: ImageId;
-      readonly stage: string;
-      readonly wall: UnixMs;
-      readonly comeback?: Comeback;
-      readonly inherited?: Inherited;
-    }
+  ready_stage: Staged & { wall: UnixMs; comeback?: Comeback; inherited?: Inherited };
   /** U8 to U14: completes, verifies, syncs, publishes, and turns the promise into the state. */
-  | {
-      readonly kind: "commit";
-      readonly place: Place;
-      readonly image: ImageId;
-      readonly stage: string;
-      readonly mode: Mode;
-      /** Something failed before: the image may be at its name already, and what it displaced at the stage's. */
-      readonly again: boolean;
-      /** What the clock shows: files are not dated far ahead of it. */
-      readonly wall: UnixMs;
-      readonly comeback?: Comeback;
-      /** Of a large image: what its preparation has answered, or empty lists. The answer then has a descent. */
-      readonly inherited?: Inherited;
-      /** After `ready_stage`, and nothing has been written since. */
-      readonly isReady?: true;
-      /** Written before the image can be seen. */
-      readonly mark?: HookMark;
-    }
+  commit: Staged & {
+    mode: Mode;
+    /** Something failed before: the image may be at its name already, and what it displaced at the stage's. */
+    again: boolean;
+    /** What the clock shows: files are not dated far ahead of it. */
+    wall: UnixMs;
+    comeback?: Comeback;
+    /** Of a large image: what its preparation has answered, or empty lists. The answer then has a descent. */
+    inherited?: Inherited;
+    /** After `ready_stage`, and nothing has been written since. */
+    isReady?: true;
+    /** Written before the image can be seen. */
+    mark?: HookMark;
+  };
   /** What a command has written into a tree since a time of the disk. `stage`: null for the visible image. */
-  | {
-      readonly kind: "find_written";
-      readonly place: Place;
-      readonly image: ImageId;
-      readonly stage: string | null;
-      readonly since: number;
-    }
-  | { readonly kind: "put_mark"; readonly place: Place; readonly mark: HookMark }
+  find_written: { place: Place; image: ImageId; stage: string | null; since: number };
+  put_mark: { place: Place; mark: HookMark };
   /** All marks of a key. */
-  | { readonly kind: "read_marks"; readonly key: string }
+  read_marks: { key: string };
   /** Lines for a hook: `added`, `changed` or `removed`, and a path as an index spells it. `before`: null for nothing. */
-  | { readonly kind: "list_changes"; readonly image: ImageId; readonly before: ImageId | null }
+  list_changes: { image: ImageId; before: ImageId | null };
   /** The tree that a commit displaced stays, also after a restart. `state`: of the version that it is. */
-  | {
-      readonly kind: "keep_version";
-      readonly place: Place;
-      readonly state: SignedState;
-      readonly stage: string;
-      readonly isTakenBack: boolean;
-      readonly hasFailed?: true;
-    }
+  keep_version: { place: Place; state: SignedState; stage: string; isTakenBack: boolean; hasFailed?: true };
   /** It does not stay: a start does not know it any more. Its tree goes with `delete_old`. */
-  | { readonly kind: "forget_version"; readonly place: Place; readonly stage: string }
+  forget_version: { place: Place; stage: string };
   /** U15: deletes the tree that a commit displaced, with its record where it was kept. */
-  | { readonly kind: "delete_old"; readonly place: Place; readonly stage: string }
+  delete_old: { place: Place; stage: string };
   /** U15 of a large image: deletes what that tree does not share with the present version, with its record where it was kept. */
-  | { readonly kind: "trim_spare"; readonly place: Place; readonly spare: Spare; readonly present: Present }
+  trim_spare: { place: Place; spare: Spare; present: Present };
   /** RM1 to RM4: an image that is not kept any more. `stage` names its tree until `delete_old`. */
-  | { readonly kind: "remove"; readonly place: Place; readonly floor: Floor; readonly stage: string }
+  remove: { place: Place; floor: Floor; stage: string };
   /** Drops the promise, then the stage, unless that is a kept version. */
-  | { readonly kind: "abort"; readonly place: Place; readonly stage: string; readonly isKept?: true }
-  | {
-      readonly kind: "read_block";
-      readonly place: Place;
-      /** Null for the committed tree. */
-      readonly stage: string | null;
-      readonly file: ByteString;
-      readonly offset: number;
-      readonly length: number;
-    }
+  abort: { place: Place; stage: string; isKept?: true };
+  read_block: Piece & {
+    place: Place;
+    /** Null for the committed tree. */
+    stage: string | null;
+  };
   /** Many blocks of one tree, one after the other, up to the first that cannot be read. */
-  | ({ readonly kind: "read_blocks"; readonly place: Place; readonly stage: string | null } & Blocks)
+  read_blocks: Blocks & { place: Place; stage: string | null };
   /** Compares names, kinds, sizes, modes and links of a visible image with its index, which is part of the answer. */
-  | { readonly kind: "scrub_shape"; readonly place: Place; readonly image: ImageId }
+  scrub_shape: { place: Place; image: ImageId };
   /** Reads some blocks of a visible image. */
-  | ({ readonly kind: "scrub_blocks"; readonly place: Place } & Pieces)
+  scrub_blocks: Pieces & { place: Place };
   /** Counters that survive a restart. */
-  | { readonly kind: "save_transfer"; readonly transfer: Transfer }
+  save_transfer: { transfer: Transfer };
   /** What a wall clock shows that can be trusted. */
-  | { readonly kind: "save_time"; readonly time: UnixMs; readonly listed: LastRun["listed"] }
+  save_time: { time: UnixMs; listed: LastRun["listed"] };
   /** The server ends, and nothing that changes the disk is on its way. */
-  | { readonly kind: "mark_clean" }
+  mark_clean: object;
   /** A source tree of an uploader: lists it, with no digests but those on its shelf. */
-  | { readonly kind: "walk"; readonly root: RootName; readonly shelf?: Shelf }
+  walk: { root: RootName; shelf?: Shelf };
   /** A tree has all of its digests, and this text: the next walk finds them. */
-  | {
-      readonly kind: "keep_digests";
-      readonly known: Known;
-      readonly tree: IndexBody;
-      readonly text: Uint8Array;
-    }
+  keep_digests: { known: Known; tree: IndexBody; text: Uint8Array };
   /** Digests of the entries numbered `from` up to before `to` of a walked tree, block after block, without those where `found` has 1. */
-  | {
-      readonly kind: "digest_files";
-      readonly root: RootName;
-      readonly tree: IndexBody;
-      readonly from: number;
-      readonly to: number;
-      readonly found?: Uint8Array;
-    }
+  digest_files: { root: RootName; tree: IndexBody; from: number; to: number; found?: Uint8Array };
   /** An index that a client or server sent: is it what its own footer says? */
-  | { readonly kind: "check_index"; readonly text: Uint8Array; readonly like?: ImageId | Older }
+  check_index: { text: Uint8Array; like?: ImageId | Older };
   /** Prints the index of a tree whose digests are all there, and gives it its id. */
-  | { readonly kind: "seal_index"; readonly tree: IndexBody; readonly older?: Printed }
+  seal_index: { tree: IndexBody; older?: Printed };
   /** A block of a source, if it is still the one of its hash. */
-  | {
-      readonly kind: "read_source";
-      readonly root: RootName;
-      readonly file: ByteString;
-      readonly offset: number;
-      readonly length: number;
-      readonly hash: BlockHash;
-    }
+  read_source: Piece & { root: RootName; hash: BlockHash };
   /** Many of them, one after the other, up to the first that is not there any more. `hashes`: of each 32 bytes. */
-  | ({
-      readonly kind: "read_sources";
-      readonly root: RootName;
-      readonly hashes: Uint8Array;
-      /** They are not compared with their hashes here: the caller does that. */
-      readonly unchecked: boolean;
-    } & Blocks)
+  read_sources: Blocks & {
+    root: RootName;
+    hashes: Uint8Array;
+    /** They are not compared with their hashes here: the caller does that. */
+    unchecked: boolean;
+  };
   /** A tree that a client brings home: a block of it, its end, or that it is given up. */
-  | ({
-      readonly kind: "copy_block";
-      readonly file: ByteString;
-      readonly offset: number;
-      readonly hash: BlockHash;
-      readonly bytes: Uint8Array;
-    } & Copy)
-  | ({ readonly kind: "finish_copy"; readonly index: PackedIndex } & Copy)
-  | ({ readonly kind: "drop_copy" } & Copy);
+  copy_block: Block & Copy;
+  finish_copy: Copy & { index: PackedIndex };
+  drop_copy: Copy;
+};
+
+/** An image, and the stage in which it is put together. */
+type Staged = { readonly place: Place; readonly image: ImageId; readonly stage: string };
+
+/** A received block, and where it belongs in its tree. */
+export type Block = {
+  readonly file: ByteString;
+  readonly offset: number;
+  readonly hash: BlockHash;
+  readonly bytes: Uint8Array;
+};
 
 /** Where each of some blocks is: blocks of one file, and files of one directory, stand together. */
 export type Blocks = {

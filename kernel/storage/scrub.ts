@@ -16,14 +16,14 @@ import { shapeDifference } from "./verify.ts";
 
 /** What is not as the index says, in words; null when nothing was found. */
 type Wrong = string | null;
-type ScrubBlocks = Extract<DiskRequest, { kind: "scrub_blocks" }>;
+type ScrubBlocks = DiskRequest<"scrub_blocks">;
 
 /** What tells that a tree is not the image, and not that the disk fails. */
 const OTHER: readonly string[] = ["missing", "not_a_directory", "is_a_link", "is_a_directory", "is_special"];
 
 export function* scrubShape(
   db: RootName,
-  { place, image }: Extract<DiskRequest, { kind: "scrub_shape" }>,
+  { place, image }: DiskRequest<"scrub_shape">,
 ): StorageProgram<{ readonly wrong: Wrong; readonly index: PackedIndex }> {
   const index = yield* loadIndex(db, image);
   const wrong = yield* inImage(place, (tree) => shapeDifference(tree, index));

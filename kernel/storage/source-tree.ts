@@ -60,8 +60,8 @@ const OPEN_FILE = 0o004;
 const OPEN_DIRECTORY = 0o005;
 
 type FileEntry = Extract<Entry, { kind: "file" }>;
-type DigestFiles = Extract<DiskRequest, { kind: "digest_files" }>;
-type ReadSource = Extract<DiskRequest, { kind: "read_source" }>;
+type DigestFiles = DiskRequest<"digest_files">;
+type ReadSource = DiskRequest<"read_source">;
 
 export type Walked = {
   readonly tree: IndexBody;

@@ -61,7 +61,7 @@ type Taking = Shared & { readonly prepared: Prepared; readonly settled: Uint8Arr
 /** The stamps of the spare afterwards. */
 export function* trimSpare(
   db: RootName,
-  { place, spare, present }: Extract<DiskRequest, { kind: "trim_spare" }>,
+  { place, spare, present }: DiskRequest<"trim_spare">,
 ): StorageProgram<Float64Array> {
   const index = yield* knownIndex(db, present.image);
   const stamps = new Set(spare.stamps);

@@ -9,8 +9,9 @@ import { equalBytes } from "../text.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "../wire/cbor.ts";
 import { readBytes, readMembers, readText, readUnsigned } from "../wire/shape.ts";
 import { readOwn, replaceFile, setAside } from "./own-file.ts";
-import type { FileName, Handle, StorageProgram } from "./call.ts";
-import type { LastRun } from "./request.ts";
+import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
+import { root } from "./calls.ts";
+import type { DiskRequest, LastRun } from "./request.ts";
 
 const FILE = "time" as FileName;
 const BYTES_MAX = 256 * 1024; // a number and a check have less than 50, the name of a directory at most 255
@@ -18,13 +19,13 @@ const LISTED_MAX = 1_000; // directories that are remembered
 const TAG = "clock";
 const CHECK_BYTES = 16; // against damage, not against people
 
-export function* saveTime(db: Handle, time: UnixMs, listed: readonly string[]): StorageProgram<void> {
+export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time">): StorageProgram<void> {
   const members = new Map<string, Cbor>([
     ["time", time],
     ["check", checkOf(time)],
     ...(listed.length === 0 ? [] : ([["listed", listed.slice(0, LISTED_MAX)]] as const)),
   ]);
-  yield* replaceFile(db, FILE, encodeCbor(members), TAG);
+  yield* replaceFile(yield* root(db), FILE, encodeCbor(members), TAG);
 }
 
 /** Null where the file does not say: then it is set aside. Where there is none, no server has run. */

@@ -2,8 +2,9 @@
 import { type Cbor, decodeCbor, encodeCbor } from "../wire/cbor.ts";
 import { type Members, readMembers, readUnsigned } from "../wire/shape.ts";
 import { readOwn, replaceFile, setAside } from "./own-file.ts";
-import type { FileName, Handle, StorageProgram } from "./call.ts";
-import type { Amount, Transfer } from "./request.ts";
+import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
+import { root } from "./calls.ts";
+import type { Amount, DiskRequest, Transfer } from "./request.ts";
 
 const FILE = "transfer" as FileName;
 const BYTES_MAX = 4096;
@@ -11,7 +12,10 @@ const TAG = "counters";
 const NOTHING: Amount = { bytes: 0, blocks: 0 };
 export const NO_TRANSFER: Transfer = { fetched: NOTHING, reused: NOTHING, linked: NOTHING, served: NOTHING };
 
-export function* saveTransfer(db: Handle, transfer: Transfer): StorageProgram<void> {
+export function* saveTransfer(
+  db: RootName,
+  { transfer }: DiskRequest<"save_transfer">,
+): StorageProgram<void> {
   const { fetched, reused, linked, served } = transfer;
   const cbor = new Map<string, Cbor>(
     Object.entries({ fetched, reused, linked, served }).map(([name, { bytes, blocks }]) => [
@@ -19,7 +23,7 @@ export function* saveTransfer(db: Handle, transfer: Transfer): StorageProgram<vo
       [bytes, blocks],
     ]),
   );
-  yield* replaceFile(db, FILE, encodeCbor(cbor), TAG);
+  yield* replaceFile(yield* root(db), FILE, encodeCbor(cbor), TAG);
 }
 
 export function* loadTransfer(db: Handle, tag: string, problems: string[]): StorageProgram<Transfer> {

@@ -1,11 +1,10 @@
 /** Blocks that came together go into a stage together: each folder and each file is opened once, and blocks side by side are one write. */
-import { nameOf } from "../ids.ts";
 import type { ByteString } from "../text.ts";
-import { openMade, openOrCreate, writeAll } from "./block.ts";
+import { openMade, openOrCreate, treeOf, writeAll } from "./block.ts";
 import type { FileName, Handle, StorageProgram } from "./call.ts";
 import { apart, imagesRoot, using, usingPath } from "./calls.ts";
 import { sideBySide } from "./many-files.ts";
-import { imageFolders, partsOfPath, stageName } from "./names.ts";
+import { partsOfPath } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import { hasHash } from "./repeat-blocks.ts";
 import type { DiskRequest } from "./request.ts";
@@ -17,7 +16,7 @@ type Part = { readonly name: FileName; readonly offset: number; readonly bytes: 
 type Group = { readonly folders: readonly FileName[]; readonly parts: Part[] };
 
 /** All are checked before the first is written: a holder that sends one wrong block has given nothing. */
-export function* writeBlocks(asked: Extract<DiskRequest, { kind: "write_blocks" }>): StorageProgram<void> {
+export function* writeBlocks(asked: DiskRequest<"write_blocks">): StorageProgram<void> {
   const { place, stage, files, lengths, hashes, bytes } = asked;
   let end = 0;
   for (let at = 0; at < files.length; at++) {
@@ -25,11 +24,11 @@ export function* writeBlocks(asked: Extract<DiskRequest, { kind: "write_blocks" 
     const hash = hashes.subarray(at * HASH_BYTES, (at + 1) * HASH_BYTES);
     if (!(yield* hasHash(block, hash))) refuse("block_hash_mismatch", files[at] ?? "");
   }
-  const stageFolders = [...imageFolders(place.path), stageName(nameOf(place.path), stage)];
+  const stageFolders = treeOf(place, stage);
   yield* usingPath(yield* imagesRoot(place.root), stageFolders, (dir) => writeGroups(dir, groupsOf(asked)));
 }
 
-function groupsOf(asked: Extract<DiskRequest, { kind: "write_blocks" }>): readonly Group[] {
+function groupsOf(asked: DiskRequest<"write_blocks">): readonly Group[] {
   const { files, offsets, lengths } = sideBySide(asked);
   const { bytes } = asked;
   const groups: Group[] = [];

@@ -26,7 +26,7 @@ type Found = { readonly [Kind in keyof Written]: ByteString[] };
 
 export function* findWritten(
   db: RootName,
-  { place, image, stage, since }: Extract<DiskRequest, { kind: "find_written" }>,
+  { place, image, stage, since }: DiskRequest<"find_written">,
 ): StorageProgram<Written> {
   const index = yield* knownIndex(db, image);
   const own = nameOf(place.path);

@@ -17,7 +17,7 @@
  *   serving       blocks and indexes are read for others
  *   idle          none of these, and nothing else to do for its disk
  */
-import type { DiskRequest } from "../../kernel/storage/request.ts";
+import type { RequestKind } from "../../kernel/storage/request.ts";
 
 export const PHASES = [
   "down",
@@ -43,51 +43,29 @@ export type Activity = {
   /** Its process runs and does not listen yet. */
   readonly starting: boolean;
   /** Kinds of what its disk has to do. */
-  readonly requests: ReadonlySet<DiskRequest["kind"]>;
+  readonly requests: ReadonlySet<RequestKind>;
   readonly connecting: boolean;
   readonly reconciling: boolean;
   readonly fetching: boolean;
 };
 
+const REQUESTS_OF: { readonly [Each in Phase]?: readonly RequestKind[] } = {
+  recovering: ["recover"],
+  promising: ["put_promise", "put_state"],
+  indexing: ["store_index", "load_index"],
+  preparing: ["prepare_stage"],
+  fetching: ["write_block", "write_blocks", "repeat_blocks", "find_moved"],
+  committing: ["commit"],
+  cleaning: ["abort", "delete_old", "trim_spare"],
+  removing: ["remove"],
+  collecting: ["list_index_folders", "list_indexes", "drop_index"],
+  serving: ["read_block", "read_blocks", "sum_blocks", "list_times", "read_index"],
+};
+const PHASE_OF = new Map(PHASES.flatMap((phase) => (REQUESTS_OF[phase] ?? []).map((kind) => [kind, phase])));
+
 /** The phase that a request of the disk is a part of, if it is of one. */
-export function phaseOfRequest(kind: DiskRequest["kind"]): Phase | null {
-  switch (kind) {
-    case "recover":
-      return "recovering";
-    case "put_promise":
-    case "put_state":
-      return "promising";
-    case "store_index":
-    case "load_index":
-      return "indexing";
-    case "prepare_stage":
-      return "preparing";
-    case "write_block":
-    case "write_blocks":
-    case "repeat_blocks":
-    case "find_moved":
-      return "fetching";
-    case "commit":
-      return "committing";
-    case "abort":
-    case "delete_old":
-    case "trim_spare":
-      return "cleaning";
-    case "remove":
-      return "removing";
-    case "list_index_folders":
-    case "list_indexes":
-    case "drop_index":
-      return "collecting";
-    case "read_block":
-    case "read_blocks":
-    case "sum_blocks":
-    case "list_times":
-    case "read_index":
-      return "serving";
-    default:
-      return null;
-  }
+export function phaseOfRequest(kind: RequestKind): Phase | null {
+  return PHASE_OF.get(kind) ?? null;
 }
 
 export function phasesOf({
