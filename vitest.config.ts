@@ -10,6 +10,7 @@ const PURE = [
   ...["contract", "docs", "kernel", "programs/limits", "programs/manual", "recording", "retention", "sim", "storage"].map(
     (folder) => `test/${folder}/**/*.test.ts`,
   ),
+  "test/kernel/**/*.story",
   "test/{bench/bench,mutants/others,programs/gaps/gaps,tidy}.test.ts",
   "test/adapters/{blake2b,config-*,driver,keep-list,lent-indexes,live-folder,log,mask,open-files}.test.ts",
   "test/adapters/{operations-page,server-file,shared-room,sync-file-system}.test.ts",
@@ -52,7 +53,15 @@ class LongestFirst extends BaseSequencer {
   }
 }
 
+/** A file of stories is a test file like others. */
+const STORIES = {
+  name: "stories",
+  load: (id: string) =>
+    id.endsWith(".story") ? `import { tell } from "/test/kernel/story/tell.ts"; tell(${JSON.stringify(id)});` : null,
+};
+
 export default defineConfig({
+  plugins: [STORIES],
   test: {
     testTimeout: 60_000,
     hookTimeout: 60_000,

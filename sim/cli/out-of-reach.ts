@@ -51,19 +51,19 @@ export const OUT_OF_REACH: readonly OutOfReach[] = [
     file: "kernel/repairs/repairs.ts",
     names: ["writtenByCheck"],
     reason: "checks in the simulator write nothing",
-    test: "test/kernel/hooks/hooks.test.ts",
+    test: "test/kernel/hooks/hooks.story",
   },
   {
     file: "kernel/hooks/written.ts",
     names: ["refusedFor", "lookBeside", "besideLookedAt"],
     reason: "the same",
-    test: "test/kernel/hooks/hooks.test.ts",
+    test: "test/kernel/hooks/hooks.story",
   },
   {
     file: "kernel/storage/words.ts",
     names: ["namesOf"],
     reason: "the same: it lists the files that a check has written",
-    test: "test/kernel/hooks/hooks.test.ts",
+    test: "test/kernel/hooks/hooks.story",
   },
   {
     file: "kernel/client/settle.ts",

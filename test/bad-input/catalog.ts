@@ -40,7 +40,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ],
   [
     "BC26",
-    "test/kernel/problems/disk-problems.test.ts",
+    "test/kernel/problems/disk-problems.story",
     "a block that is not the one of its hash is no problem of this disk",
   ],
   ["BC28", SOCKETS, "a reader that never reads is dropped, with what was queued for it"],
@@ -111,8 +111,8 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ["BF10", NAMES, "BF10 an image whose own name leaves no room there is refused, and given up"],
   [
     "BF10",
-    "test/kernel/fetch/unfit.test.ts",
-    "%s %s: told with what to do, given up before a block is asked for",
+    "test/kernel/problems/disk-problems.story",
+    "an image that the file system cannot hold is told with what to do, and given up before a block is asked for",
   ],
   [
     "BI19",

@@ -5,6 +5,7 @@ import {
   DEFAULT_SETTINGS,
   type DirectoryConfig,
   type Limits,
+  type ServerSettings,
   directoryConfig,
 } from "../../kernel/config.ts";
 import type {
@@ -55,6 +56,12 @@ export const WALL = 1_700_000_000_000;
 
 const ZERO = { bytes: 0, blocks: 0 };
 const NO_TRANSFER = { fetched: ZERO, reused: ZERO, linked: ZERO, served: ZERO };
+export const LAST_RUN: Omit<LastRun, "problems" | "complete"> = {
+  transfer: NO_TRANSFER,
+  wasClean: true,
+  ranUntil: null,
+  listed: [],
+};
 
 /** The packet of a server at rest that has no base directory. */
 export const NOTHING: BaseDirs = {
@@ -125,6 +132,7 @@ export type RigOptions = {
   readonly settings?: Partial<Omit<DirectoryConfig, "configHash">>;
   readonly limits?: Partial<Limits>;
   readonly security?: Security;
+  readonly server?: ServerSettings;
 };
 
 export function createRig(more: RigOptions = {}) {
@@ -136,7 +144,7 @@ export function createRig(more: RigOptions = {}) {
     directories,
     acceptUnlisted: false,
     features: FEATURES,
-    settings: DEFAULT_SETTINGS,
+    settings: more.server ?? DEFAULT_SETTINGS,
     security: more.security ?? OPEN,
     limits: { ...DEFAULT_LIMITS, ...more.limits },
   };
@@ -184,7 +192,8 @@ export function createRig(more: RigOptions = {}) {
       mono += ms;
       return mono >= wakeAt(node) ? feed({ kind: "wake" }) : [];
     },
-    start(found: readonly FoundImage[] = [], lastRun: Partial<LastRun> = {}): readonly Effect[] {
+    /** Keys and peers are read, and the server asks its disk what the last run has left. */
+    begin(): void {
       const master = ["11".repeat(32) as PublicKey];
       feed({ kind: "keys_changed", keys: { master, named: new Map(), ending: [] } });
       const peers = Array.from({ length: more.peers ?? 2 }, (_, at) => ({
@@ -193,7 +202,10 @@ export function createRig(more: RigOptions = {}) {
       }));
       feed({ kind: "peers_resolved", peers });
       feed({ kind: "wake" });
-      const last = { transfer: NO_TRANSFER, wasClean: true, ranUntil: null, listed: [], ...lastRun };
+    },
+    start(found: readonly FoundImage[] = [], lastRun: Partial<LastRun> = {}): readonly Effect[] {
+      rig.begin();
+      const last = { ...LAST_RUN, ...lastRun };
       let effects = rig.done("recover", { kind: "recovered", ...last, problems: [], complete: true });
       for (const { key } of node.config.directories) {
         const own = found.filter(({ path }) => path.startsWith(`/${key}/`));

@@ -12,6 +12,7 @@ const PARTS = { S: 15, C: 11, B: 31, K: 11 };
 
 /** A title as it is written between quotes; the id and the text of a row of `test.each` may be apart. */
 function exists({ file, title }: NamedTest): boolean {
+  if (file.endsWith(".story")) return sourceOf(file).includes(`\n# ${title}\n`);
   const literal = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
   const quoted = (part: string): string =>
     `(?:"${literal(part.replaceAll('"', '\\"'))}"|\`${literal(part)}\`)`;

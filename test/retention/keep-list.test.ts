@@ -1,8 +1,7 @@
 /** Keep lists as people and their programs write them, and what they protect. */
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import { type Images, meaningOf, parseKeepList } from "../../kernel/keep-list.ts";
-import { createRig, found, imageOf, keepList, pathOf, type Rig, stateOf, WALL } from "../kernel/rig.ts";
 
 const ROOTS = ["/srv/ciruela/releases", "/mnt/disk1/releases"];
 
@@ -112,117 +111,4 @@ test("of two levels: both names, with the key or the place in front; one alone i
 test("a name counts in the form of its letters that the disk has", () => {
   expect(meant("\u00e9t\u00e9\n", ["e\u0301te\u0301"]).kept).toEqual(["e\u0301te\u0301"]);
   expect(meant("e\u0301te\u0301\n", ["\u00e9t\u00e9"]).kept).toEqual(["\u00e9t\u00e9"]);
-});
-
-describe("over time", () => {
-  const SETTINGS = { autoClean: true, keepMin: 1, keepMax: 1, keepRecentMs: 1, keepListFile: "/etc/keep" };
-  const AGES = { v1: 90_000, v10: 80_000, v2: 70_000, new: -36_000_000 }; // the last stays recent
-
-  /** A server with four images, of which the rules alone keep the last. */
-  function started(listed: readonly string[] = [], ages: Readonly<Record<string, number>> = AGES): Rig {
-    const rig = createRig({ settings: SETTINGS });
-    const images = Object.entries(ages).map(([name, age], at) =>
-      found(pathOf(name), stateOf(imageOf(at + 1), WALL - age)),
-    );
-    rig.start(images, { listed });
-    return rig;
-  }
-
-  function removedIn(rig: Rig, seconds: number): readonly string[] {
-    const removed: string[] = [];
-    for (let round = 0; round < seconds; round++) {
-      rig.wait(1_000);
-      const asked = rig.pending.flatMap(({ request }) =>
-        request.kind === "remove" ? request.place.path : [],
-      );
-      for (const path of asked) {
-        removed.push(path.slice("/site/".length));
-        rig.done("remove");
-      }
-    }
-    return removed;
-  }
-
-  const problemOf = (rig: Rig): string | undefined => rig.node.problems.list.get("keep list of site");
-
-  test("a line that is not understood stops all removal until it is mended, and is told with its number", () => {
-    const rig = started();
-    rig.feed(keepList(["v1", "v2 v3"]));
-    expect(problemOf(rig)).toBe(
-      '/etc/keep: line 2, "v2 v3", names no image of site: write one name, or # in front of the line; until that is fixed, nothing is removed from site',
-    );
-    expect(removedIn(rig, 600)).toEqual([]);
-    rig.feed(keepList(["v1", "v2"]));
-    expect(problemOf(rig)).toBeUndefined();
-    expect(removedIn(rig, 40)).toEqual(["v10"]);
-  });
-
-  test("a list that is emptied keeps all, for as long as it is empty and after a restart; `none` ends that", () => {
-    const rig = started();
-    rig.feed(keepList(["v1", "v10", "v2"]));
-    rig.wait(1_000);
-    expect(rig.saved.length).toBeGreaterThan(0);
-    rig.feed(keepList([]));
-    expect(problemOf(rig)).toMatch(
-      /^\/etc\/keep: the file is empty, and had names before: .* such as none; /,
-    );
-    expect(removedIn(rig, 3_600)).toEqual([]);
-    const next = started(["site"]);
-    next.feed(keepList(["# made by a script"]));
-    expect(removedIn(next, 3_600)).toEqual([]);
-    next.feed(keepList(["none"]));
-    expect(removedIn(next, 40)).toEqual(["v1", "v10", "v2"]);
-  });
-
-  test("a list that never had names is an empty list", () => {
-    const rig = started();
-    rig.feed(keepList([]));
-    expect(removedIn(rig, 40)).toEqual(["v1", "v10", "v2"]);
-    expect(problemOf(rig)).toBeUndefined();
-  });
-
-  test("what a script has not written yet again stays, also when it takes minutes", () => {
-    const rig = started();
-    rig.feed(keepList(["v1", "v10", "v2"]));
-    for (const lines of [[], ["# releases"], ["v1"], ["v1", "v10"]]) {
-      rig.feed(keepList(lines));
-      expect(removedIn(rig, 100)).toEqual([]);
-    }
-    expect(removedIn(rig, 60)).toEqual(["v2"]); // it has not come for two minutes
-  });
-
-  test("what was listed a moment ago takes the place of none that the rules keep", () => {
-    const rig = started([], { ...AGES, new: 10_000 });
-    rig.feed(keepList(["v1"]));
-    rig.feed(keepList(["none"]));
-    expect(removedIn(rig, 100)).toEqual(["v10", "v2"]);
-    expect(removedIn(rig, 60)).toEqual(["v1"]);
-  });
-
-  test("a list that is gone for a while, and comes back in part, protects what it named before", () => {
-    const rig = started();
-    rig.feed(keepList(["v1", "v10"]));
-    expect(removedIn(rig, 40)).toEqual(["v2"]);
-    rig.feed(keepList(null));
-    expect(removedIn(rig, 600)).toEqual([]);
-    rig.feed(keepList(["v1"]));
-    expect(removedIn(rig, 100)).toEqual([]);
-  });
-
-  test("a list that ends in the middle of a name stops all removal: `v10` was to come, or had been there", () => {
-    for (const [before, rest] of [
-      [[], "v1\nv"],
-      [["v1", "v10"], "v1"],
-    ] as const) {
-      const rig = started();
-      if (before.length > 0) rig.feed(keepList(before));
-      const event = keepList([]);
-      if (event.kind !== "keep_list") throw new Error("it is one");
-      rig.feed({ ...event, file: { kind: "text", text: rest } });
-      expect(problemOf(rig)).toMatch(
-        /may be the beginning of \/site\/v\d+: add a line end if the name is complete/,
-      );
-      expect(removedIn(rig, 600)).toEqual([]);
-    }
-  });
 });

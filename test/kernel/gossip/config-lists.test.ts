@@ -13,6 +13,7 @@ import { kernelCast } from "../../../sim/run/cast.ts";
 import { SECOND } from "../../../sim/world/timeline.ts";
 import { createWorld } from "../../../sim/world/world.ts";
 import { addressOf, createRig, machineOf, NOTHING, type Rig, sentPackets } from "../rig.ts";
+import { player } from "../story/play.ts";
 import { createCrypto } from "../../../sim/digest/crypto.ts";
 
 const { packetBytesMax, configSyncIntervalMs } = DEFAULT_LIMITS;
@@ -179,4 +180,21 @@ test("lists that all differ are asked for a few at a time, and never because of 
   expect(
     [...rig.node.life.operations.waiting.values()].filter(({ kind }) => kind === "configs"),
   ).toHaveLength(8);
+});
+
+test("a peer that knows the old list is told the new one", () => {
+  const { scene, run } = player("start");
+  const { rig } = scene;
+  const before = rig.node.directories.digest;
+  run("config site zone; done adopt");
+  const packet = {
+    machine: machineOf(1),
+    message: { type: "CompleteAck", path: "/site/a" as VPath },
+  } as const;
+  const hear = (yourConfig: Digest): unknown =>
+    sentPackets(
+      rig.feed({ kind: "datagram", from: addressOf(1), bytes: encodePacket({ ...packet, yourConfig }) }),
+    ).map((each) => each.packet.message);
+  expect(hear(before)).toEqual([{ type: "ConfigSync", paths: ["/site", "/zone"] }]);
+  expect(hear(rig.node.directories.digest)).toEqual([]);
 });

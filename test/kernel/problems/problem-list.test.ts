@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import type { About } from "../../../kernel/about.ts";
 import { problem } from "../../../kernel/problems/state.ts";
 import { createRig, found, imageOf, keepList, pathOf, stateOf, WALL } from "../rig.ts";
+import { player } from "../story/play.ts";
 
 /** A server with the database of an old backup: more images than the list takes are older than what was published. */
 function full() {
@@ -54,4 +55,17 @@ test("a start that finds a hundred thousand problems is not held up by them", ()
   const start = process.cpuUsage();
   for (let at = 0; at < 100_000; at++) problem(rig.node, `start: /site/more-${at}`, "older");
   expect(process.cpuUsage(start).user / 1_000).toBeLessThan(3_000); // counted one by one they take many seconds
+});
+
+test.each([
+  ["another number", (at: number) => `${at} of 900 images are away for ${at}s (${at}.5 MiB)`, 1],
+  ["the same two texts in turn", (at: number) => (at % 2 === 0 ? "no_space" : "io"), 2],
+  ["another text each time", (at: number) => `file${at}: io`, 8],
+])("while a problem lasts, %s does not fill the log", (_, textAt, lines) => {
+  const story = player("start; watch log:problem log:problem_over");
+  for (let at = 0; at < 50; at++) {
+    problem(story.scene.rig.node, "download /site/a", textAt(at));
+    story.run("wait 1s");
+  }
+  expect(story.lines).toHaveLength(lines);
 });

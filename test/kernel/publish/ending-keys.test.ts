@@ -6,7 +6,7 @@ import { keysOf } from "../../../kernel/publish/publish.ts";
 import type { Origin } from "../../../kernel/publish/state.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
-import { createRig, imageOf, sentFrames, WALL } from "../rig.ts";
+import { imageOf } from "../rig.ts";
 
 const KEY = "22".repeat(32) as PublicKey;
 const UNTIL = 1_000_000;
@@ -44,17 +44,4 @@ test.each<readonly [string, boolean, Partial<EndingKey>, Origin, number, number]
   ["a peer, of a key of other directories", false, { name: "other" }, PEER, UNTIL, UNTIL * 2],
 ])("%s: %s", (_, expected, more, origin, timestamp, wall) => {
   expect(counts(more, origin, timestamp, wall)).toBe(expected);
-});
-
-test("an upload that waits for its turn while its key is taken out is refused", () => {
-  const rig = createRig();
-  rig.start();
-  rig.open(2);
-  rig.upload(2, 1, "x", imageOf(1));
-  rig.upload(2, 2, "x", imageOf(2), WALL + 1);
-  rig.feed({ kind: "keys_changed", keys: { master: [KEY], named: new Map(), ending: [] } });
-  expect(sentFrames(rig.done("put_promise"))).toMatchObject([
-    { id: 1, response: { accepted: true } },
-    { id: 2, response: { accepted: false, reason: "signature_mismatch" } },
-  ]);
 });

@@ -1,0 +1,80 @@
+// An image gets room only if the reserve stays free, or if it frees room itself. The reserve is 2 MiB, and 32 blocks are 1 MiB.
+define free: space totalBytes=64MiB freeBytes=$*
+define server: has a A@-1; start peers=1; free $*
+define index: done load_index blocks=$*
+define empty: done prepare_stage missing=all $*
+
+# an image that would eat the reserve is given up after one more look, and taken again when it fits
+server 9MiB; watch receipts problems=what; upload b B@0; done put_promise; index 256; empty; count GetBlock
+----
+  GetBlock: 0 so far
+wait 1s; free 9MiB; index 256; empty
+----
+  to c1: AbortedImage /site/b B no_space
+  problem: download /site/b: the image needs 8 MiB, and 7 MiB are free beyond the reserve (no_space): make room; the server then fetches the image, if another server has it
+watch verify problems; done abort; free 9MiB; lists n1 b=B@0
+----
+  nothing
+free 10MiB; wait 1s; lists n1 b=B@0
+----
+  problem over: download /site/b
+  verify
+
+# room that was made just before the upload counts
+server 9MiB; upload b B@0; done put_promise; index 256; empty; watch GetBlock
+wait 1s; free 10MiB; index 256; empty; page /status/ problems
+----
+  to c1: GetBlock (16 times)
+  /status/ problems=[]
+
+# an image that is larger than the disk is given up at once
+server 60MiB; watch receipts; upload b B@0; done put_promise; index 2016; empty
+----
+  to c1: AbortedImage /site/b B no_space
+
+# two downloads do not get the same room, also with a look between them
+define fetch: upload $*; done put_promise; index 128; empty
+define rests: watch load_index; wait 1s // a download without room begins anew
+server 9MiB; fetch b B@0; fetch c C@0; rests
+----
+  after 1s: disk load_index C
+server 9MiB; fetch b B@0; free 9MiB; fetch c C@0; rests
+----
+  after 1s: disk load_index C
+
+# linked files take no room, and copied ones do
+define whole: server 3MiB; watch prepare_stage=copyBytesMax commit; upload b B@0; done put_promise; index 256; done prepare_stage $*
+whole linkedBytes=8MiB
+----
+  disk prepare_stage /site/b B copyBytesMax=1572864
+  disk commit /site/b B
+whole reusedBytes=8MiB
+----
+  disk prepare_stage /site/b B copyBytesMax=1572864
+
+# below the reserve a version is replaced by an empty or a small one
+define replace: server 1.5MiB; watch commit GetBlock receipts; upload a B@0; done put_promise; index $*
+replace 0; empty replacedBytes=20MiB
+----
+  disk commit /site/a B
+replace 16; empty replacedBytes=20MiB
+----
+  to c1: GetBlock (16 times)
+replace 32; empty replacedBytes=20MiB // it would take most of the rest
+----
+  to c1: AbortedImage /site/a B no_space
+replace 16; empty replacedBytes=0.25MiB // it is larger than the one before
+----
+  to c1: AbortedImage /site/a B no_space
+
+# a download that has begun goes on below the reserve, also after an error of the disk
+server 9MiB; upload b B@0; done put_promise; index 32; done prepare_stage; fail commit stage_incomplete
+free 1MiB; wait 1s; watch GetBlock; index 32; empty
+----
+  to c1: GetBlock (16 times)
+
+# copies that a stage has made before it waits count as its own
+server 5MiB; upload b B@0; done put_promise; index 128; done prepare_stage reusedBytes=4MiB
+wait 1s; free 1MiB; index 128; done prepare_stage; page /status/ problems.what
+----
+  /status/ problems.what=["less than 2 MiB are free, so that uploads are refused unless they free room: make room" "the image needs 4 MiB, and 3 MiB are free beyond the reserve (no_space): make room; the server then fetches the image, if another server has it"]

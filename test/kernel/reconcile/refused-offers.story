@@ -1,0 +1,137 @@
+// An image of a peer that this server cannot take: an operator reads why, and the log is not filled with it.
+define offered: start peers=1 $*; watch problems=what log:problem; lists n1 a=A@0; every 10s: lists n1 a=A@0
+define refuses: always verify: done verify; fail put_promise $*
+define denies: always verify: fail verify
+
+# a refusal of the disk is told once with what to do, and the image is tried more and more seldom
+define hour: offered appendOnly=true; refuses $*; wait 1h step=30s; count log:upload_refused; then
+define then: always verify; wait 150s step=30s; done verify put_promise; page /status/ downloads
+hour not_a_directory
+----
+  log problem
+  problem: download /site/a: other servers have this image, but it cannot be stored here: a file or link is in the place of a directory (not_a_directory); move it away; the server retries automatically
+  log:upload_refused: 33 so far
+  problem over: download /site/a
+  /status/ downloads=1
+hour missing
+----
+  log problem
+  problem: download /site/a: other servers have this image, but it cannot be stored here: the file or directory does not exist (missing); bring it back, or mount its file system; the server retries automatically
+  log:upload_refused: 33 so far
+  problem over: download /site/a
+  /status/ downloads=1
+hour images_of_other_levels
+----
+  log problem
+  problem: download /site/a: other servers have this image, but it cannot be stored here: images from before num-levels was changed are in the place of this one, and are kept (images_of_other_levels); set num-levels back, or move their states out of the database; the server retries automatically
+  log:upload_refused: 33 so far
+  problem over: download /site/a
+  /status/ downloads=1
+hour not_permitted
+----
+  log problem
+  problem: download /site/a: other servers have this image, but it cannot be stored here: permission denied (not_permitted); give the user of the server the right to read and write there; the server retries automatically
+  log:upload_refused: 33 so far
+  problem over: download /site/a
+  /status/ downloads=1
+hour already_exists
+----
+  log problem
+  problem: download /site/a: other servers have this image, but it cannot be stored here: a directory without an upload record is in the place of the image (already_exists); move it away, or unmount it if it is a mount point; the server retries automatically
+  log:upload_refused: 33 so far
+  problem over: download /site/a
+  /status/ downloads=1
+
+# a peer with so many base directories that it seldom names each: told once, for as long as it has the image
+define seldom: offered; watch problems log:problem; refuses missing; every $*: lists n1 a=A@0
+seldom 100s; wait 2h step=50s
+----
+  log problem
+  problem: download /site/a
+seldom 10min; wait 2h step=50s
+----
+  log problem
+  problem: download /site/a
+
+# a disk that has another reason says the new one at once
+offered; refuses missing; refuses not_permitted; watch problems=what; wait 10s
+----
+  log problem
+  problem: download /site/a: other servers have this image, but it cannot be stored here: the file or directory does not exist (missing); bring it back, or mount its file system; the server retries automatically
+  after 10s: problem: download /site/a: other servers have this image, but it cannot be stored here: permission denied (not_permitted); give the user of the server the right to read and write there; the server retries automatically
+
+# an image that no peer offers any more is no problem
+define gone: offered appendOnly=true; watch problems; done verify; fail put_promise $*; every 10s: lists n1
+gone missing; wait 26min step=1min
+----
+  problem: download /site/a
+  after 25min: problem over: download /site/a
+gone already_exists; wait 26min step=1min
+----
+  problem: download /site/a
+  after 25min: problem over: download /site/a
+
+# a full disk has a problem of its own, and the image that it refuses does not rest
+offered; done verify; fail put_promise no_space; watch verify problems; every 1s: lists n1 a=A@0
+wait 2s
+----
+  after 1s: verify
+
+# the line for a key that was taken out has a date that is still to come
+offered; denies; wait 2s
+----
+  log problem
+  problem: upload-keys of site: /site/a: another server has this image, signed on 2023-11-14 22:13 UTC, but no key that was valid here at that time has signed it: if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: expiry-time="20231115Z" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys
+
+# of the images that no key has signed one is named that a peer still has
+start peers=1; watch problems log:problem; denies; lists n1 a=A@0 b=B@0; wait 2s; page /status/ problems.what
+every 10s: lists n1 b=B@0
+wait 1h step=30s; page /status/ problems.what
+----
+  log problem
+  problem: upload-keys of site
+  /status/ problems.what=["/site/a: another server has this image, signed on 2023-11-14 22:13 UTC, but no key that was valid here at that time has signed it: if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
+  after 1530s: log problem
+  /status/ problems.what=["/site/b: another server has this image, signed on 2023-11-14 22:13 UTC, but no key that was valid here at that time has signed it: if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
+
+# after a change of keys an image is verified again
+offered; watch problems; fail verify; wait 2s; keys 2; watch problems verify; every 1s: lists n1 a=A@0
+wait 2s
+----
+  problem: upload-keys of site
+  problem over: upload-keys of site
+  after 1s: verify
+
+# a peer with another num-levels has images that do not come: told once, until no peer has them
+start peers=1 numLevels=2; watch problems=what log:problem; every 10s: lists n1 a=A@0
+wait 1h step=30s
+----
+  after 30s: log problem
+  after 30s: problem: num-levels of site: 10.0.0.1:24783 has images there with num-levels 1; they are not copied, because num-levels is 2 here: give all servers the same num-levels
+every 10s; wait 26min step=1min
+----
+  after 25min: problem over: num-levels of site
+
+# an image that is here, of which another signature cannot be written, is no problem
+define unwritten: has a A@-1s; offered; done verify; fail put_state $*; watch problems verify; every 1s: lists n1 a=A@0
+unwritten read_only; wait 1min
+unwritten missing; wait 1min
+----
+  nothing
+
+# a disk that is away leaves room for other problems, however many images are offered
+start peers=1; refuses missing; every 1s: lists n1 v1..300=A@0
+wait 3s; page /status/ problems.length; count log:problem
+----
+  /status/ problems.length=100
+  log:problem: 100 so far
+
+# images that no key of this server has signed are one problem of their directory, whatever a peer makes up
+start peers=1; watch problems log:problem; denies; every 10s: lists n1 made-up-1..50=A@0
+wait 26min step=1min
+----
+  after 1min: log problem
+  after 1min: problem: upload-keys of site
+every 10s; wait 26min step=1min
+----
+  after 25min: problem over: upload-keys of site

@@ -1,0 +1,150 @@
+// When images are read against their indexes, and what is done about damage.
+define server: start peers=1 scrubAfterMs=2min scrubBlocks=4 $*
+define two: has a A@-1; has b B@-2; server
+define next: wait 3min until=scrub_shape
+define read: done scrub_shape; wait 1s; done scrub_blocks $*
+define bad: done scrub_shape blocks=0 wrong="/file differs"
+define damaged: two; next; read wrong="/file differs"; fail put_promise no_space
+define problems: page /status/ problems.about
+define cleaned: config site autoClean=true keepMin=0 keepMax=0 keepRecentMs=0; wait 1min until=remove; done remove
+
+# images are read one after the other, a bounded piece a round, and then not for a week
+two; watch scrub_shape scrub_blocks=pieces problems; wait 122s
+done scrub_shape blocks=6; repeat 2: wait 1s; done scrub_blocks
+wait 1s; done scrub_shape blocks=0; wait 1min; skip 604734s
+----
+  after 2min: disk scrub_shape /site/a A
+  after 1s: disk scrub_blocks /site/a pieces=[{file=/file offset=0 length=131072}]
+  after 1s: disk scrub_blocks /site/a pieces=[{file=/file offset=131072 length=65536}]
+  after 1s: disk scrub_shape /site/b B
+wait 2s
+----
+  after 1s: disk scrub_shape /site/a A
+
+# where other trees stand than were committed they are read at once, the newest first, and the rest in its time
+has a A@-1; has c C@-3 isOther=true; has b B@-2 isOther=true; server; watch scrub_shape problems
+always scrub_shape: done scrub_shape blocks=0
+wait 1min
+----
+  after 1s: disk scrub_shape /site/b B
+  after 2s: disk scrub_shape /site/c C
+
+# a damaged image is promised again as it was signed, and told until it is whole
+two; next; watch log:image_damaged=[what detail] put_promise=mode problems=what scrub_shape; read wrong="/file differs"
+----
+  log image_damaged /site/a A what="/file differs" detail=""
+  disk put_promise /site/a A@-1 mode=replace
+  problem: damage of /site/a: the stored image is damaged, /file differs: it is fetched again as soon as another server has it; check the disk
+done put_promise; wait 1s; done load_index prepare_stage // an image on its way is not read, and others are
+----
+  after 1s: disk scrub_shape /site/b B
+done commit
+----
+  problem over: damage of /site/a
+
+# a lost index is told and logged once, and fetched again from a peer
+has a A@-1; server; next; watch log:image_damaged=[what detail] problems=what scrub_shape dial
+fail scrub_shape index_missing "set aside"; fail put_promise no_space
+----
+  log image_damaged /site/a A what="its index is lost" detail="set aside"
+  problem: damage of /site/a: the stored image is damaged, its index is lost: it is fetched again as soon as another server has it; check the disk
+next; fail scrub_shape index_missing; done put_promise; fail load_index index_missing; wait 1s
+----
+  after 2min: disk scrub_shape /site/a A
+  dial n1
+
+# a promise that the disk does not take is tried again after a while
+damaged; page /status/ downloads; watch scrub_shape problems
+repeat 3: next; read // the image beside a damaged one is read once more
+----
+  /status/ downloads=0
+  problem: damage of /site/a
+  after 1s: disk scrub_shape /site/b B (2 times)
+  after 116s: disk scrub_shape /site/a A
+  problem over: damage of /site/a
+
+# an upload that comes while its image is read is not undone by the result
+two; next; upload a C@0; done put_promise; watch disk log problems; bad
+----
+  nothing
+
+# an image that the disk does not let the server read is named, and tried again until it does
+two; next; watch log:disk_failed=[what code detail] problems=what scrub_shape put_promise
+fail scrub_shape not_permitted "open: EACCES"; repeat 2: next; read
+----
+  log disk_failed /site/a what=scrub code=not_permitted detail="open: EACCES"
+  problem: damage of /site/a: the stored image cannot be read: permission denied (not_permitted: open: EACCES); give the user of the server the right to read and write there; the server retries later
+  after 1s: disk scrub_shape /site/b B
+  after 118s: disk scrub_shape /site/a A
+  problem over: damage of /site/a
+
+# a directory that is not mounted is no damage of its images
+two; next; watch problems=what disk; fail scrub_shape missing "open_directory: group"
+----
+  problem: damage of /site/a: the stored image cannot be read: the file or directory does not exist (missing: open_directory: group); bring it back, or mount its file system; the server retries later
+
+# images beside a damaged one are read once more in the same turn, since they may share its files
+define lost: next; read wrong="/file differs"; done put_promise
+has c C@-3; two; watch scrub_shape; next; read; lost; next; read; lost; next; read
+----
+  after 2min: disk scrub_shape /site/a A
+  after 1s: disk scrub_shape /site/b B
+  after 1s: disk scrub_shape /site/c C
+  after 1s: disk scrub_shape /site/a A
+  after 1s: disk scrub_shape /site/c C
+wait 1min
+----
+  nothing
+
+# damaged images that nothing mends take every other turn, and no more
+define unmended: bad; fail put_promise no_space; wait 1s
+repeat 4: has bad% I%@-%; has good% I1%@-1%
+server; next; watch scrub_shape; repeat 4: unmended
+skip 2min; repeat 3: done scrub_shape blocks=0; wait 1s; unmended // they are all due again
+----
+  after 1s: disk scrub_shape /site/bad2 B
+  after 1s: disk scrub_shape /site/bad3 C
+  after 1s: disk scrub_shape /site/bad4 D
+  after 1s: disk scrub_shape /site/good1 K
+  after 1s: disk scrub_shape /site/bad1 A
+  after 1s: disk scrub_shape /site/good2 L
+  after 1s: disk scrub_shape /site/bad2 B
+  after 1s: disk scrub_shape /site/good3 M
+  after 1s: disk scrub_shape /site/bad3 C
+  after 1s: disk scrub_shape /site/good4 N
+
+# few damaged images are fetched at once; the others wait for a minute
+repeat 8: has x% I%@-%
+server; next; repeat 8: bad; wait 1s
+count put_promise; page /status/ problems.length; watch scrub_shape put_promise; next; bad
+----
+  put_promise: 5 so far
+  /status/ problems.length=8
+  after 57s: disk scrub_shape /site/x6 F
+fail put_promise no_space; wait 1s; bad
+----
+  after 1s: disk scrub_shape /site/x7 G
+  disk put_promise /site/x7 G@-7
+
+# suspects that newer images are about to replace keep no damaged one waiting
+repeat 6: has x% I%@-%
+server; repeat 5: upload x% I%@0; done put_state scrub_shape blocks=2049; upload x% I1%@1; done put_promise
+watch scrub_shape put_promise; next; bad
+----
+  after 2min: disk scrub_shape /site/x6 F
+  disk put_promise /site/x6 F@-6
+
+# damage is forgotten with its directory, with an image that is removed, and when another image takes its place
+damaged; problems; config; problems
+----
+  /status/ problems.about=["damage of /site/a"]
+  /status/ problems.about=[]
+damaged; cleaned; problems; damaged; put a C@0; problems
+----
+  /status/ problems.about=[] (2 times)
+
+# a refusal of the disk that has ended a repair is forgotten with the image
+two; next; bad; done put_promise load_index; fail prepare_stage index_conflict; done abort; problems; cleaned; problems
+----
+  /status/ problems.about=["damage of /site/a" "download /site/a"]
+  /status/ problems.about=[]

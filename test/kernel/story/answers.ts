@@ -1,0 +1,205 @@
+/** How the disk, the verifier, a command of the operator and the other side of a connection answer a question of the server. */
+import type { Event } from "../../../kernel/event.ts";
+import type { Digest } from "../../../kernel/ids.ts";
+import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
+import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/request.ts";
+import { encodeFrame } from "../../../kernel/wire/frame.ts";
+import { NO_MARK } from "../../../kernel/wire/hook-file.ts";
+import type { Request, Response } from "../../../kernel/wire/message.ts";
+import type { Listing } from "../../../kernel/wire/signed-state.ts";
+import { digestOfListing } from "../../../kernel/wire/state-file.ts";
+import { fullBlocks, indexOf, LAST_RUN, pathOf, stageLacking, stateOf } from "../rig.ts";
+import { type Fields, filled } from "./notation.ts";
+import type { Scene } from "./scene.ts";
+import type { Said } from "./topics.ts";
+
+type Image = Parameters<typeof stateOf>[0];
+export type Version = { readonly image: Image; readonly timestamp: number };
+
+const BYTES = { kind: "bytes", bytes: new Uint8Array() };
+/** The disk says the same of every tree of a large image. */
+const DESCENT = { ages: Uint8Array.of(200, 200), stamps: Float64Array.of(1) };
+
+/** Answers of the disk that have only defaults; the members are the options of `done`. */
+const PLAIN: Readonly<Record<string, Fields>> = {
+  recover: { kind: "recovered", ...LAST_RUN, problems: [], complete: true },
+  list_index_folders: { kind: "folders", folders: [] },
+  list_indexes: { kind: "images", images: [] },
+  find_written: { kind: "written", files: [], others: [] },
+  trim_spare: { kind: "trimmed", stamps: Float64Array.of(2) },
+  scrub_blocks: { kind: "scrubbed", wrong: null },
+  list_changes: BYTES,
+  read_index: BYTES,
+  join_index: BYTES,
+  read_block: BYTES,
+  read_blocks: BYTES,
+};
+
+/** @param found  what the disk has, for `adopt` */
+export function success(scene: Scene, question: Said, options: Fields, found: readonly FoundImage[]): Event {
+  const { effect } = question;
+  switch (effect.kind) {
+    case "disk":
+      return {
+        kind: "disk_done",
+        op: effect.op,
+        result: { ok: true, value: diskValue(scene, question, options, found) as DiskValue },
+      };
+    case "verify":
+      return {
+        kind: "verified",
+        op: effect.op,
+        holds: effect.checks.map(() => true),
+        ...filled({}, options),
+      };
+    case "run_hook":
+      return {
+        kind: "hook_done",
+        op: effect.op,
+        end: { kind: "ok", how: "", output: "" },
+        ...filled({}, options),
+      };
+    case "digest":
+      return { kind: "digested", op: effect.op, digest: digestOf(options) };
+    case "dial":
+      return {
+        kind: "conn_open",
+        conn: effect.conn,
+        address: effect.address,
+        side: "dialled",
+        ...filled({ offer: undefined }, options),
+      };
+    default:
+      return respond(question, responseTo(question.fields as Request, options));
+  }
+}
+
+/** `code` and `detail` are those of the disk; a command ends as `refused` or `failed`, and a response has only a text. */
+export function failure(question: Said, code: string, detail: string): Event {
+  const { effect } = question;
+  switch (effect.kind) {
+    case "disk":
+      return { kind: "disk_done", op: effect.op, result: { ok: false, code, detail } as DiskResult };
+    case "verify":
+      return { kind: "verified", op: effect.op, holds: effect.checks.map(() => false) };
+    case "run_hook":
+      return {
+        kind: "hook_done",
+        op: effect.op,
+        end: { kind: code === "failed" ? code : "refused", how: "exit code 1", output: "line 3" },
+      };
+    case "dial":
+      return { kind: "conn_closed", conn: effect.conn, why: "silent" };
+    default:
+      return respond(question, { type: "Error", text: code });
+  }
+}
+
+const digests = new Map<string, Digest>();
+
+/** Of a listing. A peer says it in every round, and hashing takes longer than a step of the server. */
+export function digestOf(versions: Fields): Digest {
+  const key = JSON.stringify(versions);
+  if (!digests.has(key)) digests.set(key, digestOfListing(listingOf(versions)));
+  return digests.get(key)!;
+}
+
+/** Of `a=A@0 b=B@1`. `v1..300=A@0` stands for 300 names. */
+function listingOf(versions: Fields): Listing {
+  return Object.entries(versions as Record<string, Version>).flatMap(([name, { image, timestamp }]) => {
+    const [stem = "", count] = name.split("1..");
+    const names =
+      count === undefined ? [stem] : Array.from({ length: Number(count) }, (_, at) => `${stem}${at + 1}`);
+    return names.map((each) => [each, stateOf(image, timestamp)] as const);
+  });
+}
+
+function diskValue(
+  scene: Scene,
+  { topic, fields }: Said,
+  options: Fields,
+  found: readonly FoundImage[],
+): Fields {
+  const image = fields["image"] as Image;
+  const descent = fields["inherited"] === undefined ? undefined : DESCENT;
+  switch (topic) {
+    case "adopt": {
+      const key = String(fields["key"]);
+      const given = filled(
+        { kept: [] as (Version & Fields)[], problems: [], unread: false, complete: true },
+        options,
+      );
+      const kept = given.kept.map((each) => ({
+        path: pathOf("a"),
+        isTakenBack: false,
+        ...each,
+        state: stateOf(each.image, each.timestamp),
+      }));
+      const unread = given.unread ? [{ key, what: `/${key}: io (open_directory: EIO)` }] : [];
+      const own = found.filter(({ path }) => path.startsWith(`/${key}/`));
+      return { ...given, kind: "adopted", found: own.map((each) => withStage(scene, each)), kept, unread };
+    }
+    case "load_index":
+    case "store_index":
+    case "check_index":
+    case "scrub_shape": {
+      const given = filled(
+        { image, blocks: scene.blocks.get(image) ?? 1, wrong: null, sums: new Uint8Array() },
+        options,
+      );
+      if (given.sums.length > 0) return { kind: "sums", sums: given.sums };
+      scene.blocks.set(given.image, given.blocks);
+      const index = indexOf(given.image, given.blocks);
+      return topic === "scrub_shape"
+        ? { kind: "shape", wrong: given.wrong, index }
+        : { kind: "index", index };
+    }
+    case "prepare_stage": {
+      const blocks = scene.blocks.get(image) ?? 1;
+      const { missing, ...bytes } = filled(
+        { missing: [] as number[] | "all", linkedBytes: 0, reusedBytes: 0, replacedBytes: undefined },
+        options,
+      );
+      const inherited =
+        fields["heritage"] === undefined ? undefined : { ...DESCENT, settled: Uint8Array.of(0, 1) };
+      return {
+        ...stageLacking(blocks, missing === "all" ? [...Array(blocks).keys()] : missing),
+        ...bytes,
+        inherited,
+      };
+    }
+    case "ready_stage":
+      return filled({ kind: "ready", isThere: false, at: undefined, descent }, options);
+    case "commit":
+      return filled(descent === undefined ? { kind: "done" } : { kind: "committed", descent }, options);
+    case "read_marks": {
+      const marks = [{ path: pathOf("a"), mark: filled(NO_MARK, options) }];
+      return { kind: "marks", marks: Object.keys(options).length === 0 ? [] : marks };
+    }
+    default:
+      return filled(PLAIN[topic] ?? { kind: "done" }, options);
+  }
+}
+
+/** A story knows a stage only by its name. */
+function withStage({ stages }: Scene, image: FoundImage): FoundImage {
+  const [stage] = [...stages].find(([, name]) => name === image.promised?.stage) ?? [];
+  return image.promised === null || stage === undefined
+    ? image
+    : { ...image, promised: { ...image.promised, stage: stage as string } };
+}
+
+function responseTo(request: Request, options: Fields): Response {
+  const { type } = request;
+  if (type === "GetBlocks") return filled(fullBlocks(request), options);
+  if (type === "GetBlock") return filled({ type, data: new Uint8Array(BLOCK_BYTES) }, options);
+  if (type !== "GetBaseDir")
+    return filled({ type, data: new Uint8Array(100), isDifference: undefined }, options) as Response;
+  const listing = listingOf(options);
+  return { type, configHash: digestOf(options), keepListHash: digestOf(options), listing };
+}
+
+function respond({ effect, id = 0 }: Said, response: Response): Event {
+  if (effect.kind !== "send_frame") throw new Error(`${effect.kind} gets no answer`);
+  return { kind: "frame", conn: effect.conn, bytes: encodeFrame({ kind: "response", id, response }) };
+}

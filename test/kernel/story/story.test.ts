@@ -1,0 +1,34 @@
+/** A mistake in a story fails with its place and with the words that exist. */
+import { expect, test } from "vitest";
+import { partsOf, play } from "./play.ts";
+
+function played(text: string): string {
+  const [preface, story] = partsOf(`define begun: start\n\n# a title\n${text}`);
+  return play("x.story", preface!, story!).join("\n");
+}
+
+test("the output of before is replaced, and all else stays", () => {
+  expect(played("begun; watch put_promise\nupload a A@5 // why\n----\n  old\n")).toBe(
+    "# a title\nbegun; watch put_promise\nupload a A@5 // why\n----\n  disk put_promise /site/a A@5\n",
+  );
+});
+
+test.each([
+  ["strat", /^x.story:4: there is no command "strat"; there are: has, .* define, begun$/],
+  ["begun\nupload a A@0 bye=c2", /^x.story:5: there is no option "bye"; there are: by, /],
+  ["start keepMn=1", /^x.story:4: there is no option "keepMn"; there are: .*keepMin/],
+  ["begun; wait 1s untill=remove", /no option "untill"; there are: step, until$/],
+  ["begun; skip 1s until=remove", /no option "until"; there are: none$/],
+  ["begun; wait 1x", /"1x" is no number/],
+  ["begun; upload a A", /is no version/],
+  ["begun; watch comit", /no topic "comit"; there are: .*commit/],
+  ["begun; watch commit=isRedy", /no member of commit "isRedy"; there are: isReady/],
+  ["begun; always remvoe: done remove", /no topic "remvoe"/],
+  ["begun; page /status/ imgaes", /no member "imgaes"; there are: .*images/],
+  ["begun; done commit", /the server has not asked for commit; open: nothing$/],
+  ["begun; gossip n1 watching=[/site/a", /a closing bracket is missing$/],
+  ["watch disk", /`start` comes first$/],
+  ["begun; open", /^x.story:3: a story ends with ----/],
+])("%j is refused", (text, words) => {
+  expect(() => played(text)).toThrow(words);
+});

@@ -1,0 +1,26 @@
+/** Makes a test of each story of a file. vitest.config.ts loads a `.story` file as a call of `tell`. */
+import { readFileSync, writeFileSync } from "node:fs";
+import { relative } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { partsOf, play } from "./play.ts";
+
+export function tell(path: string): void {
+  const file = relative(".", path);
+  const text = readFileSync(path, "utf8");
+  const parts = partsOf(text);
+  const written = parts.map(({ lines }) => lines.join("\n"));
+  for (const [at, part] of parts.entries()) {
+    if (at === 0) continue;
+    test(part.lines[0]!.slice("# ".length), () => {
+      const lines = play(file, parts[0]!, part);
+      if (expect.getState().snapshotState.snapshotUpdateState === "all") written[at] = lines.join("\n");
+      const line = part.first + lines.findIndex((each, nth) => each !== part.lines[nth]);
+      expect(lines.join("\n"), `${file}:${line}: something else came out; -u writes it down`).toBe(
+        written[at],
+      );
+    });
+  }
+  afterAll(() => {
+    if (written.join("\n") !== text) writeFileSync(path, written.join("\n"));
+  });
+}

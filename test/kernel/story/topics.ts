@@ -1,0 +1,156 @@
+/** What a story can watch, and the line that each effect of the server becomes. */
+import type { Effect } from "../../../kernel/effect.ts";
+import { LOG_EVENTS } from "../../../kernel/log-events.ts";
+import type { DiskRequest } from "../../../kernel/storage/request.ts";
+import type { Notification, Request, Response } from "../../../kernel/wire/message.ts";
+import type { GossipMessage } from "../../../kernel/wire/packet.ts";
+import { sentFrames, sentPackets } from "../rig.ts";
+import type { Fields } from "./notation.ts";
+
+/** An effect with its bytes decoded. `id`: of a request on a connection, or of its response. */
+export type Said = {
+  readonly topic: string;
+  readonly head: string;
+  readonly fields: Fields;
+  readonly effect: Effect;
+  readonly id?: number;
+};
+
+type Message = Request | Response | Notification | GossipMessage;
+type Named<Name> = Extract<DiskRequest | Effect, { kind: Name }> | Extract<Message, { type: Name }>;
+type MemberOf<Union> = Union extends unknown ? keyof Union : never;
+type Topic = DiskRequest["kind"] | Effect["kind"] | Message["type"];
+
+/** The members that a story may ask for, beside path and image. The compiler compares them with the kernel's types. */
+const MEMBERS = {
+  recover: [],
+  adopt: ["root"],
+  put_promise: ["mode", "canary"],
+  put_state: ["supersedes", "canary", "state"],
+  load_index: [],
+  read_index: ["sums"],
+  join_index: ["like"],
+  check_index: ["text"],
+  store_index: ["text", "like"],
+  list_index_folders: [],
+  list_indexes: ["folder"],
+  drop_index: [],
+  prepare_stage: ["heritage", "kept", "copyBytesMax"],
+  write_block: [],
+  write_blocks: ["offsets"],
+  read_block: ["stage"],
+  read_blocks: ["offsets"],
+  ready_stage: ["inherited"],
+  commit: ["isReady", "mark", "inherited", "comeback"],
+  find_written: ["stage", "since"],
+  list_changes: [],
+  trim_spare: [],
+  put_mark: ["mark"],
+  keep_version: ["isTakenBack"],
+  forget_version: ["stage"],
+  delete_old: ["stage"],
+  remove: ["stage"],
+  abort: ["stage", "isKept"],
+  scrub_shape: [],
+  scrub_blocks: ["pieces", "blockBytes", "hashName"],
+  save_transfer: ["transfer"],
+  save_time: ["time", "listed"],
+  mark_clean: [],
+  verify: [],
+  dial: [],
+  run_hook: ["stage", "old", "changes"],
+  end_hook: [],
+  ready: [],
+  failed: ["code", "detail"],
+  stopped: [],
+  GetIndex: ["sums", "hint", "data"],
+  GetIndexAt: ["isOwing", "data"],
+  GetBlock: ["hint"],
+  GetBlocks: ["blocks", "given", "data"],
+  GetBaseDir: ["listing"],
+  Error: ["text"],
+  Have: ["number", "have"],
+  ReceivedImage: ["machine", "hooks"],
+  AbortedImage: ["reason"],
+  BaseDirs: ["complete"],
+  Downloading: ["mask"],
+  Reconcile: ["digest"],
+  Complete: [],
+  CompleteAck: [],
+  Canary: ["done", "over", "failed"],
+  ConfigSync: ["paths"],
+} satisfies { readonly [Name in Topic]?: readonly MemberOf<Named<Name>>[] };
+
+export const TOPICS: Readonly<Record<string, readonly string[]>> = {
+  ...MEMBERS,
+  ...Object.fromEntries(
+    Object.entries(LOG_EVENTS).map(([mark, row]) => [
+      `log:${mark}`,
+      [...row.members, ...("optional" in row ? row.optional : [])],
+    ]),
+  ),
+  answer: ["hosts"], // to an upload
+  receipts: [], // ReceivedImage and AbortedImage
+  disk: [], // every request but `save_time`
+  log: [], // every line
+  problems: ["what"], // of the status page, when they begin, change and end
+};
+
+export const PACKETS = [
+  "BaseDirs",
+  "Downloading",
+  "Reconcile",
+  "Complete",
+  "CompleteAck",
+  "Canary",
+  "ConfigSync",
+];
+
+/** The wider topic that has this line, too. */
+export function groupOf({ topic, effect }: Said): string {
+  if (topic === "ReceivedImage" || topic === "AbortedImage") return "receipts";
+  if (effect.kind === "trace") return "log";
+  return effect.kind === "disk" && topic !== "save_time" ? "disk" : topic;
+}
+
+/** @param nameOf  of a connection or an address */
+export function saidBy(effect: Effect, nameOf: (other: number | string) => string): Said {
+  const said = (topic: string, head: string, fields: Fields): Said => ({ topic, head, fields, effect });
+  switch (effect.kind) {
+    case "disk":
+      return said(effect.request.kind, `disk ${effect.request.kind}`, effect.request);
+    case "trace":
+      return said(`log:${effect.mark}`, `log ${effect.mark}`, effect.fields);
+    case "run_hook":
+      return said(effect.kind, `run ${effect.event}`, effect);
+    case "dial":
+      return said(effect.kind, `dial ${nameOf(effect.address)}`, effect);
+    case "send_datagram": {
+      const { message } = sentPackets([effect])[0]!.packet;
+      return said(message.type, `to ${nameOf(effect.to)}: ${message.type}`, message);
+    }
+    case "send_frame": {
+      const frame = sentFrames([effect])[0]!;
+      const to = `to ${nameOf(effect.conn)}:`;
+      if (frame.kind === "notification")
+        return said(frame.notification.type, `${to} ${frame.notification.type}`, frame.notification);
+      if (frame.kind === "request")
+        return { ...said(frame.request.type, `${to} ${frame.request.type}`, frame.request), id: frame.id };
+      const { response } = frame;
+      if (!("accepted" in response)) return said(response.type, `${to} answer ${response.type}`, response);
+      return {
+        ...said("answer", `${to} ${response.accepted ? "accepted" : "refused"}`, response),
+        id: frame.id,
+      };
+    }
+    default:
+      return said(effect.kind, effect.kind, effect);
+  }
+}
+
+/** What every line tells, where the effect has it: the path, the image or version, and the reason. */
+export function subjectOf({ fields }: Said): readonly unknown[] {
+  const { place, path, key, state, image, reason } = fields as Fields & { place?: Fields };
+  const name = place?.["path"] ?? path ?? (fields["kind"] === "adopt" ? key : null);
+  return [name, state ?? image, reason].filter((each) => each !== undefined && each !== null);
+}
