@@ -72,7 +72,7 @@ function hostsOf(rig: Rig, name: string): unknown {
   return answer?.kind === "response" && answer.response.type === "ReplaceDir" && answer.response.hosts;
 }
 
-test("a peer is not taken for ourselves for long because somebody says so from its address", () => {
+test("a peer is not taken for ourselves for long because a forged packet from its address says so", () => {
   const rig = createRig();
   rig.start();
   rig.gossip(1, NOTHING, SELF);
