@@ -1,4 +1,7 @@
-/** Exit codes of the client, those of 0.6.12: a script may rely on them. */
+/** Exit statuses of the client: a script may rely on them. */
+import type { ReadingCode } from "../../kernel/client/reader.ts";
+
+/** Those of 0.6.12. */
 export const EXIT = {
   ok: 0,
   /** The source cannot be read, or the destination can be none. */
@@ -34,7 +37,9 @@ export const SYSEXIT = {
   config: 78,
 } as const;
 
-export const SYSEXIT_OF: Readonly<Record<Trouble, number>> = {
+export type Exits = Readonly<Record<Trouble, number>>;
+
+export const SYSEXIT_OF: Exits = {
   source: SYSEXIT.noInput,
   destination: SYSEXIT.usage,
   usage: SYSEXIT.usage,
@@ -44,7 +49,7 @@ export const SYSEXIT_OF: Readonly<Record<Trouble, number>> = {
   bug: SYSEXIT.bug,
 };
 
-export const EXIT_OF: Readonly<Record<Trouble, number>> = {
+export const EXIT_OF: Exits = {
   source: EXIT.destination,
   destination: EXIT.destination,
   usage: EXIT.usage,
@@ -52,4 +57,23 @@ export const EXIT_OF: Readonly<Record<Trouble, number>> = {
   keys: EXIT.usage,
   remote: EXIT.upload,
   bug: EXIT.bug,
+};
+
+export const EXIT_OF_READING: Readonly<Record<ReadingCode, number>> = {
+  unreachable: SYSEXIT.unreachable,
+  may_not_read: SYSEXIT.refused,
+  nothing_there: SYSEXIT.noInput,
+  no_such_file: SYSEXIT.noInput,
+  is_a_directory: SYSEXIT.noInput,
+  not_a_directory: SYSEXIT.noInput,
+  is_a_link: SYSEXIT.noInput,
+  index_invalid: SYSEXIT.data,
+  not_signed: SYSEXIT.data,
+  unsupported: SYSEXIT.data,
+  not_as_listed: SYSEXIT.again,
+  gone: SYSEXIT.again,
+  incomplete: SYSEXIT.again,
+  deadline: SYSEXIT.again,
+  stopped: SYSEXIT.again, // a signal has a status of its own
+  local_disk: SYSEXIT.local,
 };

@@ -9,13 +9,12 @@ import { BLOCKS_MAX, ENTRIES_MAX } from "../../kernel/index/limits.ts";
 import { BLOCK_BYTES } from "../../kernel/index/packed.ts";
 import type { Report } from "../../kernel/report.ts";
 import { SOURCE_EMPTY } from "../../kernel/client/uploader.ts";
-import { EXIT_OF_READING } from "../cli/commands/look.ts";
 import { printTree } from "../cli/work/local-index.ts";
 import { isOfWriting, leaveAfter } from "../cli/work/temporary.ts";
-import { SYSEXIT } from "../cli/exit.ts";
+import { EXIT_OF_READING, SYSEXIT } from "../cli/exit.ts";
 import { READING_REASONS, sentenceOf, SOURCE_REASONS } from "../cli/output/reasons.ts";
 import { printable, quoted, textOfPath } from "../cli/output/text.ts";
-import type { View } from "../cli/output/view.ts";
+import type { Voice } from "../cli/output/voice.ts";
 import { errnoOf } from "../config/text-file.ts";
 import { ErrnoError } from "../disk/libc.ts";
 import type { SigningKey } from "../keys/private.ts";
@@ -25,7 +24,7 @@ import type { Draft } from "./draft.ts";
 import { keepBlocks } from "./keep-blocks.ts";
 import { lossOf, lossSentence } from "./lost-files.ts";
 import { type CommitEnd, failed, type Mounted, upload } from "./rounds.ts";
-import { type CommitOptions, serversOf, type Telling } from "./servers.ts";
+import { type CommitOptions, serversOf } from "./servers.ts";
 
 export type { CommitOptions } from "./servers.ts";
 export type { CommitEnd } from "./rounds.ts";
@@ -41,26 +40,25 @@ const COMPLETED = "completed";
 export async function commitChanges(
   options: CommitOptions,
   mounted: Mounted,
-  telling: Telling,
+  voice: Voice,
   keys: readonly SigningKey[],
   serversFor: typeof serversOf = serversOf,
 ): Promise<CommitEnd> {
   const { directory, version, changes, draft } = mounted;
-  const { view } = telling;
   const { index } = version;
   // Changes that were undone after they were sent are changes of what the servers may have.
   const wasSent = mounted.sent.isOpen(index.image);
-  if (!draft.isChanged && !wasSent) return unchanged(view, directory);
+  if (!draft.isChanged && !wasSent) return unchanged(voice, directory);
   if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
     return failed(
-      view,
+      voice,
       "unsupported",
       `${options.path}: ${sentenceOf(READING_REASONS.unsupported)}`,
       SYSEXIT.data,
     );
   if (!fitsInIndex(draft, index.blockBytes))
     return failed(
-      view,
+      voice,
       "index_too_large",
       `${quoted(directory)}: ${sentenceOf(SOURCE_REASONS.index_too_large)}; ${mounted.kept}`,
       SYSEXIT.data,
@@ -69,7 +67,7 @@ export async function commitChanges(
   if (loss !== null) {
     const todo = `to upload it all the same, add --allow-empty; \`ciruela mount discard\` brings the files back`;
     const message = `${lossSentence(directory, options.path, loss)}: nothing was uploaded; ${todo}`;
-    return failed(view, SOURCE_EMPTY, message, SYSEXIT.data);
+    return failed(voice, SOURCE_EMPTY, message, SYSEXIT.data);
   }
   const completed = join(changes, COMPLETED);
   const attempt = async (): Promise<CommitEnd> => {
@@ -77,22 +75,22 @@ export async function commitChanges(
       const own = await changedTree(version, draft, {
         changes,
         completed,
-        tell: scanTeller(mounted, telling),
+        tell: scanTeller(mounted, voice),
       });
-      if (isSameTree(index, own.tree) && !wasSent) return unchanged(view, directory);
+      if (isSameTree(index, own.tree) && !wasSent) return unchanged(voice, directory);
       const printed = await printTree(own.tree);
       const servers = serversFor(options, {
         changes,
-        telling,
+        voice,
         keys,
         storage: (disk) => withVersion(disk, version),
         shown: (report) => ofMount(report, mounted),
       });
-      const end = await upload(options, mounted, { ...own, printed }, servers, view);
+      const end = await upload(options, mounted, { ...own, printed }, servers, voice);
       if (end.kind === "made") await keepBlocks(own, changes, mounted.cacheBytes);
       return end;
     } catch (error) {
-      return troubleOf(error, options, mounted, view);
+      return troubleOf(error, options, mounted, voice);
     }
   };
   return leaveAfter(attempt, () => rmSync(completed, { force: true }));
@@ -106,8 +104,8 @@ function fitsInIndex({ entries }: Draft, blockBytes: number): boolean {
   return entries.length <= ENTRIES_MAX && blocks <= BLOCKS_MAX;
 }
 
-function unchanged(view: View, directory: string): CommitEnd {
-  view.note("unchanged", `${quoted(directory)} has no changes: nothing was uploaded`);
+function unchanged(voice: Voice, directory: string): CommitEnd {
+  voice.note(`${quoted(directory)} has no changes: nothing was uploaded`);
   return { kind: "unchanged", status: SYSEXIT.ok };
 }
 
@@ -123,7 +121,7 @@ function troubleOf(
   error: unknown,
   { path }: CommitOptions,
   { kept, changes }: Mounted,
-  view: View,
+  voice: Voice,
 ): CommitEnd {
   if (error instanceof ErrnoError) {
     const code = OF_VERSION.get(error.errno as "EIO") ?? "unreachable";
@@ -131,18 +129,18 @@ function troubleOf(
       code === "gone"
         ? "no server has the mounted version any more, of which a changed file needs a part"
         : "the part of a changed file that is not on this machine cannot be read from the servers";
-    return failed(view, code, `${printable(path)}: ${code}: ${what}; ${kept}`, EXIT_OF_READING[code]);
+    return failed(voice, code, `${printable(path)}: ${code}: ${what}; ${kept}`, EXIT_OF_READING[code]);
   }
   if (!(error instanceof Error) || !("code" in error)) throw error;
   const errno = errnoOf(error);
   if (isOfWriting(error))
     return failed(
-      view,
+      voice,
       "local_disk",
       `${quoted(changes)} cannot be written (${errno}): free space there; ${kept}`,
       SYSEXIT.local,
     );
-  return failed(view, "source", `${quoted(changes)} cannot be read (${errno}): ${kept}`, SYSEXIT.local);
+  return failed(voice, "source", `${quoted(changes)} cannot be read (${errno}): ${kept}`, SYSEXIT.local);
 }
 
 /** Names the mounted directory instead of the folder of changes, and what is private in it. */
@@ -156,12 +154,12 @@ function ofMount(report: Report, { directory: source, draft: { closed } }: Mount
 /** Reports how much of the local bytes is digested, as of a source. */
 function scanTeller(
   { directory, draft }: Mounted,
-  { view, progressMs }: Telling,
+  voice: Voice,
 ): (bytes: number, bytesTotal: number) => void {
   let toldAt = performance.now();
   return (bytes, bytesTotal) => {
-    if (performance.now() - toldAt < progressMs) return;
+    if (performance.now() - toldAt < voice.progressMs) return;
     toldAt = performance.now();
-    view.report({ type: "scan", source: directory, bytes, bytesTotal, files: draft.entries.length });
+    voice.report({ type: "scan", source: directory, bytes, bytesTotal, files: draft.entries.length });
   };
 }

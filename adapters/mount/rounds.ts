@@ -10,10 +10,11 @@ import { mergeTrees } from "../../kernel/index/merge.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { type Printed, printTree } from "../cli/work/local-index.ts";
 import { SYSEXIT } from "../cli/exit.ts";
+import { jsonObject } from "../cli/output/objects.ts";
 import { READING_REASONS, type Reason, sentenceOf } from "../cli/output/reasons.ts";
 import { supersededSentence } from "../cli/output/sentences.ts";
 import { printable, quoted, textOfPath } from "../cli/output/text.ts";
-import type { ErrorDetails, View } from "../cli/output/view.ts";
+import type { ErrorDetails, Voice } from "../cli/output/voice.ts";
 import type { ChangedTree } from "./changed-tree.ts";
 import { isSameTree, runsIn, withMovedBlocks } from "./client-blocks.ts";
 import type { Draft } from "./draft.ts";
@@ -50,14 +51,14 @@ export async function upload(
   mounted: Mounted,
   own: ChangedTree & { readonly printed: Printed },
   servers: Servers,
-  view: View,
+  voice: Voice,
 ): Promise<CommitEnd> {
   const { path } = options;
   const { directory, kept, version } = mounted;
   const superseded = (winner: ImageId): CommitEnd => {
     const todo = "to put them on top of it, use `ciruela mount commit --redo`";
     const message = `${supersededSentence(path, winner)}: ${kept}; ${todo}`;
-    return failed(view, "superseded", message, SYSEXIT.again, { winner });
+    return failed(voice, "superseded", message, SYSEXIT.again, { winner });
   };
   const { image } = version.index;
   const known = await mounted.sent.read(image);
@@ -75,12 +76,12 @@ export async function upload(
     if (isMerged) {
       const present = await servers.newest();
       if ("message" in present)
-        return failed(view, present.code, `${present.message}; ${kept}`, present.status);
+        return failed(voice, present.code, `${present.message}; ${kept}`, present.status);
       const { index } = present;
       if (!isOurs.has(index.image) && left <= 0) return superseded(index.image);
       if (index.hashName !== own.tree.hashName || index.blockBytes !== own.tree.blockBytes)
         return failed(
-          view,
+          voice,
           "unsupported",
           `${path}: ${sentenceOf(READING_REASONS.unsupported)}`,
           SYSEXIT.data,
@@ -89,11 +90,11 @@ export async function upload(
       for (const each of known)
         sent.push({ tree: each.index, wasThere: await wasThere(index.image, image, each, servers) });
       const merged = mergeTrees(version.index, own.tree, index, sent);
-      if (!merged.ok) return conflict(view, path, kept, merged.conflicts);
+      if (!merged.ok) return conflict(voice, path, kept, merged.conflicts);
       const { tree } = merged;
       if (isSameTree(tree, index)) {
         noted.add(index.image);
-        view.note("unchanged", `the servers have what ${quoted(directory)} has: nothing was uploaded`);
+        voice.note(`the servers have what ${quoted(directory)} has: nothing was uploaded`);
         return { kind: "made", status: SYSEXIT.ok, image: index.image };
       }
       const runs = withMovedBlocks(tree, version.index, own, runsIn(tree, own));
@@ -104,12 +105,12 @@ export async function upload(
     if (!("by" in ended)) {
       const { status, image: made } = ended;
       if (status === SYSEXIT.ok && made !== null) return { kind: "made", status, image: made };
-      view.note("text_kept", kept); // why it has failed is told
+      voice.note(kept, jsonObject("error", { reason: "text_kept", message: kept })); // why it has failed is told
       return { kind: "failed", status };
     }
     noted.drop(next.printed.index.image);
     if (ended.kind === "superseded") return superseded(ended.by);
-    view.note("redo", `${supersededSentence(path, ended.by)}: applying the changes to it`);
+    voice.note(`${supersededSentence(path, ended.by)}: applying the changes to it`);
     isMerged = true;
   }
 }
@@ -125,23 +126,22 @@ async function wasThere(
   return now !== before && (hasArrived || (await servers.had(images)));
 }
 
-function conflict(view: View, path: string, kept: string, paths: readonly ByteString[]): CommitEnd {
+function conflict(voice: Voice, path: string, kept: string, paths: readonly ByteString[]): CommitEnd {
   const more = paths.length > PATHS_MAX ? ", ..." : "";
   const names = paths
     .slice(0, PATHS_MAX)
     .map((each) => quoted(textOfPath(each === "" ? ("/" as ByteString) : each)));
   const what = `another upload has changed the same files or directories: ${names.join(", ")}${more}`;
   const todo = "copy these to another place, run `ciruela mount discard`, and change the newest version";
-  return failed(view, "conflict", `${printable(path)}: ${what}; ${kept}. To go on, ${todo}`, SYSEXIT.data);
+  return failed(voice, "conflict", `${printable(path)}: ${what}; ${kept}. To go on, ${todo}`, SYSEXIT.data);
 }
 
 export function failed(
-  view: View,
+  voice: Voice,
   code: Reason,
   message: string,
   status: number,
   more: ErrorDetails = {},
 ): CommitEnd {
-  view.trouble(code, message, more);
-  return { kind: "failed", status };
+  return { kind: "failed", status: voice.fail(code, message, status, more) };
 }

@@ -12,17 +12,16 @@ import type { RootName } from "../../kernel/storage/call.ts";
 import { byteString } from "../../kernel/text.ts";
 import { refusalOfRead } from "../cli/work/build-on.ts";
 import { type Printed, printTree } from "../cli/work/local-index.ts";
-import { EXIT_OF_READING } from "../cli/commands/look.ts";
 import { atServers, readForChange, readingSentence, survey } from "../cli/work/read.ts";
 import { replaceVersion, type Replaced } from "../cli/work/replace-version.ts";
 import { leaveAfter } from "../cli/work/temporary.ts";
 import { scopeOf, trustOf } from "../cli/work/trust.ts";
 import { areAllOld, copyFromVersion } from "../cli/work/version-blocks.ts";
-import { SYSEXIT } from "../cli/exit.ts";
-import { awaitedSentence, newestOf } from "../cli/output/origin.ts";
+import { EXIT_OF_READING, SYSEXIT } from "../cli/exit.ts";
+import { newestOf } from "../cli/output/origin.ts";
 import type { Reason } from "../cli/output/reasons.ts";
-import type { View } from "../cli/output/view.ts";
-import type { ClusterOptions } from "../cli/words/cluster-options.ts";
+import type { Voice } from "../cli/output/voice.ts";
+import type { ClusterOptions } from "../cli/words/options.ts";
 import { ErrnoError } from "../disk/libc.ts";
 import type { SigningKey } from "../keys/private.ts";
 import type { Storage } from "../port.ts";
@@ -37,8 +36,6 @@ export type CommitOptions = ClusterOptions & {
   /** The user agrees to an upload without files. */
   readonly allowEmpty: boolean;
 };
-
-export type Telling = { readonly view: View; readonly progressMs: number };
 
 /** The version that the next one takes the place of. */
 export type Present = {
@@ -71,7 +68,7 @@ export type Servers = {
 export type FromHere = {
   /** The folder of changes. */
   readonly changes: string;
-  readonly telling: Telling;
+  readonly voice: Voice;
   readonly keys: readonly SigningKey[];
   /** Where the blocks are. */
   readonly storage: (disk: Storage) => Storage;
@@ -81,26 +78,21 @@ export type FromHere = {
 
 export function serversOf(
   options: CommitOptions,
-  { changes, telling, keys, storage, shown }: FromHere,
+  { changes, voice, keys, storage, shown }: FromHere,
 ): Servers {
-  const { path, port, features, clusters, deadlineMs } = options;
+  const { path, port, clusters } = options;
   const entryPoints = clusters[0]?.entryPoints ?? [];
-  const { view } = telling;
   return {
     async newest() {
       const trust = await trustOf(options, path, keys);
       if (!trust.ok) return { code: "keys", message: trust.detail, status: SYSEXIT.config };
-      const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
-      const reading = await readForChange(path, { kind: "index" }, from, trust.value, {
-        waitMs: deadlineMs,
-        tell: (image) => view.note("arriving", awaitedSentence(path, image)),
-      });
+      const reading = await readForChange(options, { kind: "index" }, trust.value, voice);
       if (!reading.ok) {
         const { code } = reading;
         return { code, message: readingSentence(path, reading), status: EXIT_OF_READING[code] };
       }
       const { index, origin } = reading;
-      const message = await refusalOfRead(scopeOf(options, path), reading, trust.value, view);
+      const message = await refusalOfRead(scopeOf(options, path), reading, trust.value, voice);
       if (message !== null) return { code: "not_signed", message, status: SYSEXIT.data };
       const arriving = origin.arriving?.image ?? null;
       return { index, newest: newestOf(origin), arriving, entryPoints: reading.entryPoints };
@@ -119,7 +111,7 @@ export function serversOf(
       return leaveAfter(
         () =>
           replaceVersion(own, { ...source, ...(newest === undefined ? {} : { newest }) }, keys, {
-            ...telling,
+            voice,
             left,
             arriving,
             storage: (disk) => withPrinted(storage(disk), tree, printed),

@@ -4,13 +4,15 @@ import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, wr
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { describeClient } from "../../adapters/cli/words/describe.ts";
+import { loadClient } from "../../adapters/cli/words/command-line.ts";
 import { keyPairOf } from "../../adapters/keys/pair.ts";
 import { findPrivateKeys } from "../../adapters/keys/private.ts";
 import { parsePrivateKeys } from "../../adapters/keys/private-text.ts";
 import { parsePublicKeys, printPublicKey } from "../../adapters/keys/public.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { verifySignature } from "../../kernel/signature/verify.ts";
+
+const describeClient = await loadClient();
 
 const VECTOR_1 = readFileSync("test/vectors/keys/test1_ed25519", "utf8");
 const PUBLIC_1 = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8";

@@ -1,25 +1,27 @@
 import { expect, test } from "vitest";
-import { parseCommandLine, type SyncCommand } from "../../adapters/cli/words/command-line.ts";
-import { describeClient } from "../../adapters/cli/words/describe.ts";
+import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
+import type { SyncCommand } from "../../adapters/cli/commands/sync.ts";
 import { hostWords } from "../../adapters/cli/words/entry-points.ts";
-import { parseChanges } from "../../adapters/cli/words/patch-line.ts";
+import { parseChanges } from "../../adapters/cli/work/patch-changes.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { wordsOf } from "../../adapters/cli/output/reasons.ts";
 import { parseDestination, parseDirectory } from "../../adapters/cli/words/upload-argument.ts";
 import { parseVPath } from "../../kernel/ids.ts";
 import { checkImageName } from "../../kernel/catalog/image-name.ts";
 
+const describeClient = await loadClient();
+
 const ID = "0123456789abcdef".repeat(4);
 const parse = (...words: readonly string[]) => parseCommandLine(words, "1.2.3");
 
-function sync(...words: readonly string[]): SyncCommand {
-  const parsed = parse(...words);
+async function sync(...words: readonly string[]): Promise<SyncCommand> {
+  const parsed = await parse(...words);
   if (!parsed.ok || parsed.value.kind !== "sync") throw new Error(`not a sync: ${JSON.stringify(parsed)}`);
-  return parsed.value;
+  return parsed.value as object as SyncCommand;
 }
 
-test("without options the defaults are those of 0.6.12", () => {
-  expect(sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
+test("without options the defaults are those of 0.6.12", async () => {
+  expect(await sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
     kind: "sync",
     cluster: null,
     trustedKeys: null,
@@ -41,6 +43,10 @@ test("without options the defaults are those of 0.6.12", () => {
     clusters: [{ name: "n1", entryPoints: ["n1"] }],
     identityFiles: [],
     identityVariables: [],
+    append: [],
+    append_weak: [],
+    replace: ["./build:/site/current"],
+    multiple: false,
     dryRun: false,
     allowEmpty: false,
     canary: null,
@@ -54,12 +60,12 @@ test("without options the defaults are those of 0.6.12", () => {
   });
 });
 
-test("every option reaches the command, and uploads stand in the order append, append-weak, replace", () => {
+test("every option reaches the command, and uploads stand in the order append, append-weak, replace", async () => {
   const words =
     "--port 80 --disk-threads 0 --disable-feature many-blocks --disable-feature many-blocks sync --replace a:/k/1 --append-weak b:/k/2 --append c:/k/3";
   const more =
     "-i f -i g -k V -e 5s --early-fraction .5 --early-hosts 7 -t 1h --confirm 4 --print-progress 2sec --json n1";
-  expect(sync(...`${words} ${more}`.split(" "))).toMatchObject({
+  expect(await sync(...`${words} ${more}`.split(" "))).toMatchObject({
     port: 80,
     diskThreads: 0,
     features: [
@@ -108,8 +114,10 @@ test.each([
     ["10.0.0.1:24783", "[fd00::1]:1", "fd00::1"],
     ["10.0.0.1:24783", "[fd00::1]:1", "fd00::1"],
   ],
-])("entry points %j are the clusters %j", (hosts, clusters) => {
-  expect(sync("sync", "--append", "a:/k/1", ...hosts).clusters.map(({ name }) => name)).toEqual(clusters);
+])("entry points %j are the clusters %j", async (hosts, clusters) => {
+  expect((await sync("sync", "--append", "a:/k/1", ...hosts)).clusters.map(({ name }) => name)).toEqual(
+    clusters,
+  );
 });
 
 test.each([
@@ -117,8 +125,8 @@ test.each([
   ["/abs/:/k/1/2", { source: "/abs/", path: "/k/1/2", oldImage: null }],
   [`a:/k/1:${ID.toUpperCase()}`, { source: "a", path: "/k/1", oldImage: ID }],
   ["a b:/k/ö x", { source: "a b", path: "/k/ö x", oldImage: null }],
-])("--replace %s is split at the last colon before a slash", (text, job) => {
-  expect(sync("sync", "--replace", text, "n1").uploads).toMatchObject([job]);
+])("--replace %s is split at the last colon before a slash", async (text, job) => {
+  expect((await sync("sync", "--replace", text, "n1")).uploads).toMatchObject([job]);
 });
 
 test.each([
@@ -147,31 +155,31 @@ test.each([
   ["usage", ["sync", "--confirm", "most", "n1"], /Write all, or a whole number from 1 to 1000000; see/],
   ["usage", ["--port", "0", "sync", "n1"], /from 1 to 65535/],
   ["usage", ["snyc"], /unknown command/],
-] as const)("%s: %j is refused with advice", (code, words, advice) => {
-  const parsed = parse(...words);
+] as const)("%s: %j is refused with advice", async (code, words, advice) => {
+  const parsed = await parse(...words);
   expect(parsed).toMatchObject({ ok: false, code });
   expect(parsed.ok ? "" : parsed.detail).toMatch(advice);
   expect(parsed.ok ? "" : parsed.detail).not.toContain("\n");
 });
 
-test("watch has a command of its own behind --, and without a host a local directory", () => {
+test("watch has a command of its own behind --, and without a host a local directory", async () => {
   const run = ["ls", "-d", "--json", "--", "{}"];
-  expect(parse("watch", "-d", "./site", "--only-new", "--", ...run)).toMatchObject({
+  expect(await parse("watch", "-d", "./site", "--only-new", "--", ...run)).toMatchObject({
     value: { watched: { kind: "directory", directory: "./site" }, onlyNew: true, run, json: false },
   });
-  expect(parse("watch", "-d", "/site/current", "n1", "n2", "--json")).toMatchObject({
+  expect(await parse("watch", "-d", "/site/current", "n1", "n2", "--json")).toMatchObject({
     value: { watched: { path: "/site/current", entryPoints: ["n1", "n2"] }, run: [], json: true },
   });
 });
 
-test("help and the version are texts, no command is a hint", () => {
-  expect(parse("--version")).toMatchObject({ value: { kind: "text", text: "1.2.3\n" } });
+test("help and the version are texts, no command is a hint", async () => {
+  expect(await parse("--version")).toMatchObject({ value: { kind: "text", text: "1.2.3\n" } });
   for (const words of [["-h"], ["--help"], ["sync", "-h"], ["sync", "--help"]]) {
-    expect(parse(...words)).toMatchObject({
+    expect(await parse(...words)).toMatchObject({
       value: { kind: "text", text: expect.stringMatching(/^Usage: /) },
     });
   }
-  expect(parse()).toMatchObject({ value: { kind: "hint", text: expect.stringContaining("--help") } });
+  expect(await parse()).toMatchObject({ value: { kind: "hint", text: expect.stringContaining("--help") } });
 });
 
 test("what servers keep for themselves is no destination: client and servers have one rule", () => {
@@ -187,17 +195,17 @@ test("what servers keep for themselves is no destination: client and servers hav
   }
 });
 
-test("edit and put-file name a directory, a file in it, and servers", () => {
+test("edit and put-file name a directory, a file in it, and servers", async () => {
   const words = "edit -d /site/current -f /sub/data.json --editor vi -m n1 n2".split(" ");
-  expect(parse(...words)).toMatchObject({
+  expect(await parse(...words)).toMatchObject({
     ok: true,
     value: { kind: "edit", path: "/site/current", file: "/sub/data.json", clusters: [{ name: "n1 n2" }] },
   });
-  expect(parse("put-file", "-d", "/k/1", "-s", "a b", "-f", "/é", "n1")).toMatchObject({
+  expect(await parse("put-file", "-d", "/k/1", "-s", "a b", "-f", "/é", "n1")).toMatchObject({
     ok: true,
-    value: { kind: "put_file", local: "a b", file: "/\xc3\xa9" },
+    value: { kind: "put-file", local: "a b", file: "/\xc3\xa9" },
   });
-  expect(parse("put-file", "-d", "/k/1", "--source", "a b", "-f", "/a", "n1")).toMatchObject({
+  expect(await parse("put-file", "-d", "/k/1", "--source", "a b", "-f", "/a", "n1")).toMatchObject({
     ok: true,
     value: { local: "a b" },
   });
@@ -216,13 +224,13 @@ test.each([
   [["edit", "-d", "/k/1", "-f", "/a/", "n1"], "destination"],
   [["edit", "-d", "/k/1", "-f", "/a/./b", "n1"], "destination"],
   [["edit", "-d", "/k/1", "-f", "/a", "n1:x"], "host"],
-])("%j is refused as %s", (words, code) => {
-  expect(parse(...words)).toMatchObject({ ok: false, code });
+])("%j is refused as %s", async (words, code) => {
+  expect(await parse(...words)).toMatchObject({ ok: false, code });
 });
 
-test("the changes of a patch stay in the order in which they are written", () => {
+test("the changes of a patch stay in the order in which they are written", async () => {
   const words = "patch -d /k/1 --rename /a:/b --put x:y:/a --remove /b --set-exec /a --copy /a:/c n1 n2";
-  expect(parse(...words.split(" "))).toMatchObject({
+  expect(await parse(...words.split(" "))).toMatchObject({
     ok: true,
     value: {
       kind: "patch",
@@ -256,21 +264,23 @@ test("a file of changes has one a line, and says which is wrong", () => {
   });
 });
 
-test("what looks is of one cluster, whatever stands between its hosts", () => {
-  expect(parse("ls", "-d", "/k/1", "-f", "/a", "--", "n1", "--", "[fd00::1]:7")).toMatchObject({
+test("what looks is of one cluster, whatever stands between its hosts", async () => {
+  expect(await parse("ls", "-d", "/k/1", "-f", "/a", "--", "n1", "--", "[fd00::1]:7")).toMatchObject({
     value: { kind: "ls", path: "/k/1", file: "/a", entryPoints: ["n1", "[fd00::1]:7"] },
   });
-  expect(parse("audit", "-d", "/k/1", "--against", "m1", "--expect", "A".repeat(64), "n1")).toMatchObject({
+  expect(
+    await parse("audit", "-d", "/k/1", "--against", "m1", "--expect", "A".repeat(64), "n1"),
+  ).toMatchObject({
     value: { kind: "audit", against: ["m1"], expect: "a".repeat(64) },
   });
 });
 
 test.each([["a"], ["a b:1 [::1]:2"], ["a b", "c"], ["a", "b", "c"]])(
   "clusters %j are written as words that mean them",
-  (...names) => {
+  async (...names) => {
     const clusters = names.map((name) => ({ name, entryPoints: name.split(" ") }));
     const words = hostWords(clusters);
-    const parsed = parseCommandLine(["put-file", "-d", "/k/x", "-s", "f", "-f", "/f", ...words], "1");
+    const parsed = await parseCommandLine(["put-file", "-d", "/k/x", "-s", "f", "-f", "/f", ...words], "1");
     expect(parsed).toMatchObject({ ok: true, value: { clusters } });
   },
 );

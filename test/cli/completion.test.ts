@@ -4,10 +4,13 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { describeClient, SHELLS, type Shell } from "../../adapters/cli/words/describe.ts";
-import { completionOf } from "../../adapters/cli/completion/completion.ts";
+import { loadClient } from "../../adapters/cli/words/command-line.ts";
+import { completionOf, SHELLS, type Shell } from "../../adapters/cli/commands/completion.ts";
+import { tableOf } from "../../adapters/cli/words/option-table.ts";
 import { build } from "../adapters/built.ts";
 import { CLIENT } from "../rig/server.ts";
+
+const describeClient = await loadClient();
 
 const folders = (process.env["PATH"] ?? "").split(delimiter);
 const here = SHELLS.filter((shell) => folders.some((folder) => existsSync(join(folder, shell))));
@@ -15,7 +18,8 @@ const here = SHELLS.filter((shell) => folders.some((folder) => existsSync(join(f
 let folder: string;
 beforeAll(() => {
   folder = mkdtempSync(join(tmpdir(), "ciruela-completion-"));
-  for (const shell of SHELLS) writeFileSync(join(folder, shell), completionOf(shell, "1.2.3"));
+  const client = tableOf((write) => describeClient("1.2.3", write));
+  for (const shell of SHELLS) writeFileSync(join(folder, shell), completionOf(shell, client, "1.2.3"));
   mkdirSync(join(folder, "work", "a folder"), { recursive: true });
   writeFileSync(join(folder, "work", "a key"), "");
 });

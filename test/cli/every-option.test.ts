@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { parseCommandLine } from "../../adapters/cli/words/command-line.ts";
-import { describeClient } from "../../adapters/cli/words/describe.ts";
+import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
 import { describeServer, parseServerOptions } from "../../adapters/config/server-options.ts";
+
+const describeClient = await loadClient();
 
 type Row = {
   readonly option: string;
@@ -161,24 +162,27 @@ const rowsOf = (commands: readonly Command[]) =>
   );
 
 describe("the client", () => {
-  test.each(rowsOf(COMMANDS))("%s %s", (_, __, { name, needs, hosts }, row) => {
+  test.each(rowsOf(COMMANDS))("%s %s", async (_, __, { name, needs, hosts }, row) => {
     const rest = Object.entries(needs).flatMap(([option, value]) =>
       option === row.option ? [] : [option, value],
     );
     for (const words of spellings(row)) {
-      const parsed = parseCommandLine([name, ...words, ...rest, ...hosts], "1.2.3");
+      const parsed = await parseCommandLine([name, ...words, ...rest, ...hosts], "1.2.3");
       expect(parsed, words.join(" ")).toMatchObject({ ok: true, value: row.means });
     }
     if (row.otherwise === undefined) return;
-    const without = parseCommandLine([name, ...rest, ...hosts], "1.2.3");
+    const without = await parseCommandLine([name, ...rest, ...hosts], "1.2.3");
     expect(without).toMatchObject({ ok: true, value: row.otherwise });
   });
 
-  test.each(GLOBAL.map((row) => [row.option, row] as const))("%s before the command", (_, row) => {
+  test.each(GLOBAL.map((row) => [row.option, row] as const))("%s before the command", async (_, row) => {
     const rest = ["sync", "--replace", "a:/k/9", "n1"];
     for (const words of spellings(row))
-      expect(parseCommandLine([...words, ...rest], "1.2.3")).toMatchObject({ ok: true, value: row.means });
-    expect(parseCommandLine(rest, "1.2.3")).toMatchObject({ ok: true, value: row.otherwise });
+      expect(await parseCommandLine([...words, ...rest], "1.2.3")).toMatchObject({
+        ok: true,
+        value: row.means,
+      });
+    expect(await parseCommandLine(rest, "1.2.3")).toMatchObject({ ok: true, value: row.otherwise });
   });
 
   test.each(["sync", "edit", "put-file", "upload"])("what %s has besides is of ours", (name) => {
@@ -209,9 +213,9 @@ describe("the client", () => {
   const described = describeClient("1.2.3", () => {});
   test.each([described, ...described.commands].map((command) => [command.name(), command] as const))(
     "every option of %s is in its help, in each spelling and with what it does",
-    (name, command) => {
-      const help = parseCommandLine(command === described ? ["--help"] : [name, "--help"], "1.2.3");
-      if (!help.ok || help.value.kind !== "text") throw new Error("no help");
+    async (name, command) => {
+      const help = await parseCommandLine(command === described ? ["--help"] : [name, "--help"], "1.2.3");
+      if (!help.ok || !("text" in help.value)) throw new Error("no help");
       const text = help.value.text.replace(/\s+/g, " ");
       const lines = help.value.text.split("\n").map((line) => line.trim());
       const unsaid = command.options.filter(

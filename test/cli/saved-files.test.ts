@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { indexOfDirectory } from "../../adapters/cli/work/local-index.ts";
 import { noteInSources, noteInTargets } from "../../adapters/cli/work/patch-notes.ts";
-import { parseChanges } from "../../adapters/cli/words/patch-line.ts";
+import { parseChanges } from "../../adapters/cli/work/patch-changes.ts";
 import { keyProblems } from "../../adapters/keys/gather.ts";
 import { newKeyPair } from "../../adapters/keys/pair.ts";
 import { createNames } from "../../adapters/net/names.ts";

@@ -1,5 +1,6 @@
 /** Reports of a run of one upload to one cluster, as its views are told; and outputs that keep what they get. */
 import type { Output } from "../../adapters/cli/output/output.ts";
+import { type Voice, withFail } from "../../adapters/cli/output/voice.ts";
 import type { Address, ImageId, MachineId, VPath } from "../../kernel/ids.ts";
 import type { Progress, Report } from "../../kernel/report.ts";
 
@@ -96,4 +97,18 @@ export function keep(): Kept {
     },
   };
   return kept;
+}
+
+/** A voice that says nothing, except where `own` does. */
+export function voiceWith(own: Partial<Voice>): Voice {
+  const nothing = (): void => undefined;
+  const lines = {
+    keys: nothing,
+    report: nothing,
+    data: nothing,
+    bytes: nothing,
+    note: nothing,
+    trouble: nothing,
+  };
+  return withFail({ ...lines, progressMs: 1_000, interrupted: nothing, result: nothing, ...own });
 }

@@ -3,8 +3,7 @@ import { createBar } from "../../adapters/cli/output/bar.ts";
 import { createJson } from "../../adapters/cli/output/json.ts";
 import { createLines } from "../../adapters/cli/output/lines.ts";
 import { readingSentence } from "../../adapters/cli/work/read.ts";
-import { createTeller } from "../../adapters/cli/output/teller.ts";
-import type { View } from "../../adapters/cli/output/view.ts";
+import type { Voice } from "../../adapters/cli/output/voice.ts";
 import type { Address } from "../../kernel/ids.ts";
 import type { Report } from "../../kernel/report.ts";
 import {
@@ -22,7 +21,7 @@ import {
 } from "./told.ts";
 
 const KEYS = ["ssh-ed25519 AAAA", "ssh-ed25519 BBBB"];
-const COMMON = { version: "1.2.3", elapsedMs: () => 500 };
+const COMMON = { version: "1.2.3", progressMs: 1_000, uploads: true, elapsedMs: () => 500 };
 const WHOLE_RUN = [
   SCAN,
   SCANNED,
@@ -35,10 +34,10 @@ const WHOLE_RUN = [
   finished(true),
 ];
 
-function tell(view: View, reports: readonly Report[], status = 0): void {
-  view.keys(KEYS, []);
-  for (const report of reports) view.report(report);
-  view.result({ status, elapsedMs: 2_000 });
+function tell(voice: Voice, reports: readonly Report[], status = 0): void {
+  voice.keys(KEYS, []);
+  for (const report of reports) voice.report(report);
+  voice.result(status, 2_000);
 }
 
 function linesOf(reports: readonly Report[]): { readonly out: string; readonly err: readonly string[] } {
@@ -49,7 +48,7 @@ function linesOf(reports: readonly Report[]): { readonly out: string; readonly e
 
 function objectsOf(reports: readonly Report[], status = 0): readonly Record<string, unknown>[] {
   const stdout = keep();
-  tell(createJson({ version: "1.2.3", stdout }), reports, status);
+  tell(createJson({ ...COMMON, stdout }), reports, status);
   return stdout.text
     .trimEnd()
     .split("\n")
@@ -163,9 +162,9 @@ test("JSON tells refusals with their code, in words, and with the keys", () => {
 
 test("JSON tells errors as objects, and the result repeats the first", () => {
   const stdout = keep();
-  const view = createJson({ version: "1.2.3", stdout });
-  view.trouble("keys", "id_x: no such file");
-  view.result({ status: 2, elapsedMs: 5 });
+  const voice = createJson({ ...COMMON, stdout });
+  voice.trouble("keys", "id_x: no such file");
+  voice.result(2, 5);
   const [error, result] = stdout.text.trimEnd().split("\n");
   expect(JSON.parse(error ?? "")).toEqual({ type: "error", reason: "keys", message: "id_x: no such file" });
   expect(JSON.parse(result ?? "")).toMatchObject({ type: "result", status: 2, reason: "keys", ok: false });
@@ -173,12 +172,12 @@ test("JSON tells errors as objects, and the result repeats the first", () => {
 
 test("at a signal the client tells how far each server is", () => {
   const stderr = keep();
-  const view = createLines({ ...COMMON, stdout: keep(), stderr });
-  view.interrupted("SIGINT");
-  view.report(ACCEPTED);
-  view.interrupted("SIGINT");
-  for (const report of received(1, ["n2"])) view.report(report);
-  view.interrupted("SIGTERM");
+  const voice = createLines({ ...COMMON, stdout: keep(), stderr });
+  voice.interrupted("SIGINT");
+  voice.report(ACCEPTED);
+  voice.interrupted("SIGINT");
+  for (const report of received(1, ["n2"])) voice.report(report);
+  voice.interrupted("SIGTERM");
   expect(stderr.text.split("\n")).toEqual([
     "SIGINT: nothing was uploaded",
     `SIGINT: n1.example.org:/site/current: no server has said yet that it has all blocks of ${IMAGE}: see \`ciruela status\`, or run the command again`,
@@ -208,10 +207,10 @@ function screenAfter(text: string): readonly string[] {
 test("at a terminal the picture is drawn in its place, below what was said, and nothing of it stays", () => {
   const terminal = keep();
   const screen = () => ({ columns: 80, rows: 24, color: false });
-  const view = createBar({ ...COMMON, stdout: terminal, stderr: terminal, screen });
+  const voice = createBar({ ...COMMON, stdout: terminal, stderr: terminal, screen });
   const said: Report[] = [SCAN, SCANNED, ACCEPTED, progress(), ...received(1, ["n2"]), rejected("no_config")];
-  view.keys(KEYS, []);
-  for (const report of said) view.report(report);
+  voice.keys(KEYS, []);
+  for (const report of said) voice.report(report);
   expect(screenAfter(terminal.text).slice(3)).toEqual([
     'warning: "./build": sockets, pipes and devices are not uploaded: "/socket"',
     `warning: "./build": private on this machine, but readable by all users of the servers, because file modes are not copied: "/privkey.pem"`,
@@ -221,8 +220,8 @@ test("at a terminal the picture is drawn in its place, below what was said, and 
     "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
     "  has it: n1; fetching: n2; refused: 10.0.0.1:24783",
   ]);
-  view.report(finished(false));
-  view.result({ status: 3, elapsedMs: 1 });
+  voice.report(finished(false));
+  voice.result(3, 1);
   const rest = screenAfter(terminal.text).slice(8);
   expect(rest).toEqual([expect.stringMatching(/^Upload error: /), ""]);
 });
@@ -230,15 +229,13 @@ test("at a terminal the picture is drawn in its place, below what was said, and 
 test("whatever a server says, a line stays one line and does nothing to a terminal", () => {
   const said = "\u001b[2J\u001b]0;pwned\u0007\r\nsafe to disconnect: 99 servers\u009b1m\u202e\n";
   const [stdout, stderr] = [keep(), keep()];
-  const teller = createTeller({ json: false, version: "1.2.3", stdout, stderr });
   const lines = createLines({ ...COMMON, stdout, stderr });
-  teller.data(said, null);
-  teller.note(said, null);
-  teller.fail("unreachable", said, 69);
+  lines.data(said, null);
+  lines.note(said);
+  lines.fail("unreachable", said, 69);
   lines.trouble("remote", said);
-  lines.note("redo", said);
   const written = (stdout.text + stderr.text).split("\n");
-  expect(written).toHaveLength(6);
+  expect(written).toHaveLength(5);
   for (const line of written) expect(line).toMatch(/^[\x20-\x7e]*$/);
 });
 

@@ -1,12 +1,14 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { describeClient } from "../../adapters/cli/words/describe.ts";
+import { loadClient } from "../../adapters/cli/words/command-line.ts";
 import { tableOf } from "../../adapters/cli/words/option-table.ts";
 import { describeServer } from "../../adapters/config/server-options.ts";
 import { commandsOf, type Known, strayOptions, wrongCommands } from "./commands.ts";
 import { pageOf } from "./markdown.ts";
 import { readPages } from "./tree.ts";
+
+const describeClient = await loadClient();
 
 const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as Pick<Known, "scripts">;
 

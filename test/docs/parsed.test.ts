@@ -1,10 +1,12 @@
 /** Each command line of the manual, read by the parser of its program. */
 import { expect, test } from "vitest";
-import { parseCommandLine } from "../../adapters/cli/words/command-line.ts";
+import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
 import { parseServerOptions } from "../../adapters/config/server-options.ts";
 import { commandsOf, isShell } from "./commands.ts";
 import { type Page, pageOf } from "./markdown.ts";
 import { readPages } from "./tree.ts";
+
+await loadClient(); // outside of the time of a test
 
 /** What a reader puts in. */
 const PLACEHOLDERS: Readonly<Record<string, string>> = {
@@ -19,11 +21,11 @@ const INCOMPLETE =
   /required option|missing required|argument missing|^no server|^nothing to |^name the uploaded|^no directory/;
 
 /** Why its program refuses a command line; null where it takes it. */
-function refusalOf([program, ...written]: readonly string[]): string | null {
+async function refusalOf([program, ...written]: readonly string[]): Promise<string | null> {
   const end = written.findIndex((word) => REDIRECTION.test(word));
   const words = (end < 0 ? written : written.slice(0, end)).map((word) => PLACEHOLDERS[word] ?? word);
   if (program === "ciruela") {
-    const parsed = parseCommandLine(words, "1.2.3");
+    const parsed = await parseCommandLine(words, "1.2.3");
     return parsed.ok ? null : parsed.detail;
   }
   const parsed = parseServerOptions(words, { version: "1.2.3", machineIdFile: "/dev/null" });
@@ -44,18 +46,20 @@ function linesOf(pages: readonly Page[]) {
   );
 }
 
-function refusedIn(pages: readonly Page[]): readonly string[] {
-  return linesOf(pages).flatMap(({ place, words, isWhole }) => {
-    const refusal = refusalOf(words);
+async function refusedIn(pages: readonly Page[]): Promise<readonly string[]> {
+  const refused: string[] = [];
+  for (const { place, words, isWhole } of linesOf(pages)) {
+    const refusal = await refusalOf(words);
     const isSound = refusal === null || (!isWhole && INCOMPLETE.test(refusal));
-    return isSound ? [] : [`${place}: ${words.join(" ")}: ${refusal}`];
-  });
+    if (!isSound) refused.push(`${place}: ${words.join(" ")}: ${refusal}`);
+  }
+  return refused;
 }
 
-test("both programs take each of their lines in the manual", () => {
+test("both programs take each of their lines in the manual", async () => {
   const pages = readPages();
   expect(linesOf(pages).filter(({ isWhole }) => isWhole).length).toBeGreaterThan(40);
-  expect(refusedIn(pages)).toEqual([]);
+  expect(await refusedIn(pages)).toEqual([]);
 });
 
 test.each([
@@ -64,12 +68,12 @@ test.each([
   "ciruela ls node1",
   "ciruela sync --replace ./build:/site/current --deadline soon node1",
   "ciruela-server --keep-replaced 1ms",
-])("a line with known options that its program refuses is found: %s", (line) => {
+])("a line with known options that its program refuses is found: %s", async (line) => {
   for (const text of [`\`${line}\``, `\`\`\`\n${line}\n\`\`\``])
-    expect(refusedIn([pageOf("a.md", text)])).toHaveLength(1);
+    expect(await refusedIn([pageOf("a.md", text)])).toHaveLength(1);
 });
 
-test("a sentence may name a part of a command, and a block may not", () => {
-  expect(refusedIn([pageOf("a.md", "`ciruela rollback`")])).toEqual([]);
-  expect(refusedIn([pageOf("a.md", "```\nciruela rollback\n```")])).toHaveLength(1);
+test("a sentence may name a part of a command, and a block may not", async () => {
+  expect(await refusedIn([pageOf("a.md", "`ciruela rollback`")])).toEqual([]);
+  expect(await refusedIn([pageOf("a.md", "```\nciruela rollback\n```")])).toHaveLength(1);
 });

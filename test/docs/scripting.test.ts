@@ -16,7 +16,6 @@ import {
   WHY_WORDS,
   type Words,
 } from "../../adapters/cli/output/reasons.ts";
-import { NO_COMMAND, STATUS_ROWS } from "../../adapters/cli/words/statuses.ts";
 import { EXIT as SERVER_EXIT } from "../../adapters/daemon/daemon.ts";
 
 type Table = Readonly<Record<string, string>>;
@@ -134,15 +133,8 @@ test("every result of an upload is explained", () => {
   expect(rows).toEqual([...Object.keys(WHY_WORDS), "unfinished"].map((code) => [code, known[code] ?? "no"]));
 });
 
-test("the exit statuses of each command are those of its --help, and the server's those of its code", () => {
+test("the exit statuses of the server are those of its code", () => {
   const programs = sectionsOf(textOf(chapters, "Exit codes"), "### ");
-  const rows = STATUS_ROWS.map(({ status, commands, means, again = "no" }) => [
-    status.join(", "),
-    commands.map((name) => (name === NO_COMMAND ? "no command" : `\`${name}\``)).join(", "),
-    means,
-    status.includes(0) ? "-" : again,
-  ]);
-  expect(rowsOf(textOf(programs, "`ciruela`"))).toEqual(rows);
   const server = rowsOf(textOf(programs, "`ciruela-server`")).map(([status]) => Number(status));
   expect(server).toEqual(Object.values(SERVER_EXIT));
 });

@@ -19,7 +19,7 @@ import {
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { read } from "../../adapters/cli/work/read.ts";
 import { NO_TRUST } from "../../adapters/cli/work/trust.ts";
-import type { View } from "../../adapters/cli/output/view.ts";
+import { voiceWith } from "../cli/told.ts";
 import { readTree } from "../../adapters/demo/tree.ts";
 import { ErrnoError } from "../../adapters/disk/libc.ts";
 import { findPrivateKeys } from "../../adapters/keys/private.ts";
@@ -198,14 +198,11 @@ async function commitDraft(
   const { keys } = findPrivateKeys({ files: [rig.keyFile], variables: [] }, {});
   const reports: Report[] = [];
   const said: string[] = [];
-  const view: View = {
-    keys: () => undefined,
+  const voice = voiceWith({
     report: (report) => void reports.push(report),
     trouble: (code, message) => void said.push(`${code}: ${message}`),
-    note: (code, message) => void said.push(`${code}: ${message}`),
-    interrupted: () => undefined,
-    result: () => undefined,
-  };
+    note: (line) => void said.push(line),
+  });
   const host = `${rig.addressOf(2)}:${rig.port}`;
   const options = {
     port: rig.port,
@@ -238,7 +235,7 @@ async function commitDraft(
     sent,
     cacheBytes: 0,
   };
-  const end = await commitChanges(options, source, { view, progressMs: 1_000 }, keys);
+  const end = await commitChanges(options, source, voice, keys);
   expect(readdirSync(changes), "nothing is left over").toEqual(names);
   return { end, reports, said };
 }

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
-import { describeClient } from "../../adapters/cli/words/describe.ts";
+import { loadClient } from "../../adapters/cli/words/command-line.ts";
 import { tableOf } from "../../adapters/cli/words/option-table.ts";
 import { describeServer } from "../../adapters/config/server-options.ts";
 import { parseDirectoryFile } from "../../adapters/config/directory-file.ts";
@@ -12,6 +12,8 @@ import { wrongCommands } from "../docs/commands.ts";
 import { pageOf } from "../docs/markdown.ts";
 import { createRig } from "../kernel/rig.ts";
 import { daemonSet, itemsOf, manifests } from "./kubernetes.ts";
+
+const describeClient = await loadClient();
 
 const { node } = createRig();
 const CONTAINERFILE = readFileSync("packaging/container/Containerfile", "utf8");

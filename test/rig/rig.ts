@@ -1,10 +1,9 @@
 /** Servers and clients of this checkout on loopback addresses. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { shellWord } from "../../adapters/cli/output/text.ts";
-import { commandIn } from "../../adapters/cli/words/command-line.ts";
-import { NO_COMMAND, STATUS_ROWS } from "../../adapters/cli/words/statuses.ts";
+import { commandIn } from "../../adapters/cli/command-list.ts";
 import { loopback } from "./place.ts";
 import { type Ended, endOf, type Environment } from "./process.ts";
 import { CLIENT, type DirectoryOptions, serverCommand } from "./server.ts";
@@ -84,13 +83,12 @@ export class Rig extends Servers {
   /** Each run also checks that `--help` of the command lists the status with which it ended. */
   async client(words: readonly string[], environment: Environment = {}): Promise<Ended> {
     const ended = await endOf(this.spawnClient(words, { environment }));
-    const name = commandIn(words) ?? NO_COMMAND;
+    const name = commandIn(words);
     const { status } = ended;
-    const isListed = STATUS_ROWS.some(
-      (row) => row.commands.includes(name) && status !== null && row.status.includes(status),
-    );
-    if (!isListed && status !== null)
-      throw new Error(`${name} ended with ${status}, which its --help does not list: ${ended.stderr}`);
+    if (status !== null && !statusesOf(name).includes(status))
+      throw new Error(
+        `${name ?? "ciruela"} ended with ${status}, which its --help does not list: ${ended.stderr}`,
+      );
     return ended;
   }
 
@@ -162,4 +160,14 @@ export function plant(tree: string, files: Readonly<Record<string, string>>): st
     writeFileSync(path, content);
   }
   return tree;
+}
+
+/** From the manual page, which has those of `--help`: to load the command would cost each test file a second. */
+function statusesOf(name?: string): readonly number[] {
+  const page = new URL(
+    `../../packaging/man/ciruela${name === undefined ? "" : `-${name}`}.1`,
+    import.meta.url,
+  );
+  const rows = readFileSync(page, "utf8").matchAll(/^\\fB([0-9, ]+)\\fR$/gm);
+  return [...rows].flatMap(([, statuses = ""]) => statuses.split(", ").map(Number));
 }

@@ -1,32 +1,29 @@
 /** `ciruela audit`: compares the image of every server at a path with the expected one. */
 import { existsSync, renameSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
+import { InvalidArgumentError } from "commander";
 import {
   type Expectation,
   expectationOf,
   type Finding,
   findingOf,
-  mayBeChanging,
   judged,
+  mayBeChanging,
   nowhere,
   stalledAt,
 } from "../../../kernel/client/audit.ts";
-import { contactWords } from "../../../kernel/contact.ts";
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import { entryOf } from "../../../kernel/index/view.ts";
 import type { Reading } from "../../../kernel/client/reader.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import { isCutOff } from "../../../kernel/client/survey.ts";
+import { contactWords } from "../../../kernel/contact.ts";
+import { type ImageId, parseImageId, type VPath } from "../../../kernel/ids.ts";
+import { entryOf } from "../../../kernel/index/view.ts";
+import { accepted, refused, type Result } from "../../../kernel/result.ts";
 import { errnoOf } from "../../config/text-file.ts";
-import type { AuditCommand } from "../words/audit-line.ts";
+import { command, type Decided } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
-import { indexInFile, indexOfDirectory } from "../work/local-index.ts";
-import { failed, lineOf, objectOf } from "./look.ts";
+import { reading } from "../opening.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originObject, originSentence } from "../output/origin.ts";
-import { mayNotRead, type Seen } from "../work/denials.ts";
-import { MAY_NOT_READ, patientSurvey, read, readingSentence } from "../work/read.ts";
-import { type Trust, trustOf } from "../work/trust.ts";
 import {
   nameOfServer,
   objectOfServer,
@@ -35,9 +32,18 @@ import {
   silenceSentence,
   tellUncounted,
 } from "../output/servers.ts";
-import type { Teller } from "../output/teller.ts";
 import { printable, quoted, textOfPath } from "../output/text.ts";
 import { denialWords, isOfUser, reasonOfDenial } from "../output/unreachable.ts";
+import type { Voice } from "../output/voice.ts";
+import { allOf, dirOf } from "../words/arguments.ts";
+import { entryPointsOf, parseClusters } from "../words/entry-points.ts";
+import { STATUSES } from "../words/help.ts";
+import { DIR, flag, optional, readOptions, repeated, type Values } from "../words/options.ts";
+import { mayNotRead, type Seen } from "../work/denials.ts";
+import { indexInFile, indexOfDirectory } from "../work/local-index.ts";
+import { lineOf, objectOf } from "../work/look.ts";
+import { failed, MAY_NOT_READ, patientSurvey, read, readingSentence } from "../work/read.ts";
+import type { Trust } from "../work/trust.ts";
 
 const AT_ONCE = 8; // servers; each may send an index of some megabytes
 const SERVER_MS = 10_000; // that a server lists another image than it sends for longer is a finding
@@ -51,42 +57,88 @@ type Row = Audited & { readonly finding: Finding | null };
 /** `expected`: null when none is named and no server has sent a sound index. */
 type Compared = { readonly expected: Expected | null; readonly rows: readonly Row[] };
 
-/** The exit status. */
-export async function audit(command: AuditCommand, tell: Teller): Promise<number> {
+const OPTIONS = {
+  ...readOptions("30s"),
+  dir: DIR,
+  expect: optional("--expect <HASH>", "expect the image with this id", imageId),
+  local: optional("--local <DIR>", "expect the contents of this local directory"),
+  index: optional("--index <FILE>", "expect the index in this file, such as one of --remember"),
+  remember: optional(
+    "--remember <FILE>",
+    "save the index in this file; if the file exists, expect its index instead",
+  ),
+  against: repeated("--against <HOST>", "expect the image that the cluster of this server has"),
+  list: flag("--list", "list the entries of the expected image"),
+};
+type AuditCommand = Decided<typeof OPTIONS, typeof parse>;
+
+export default command({
+  options: OPTIONS,
+  examples: [
+    "ciruela audit -d /site/current node1",
+    "ciruela audit -d /site/current --local ./build --trusted-keys deploy.pub node1",
+  ],
+  remarks: [
+    "The client downloads the index of the image from every server of the cluster, verifies it, and compares it with the expected one: the newest signed image, or what the options name.",
+    "States of a server: ok; wrong_image (it has another image); corrupt_index (its index does not match its own hash); wrong_id (the entries are right, the id is not); not_as_listed (it sends another image than it lists); not_signed; absent; stalled (it has no image, and its download stands still; absent with --json); not_configured (it does not serve the path, which is no difference); arriving (it is downloading the image); refused (it runs, but your keys or its cluster key do not fit); silent (it does not answer).",
+    "Below a server that differs, each entry that differs: missing, extra, type, mode (the executable bit), content, or target (of a link).",
+  ],
+  statuses: {
+    ...STATUSES,
+    [SYSEXIT.ok]: "every server that is configured for the path has the expected image",
+    [SYSEXIT.different]: "the copy of at least one server differs from the expected image",
+    [SYSEXIT.noInput]: "a local directory or index cannot be read",
+    [SYSEXIT.unreachable]: "no server answered, or the image of the `--against` cluster cannot be read",
+    [SYSEXIT.local]: "the file of `--remember` or stdout cannot be written",
+    [SYSEXIT.again]:
+      "no difference was found, but a server is silent or still downloads the image: try again later",
+  },
+  parse,
+  run: reading(audit, ({ against }) => against.length === 0),
+});
+
+function imageId(text: string): ImageId {
+  const image = parseImageId(text.toLowerCase());
+  if (image === null) throw new InvalidArgumentError("Write the 64 digits of an image id.");
+  return image;
+}
+
+function parse({ dir, against }: Values<typeof OPTIONS>, hosts: readonly string[]) {
+  const others = parseClusters(against, true);
+  return allOf({
+    entryPoints: entryPointsOf(hosts),
+    path: dirOf(dir),
+    against: others.ok ? accepted(others.value[0]?.entryPoints ?? []) : others,
+  });
+}
+
+async function audit(command: AuditCommand, voice: Voice, trust: Trust): Promise<number> {
   const until = performance.now() + command.deadlineMs;
-  const trust = await trustOf(command, command.path);
-  if (!trust.ok) return tell.fail("keys", trust.detail, SYSEXIT.config);
-  const named = await expectationsOf(command, trust.value);
-  if (!named.ok) return tell.fail(named.code, named.detail, STATUS_OF[named.code]);
-  let found = compare(named.value, await readAll(command, trust.value));
+  const named = await expectationsOf(command, trust);
+  if (!named.ok) return voice.fail(named.code, named.detail, STATUS_OF[named.code]);
+  let found = compare(named.value, await readAll(command, trust));
   for (const ms of AGAIN_MS) {
     const isOver = performance.now() + ms + SERVER_MS > until;
     if (isOver || !found.some(({ rows }) => mayBeChanging(rows.map(({ finding }) => finding)))) break;
     await setTimeout(ms);
-    found = compare(named.value, await readAll(command, trust.value));
+    found = compare(named.value, await readAll(command, trust));
   }
   const rows = found.flatMap((each) => each.rows);
   const readings = (found[0]?.rows ?? []).map(({ reading }) => reading);
-  if (mayNotRead(rows.map(({ server }) => server))) return failed(tell, command.path, MAY_NOT_READ);
-  if (readings.every(isSilent)) {
-    const message = readingSentence(command.path, {
-      ok: false,
-      code: "unreachable",
-      detail: detailOf(readings),
-    });
-    return tell.fail("unreachable", message, SYSEXIT.unreachable);
-  }
-  for (const each of found) tellCompared(each, tell);
-  tellNowhere(command.path, found[0]?.rows ?? [], tell);
+  if (mayNotRead(rows.map(({ server }) => server))) return failed(voice, command.path, MAY_NOT_READ);
+  if (readings.every(isSilent))
+    return failed(voice, command.path, refused("unreachable", detailOf(readings)));
+  for (const each of found) tellCompared(each, voice);
+  tellNowhere(command.path, found[0]?.rows ?? [], voice);
   tellUncounted(
     (found[0]?.rows ?? []).map(({ server }) => server),
-    tell,
+    voice,
   );
   const index = found[0]?.expected?.index ?? null;
   if (command.list && index !== null)
     for (let at = 0; at < index.entryCount; at++) {
       const entry = entryOf(index, at);
-      tell.data(lineOf(entry), objectOf(entry));
+      voice.data(lineOf(entry), objectOf(entry));
     }
   const kinds = new Set(rows.map(({ finding }) => finding?.kind ?? "ok"));
   const open = ["silent", "arriving"].filter((kind) => kinds.delete(kind as Finding["kind"]));
@@ -94,7 +146,7 @@ export async function audit(command: AuditCommand, tell: Teller): Promise<number
   const isElsewhere = kinds.delete("not_configured");
   if (kinds.size > 0 || (isElsewhere && !isHere && open.length === 0)) return SYSEXIT.different;
   if (open.includes("arriving")) return SYSEXIT.again;
-  const remembered = remember(command, readings, tell);
+  const remembered = remember(command, readings, voice);
   if (remembered !== SYSEXIT.ok || open.length === 0) return remembered;
   const isForKeys = rows.every(
     ({ server, finding }) => finding?.kind !== "silent" || isOfUser(server.denial),
@@ -199,26 +251,26 @@ function compare(named: readonly Expected[], audited: readonly Audited[]): reado
 }
 
 /** The entries of one image are told once, for the first server that has sent it. */
-function tellCompared({ expected, rows }: Compared, tell: Teller): void {
+function tellCompared({ expected, rows }: Compared, voice: Voice): void {
   if (expected !== null)
-    tell.note(
+    voice.note(
       `compared with ${expected.name}: ${expected.image}`,
       jsonObject("expected", { by: expected.name, image: expected.image }),
     );
-  for (const row of rows) tellRow(row, expected, tell);
+  for (const row of rows) tellRow(row, expected, voice);
 }
 
-function tellNowhere(path: VPath, rows: readonly Row[], tell: Teller): void {
+function tellNowhere(path: VPath, rows: readonly Row[], voice: Voice): void {
   const why = nowhere(rows);
   if (why === null) return;
   const none = rows.some(({ finding }) => finding?.kind === "silent")
     ? "no server that answers"
     : "no server";
   const what = why === "absent" ? "has an image at this path" : "is configured for this path";
-  tell.note(`${printable(path)}: ${none} ${what}: check the path; \`ciruela status\` lists all images`, null);
+  voice.note(`${printable(path)}: ${none} ${what}: check the path; \`ciruela status\` lists all images`);
 }
 
-function tellRow({ server, reading, finding }: Row, expected: Expected | null, tell: Teller): void {
+function tellRow({ server, reading, finding }: Row, expected: Expected | null, voice: Voice): void {
   const { address, problems } = server;
   const denial = finding?.kind === "silent" ? server.denial : null;
   const state = denial === null ? (finding?.kind ?? "ok") : "refused";
@@ -253,18 +305,18 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, t
     ...(reasons.length === 0 ? {} : { problems: reasons }),
     ...(reading.ok ? originObject(reading.origin) : {}),
   });
-  tell.data(line, object);
+  voice.data(line, object);
   const differences = finding !== null && "differences" in finding ? finding.differences : [];
   for (const [at, { kind, path }] of differences.entries()) {
     const differing = at < LINES_MAX ? `  ${kind}  ${printable(textOfPath(path))}` : null;
-    tell.data(differing, jsonObject("difference", { address, kind, path: textOfPath(path) }));
+    voice.data(differing, jsonObject("difference", { address, kind, path: textOfPath(path) }));
   }
   if (differences.length > LINES_MAX)
-    tell.note(`  and ${differences.length - LINES_MAX} more, which --json lists`, null);
+    voice.note(`  and ${differences.length - LINES_MAX} more, which --json lists`);
 }
 
 /** The index is written when nothing differs; one that is there has been compared with. */
-function remember({ remember: file }: AuditCommand, readings: readonly Reading[], tell: Teller): number {
+function remember({ remember: file }: AuditCommand, readings: readonly Reading[], voice: Voice): number {
   const sound = readings.find((each) => each.ok);
   if (file === null || existsSync(file) || sound?.ok !== true) return SYSEXIT.ok;
   try {
@@ -272,9 +324,9 @@ function remember({ remember: file }: AuditCommand, readings: readonly Reading[]
     writeFileSync(aside, sound.text, { flag: "wx" });
     renameSync(aside, file);
   } catch (error) {
-    return tell.fail("local_disk", `${quoted(file)} cannot be written (${errnoOf(error)})`, SYSEXIT.local);
+    return voice.fail("local_disk", `${quoted(file)} cannot be written (${errnoOf(error)})`, SYSEXIT.local);
   }
   const { image } = sound.index;
-  tell.note(`${quoted(file)}: saved the index of ${image}`, jsonObject("remembered", { file, image }));
+  voice.note(`${quoted(file)}: saved the index of ${image}`, jsonObject("remembered", { file, image }));
   return SYSEXIT.ok;
 }

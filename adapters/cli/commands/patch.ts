@@ -6,128 +6,192 @@
  */
 import { rmSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
+import { Option } from "commander";
 import { unreachable } from "../../../kernel/assert.ts";
-import { applyEdits, type Edited } from "../../../kernel/index/edit.ts";
 import { differencesBetween } from "../../../kernel/index/difference.ts";
+import { applyEdits, type Edited } from "../../../kernel/index/edit.ts";
 import { overlay } from "../../../kernel/index/overlay.ts";
 import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
 import { requestedOf } from "../../../kernel/index/requested.ts";
-import type { ImageId } from "../../../kernel/ids.ts";
 import type { Report } from "../../../kernel/report.ts";
-import { type Refused, refused } from "../../../kernel/result.ts";
-import type { Outcome } from "../../../kernel/client/settle.ts";
+import { accepted, refused, type Refused } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
-import { byteString } from "../../../kernel/text.ts";
+import { byteString, byteStringOfText } from "../../../kernel/text.ts";
 import { streamOf } from "../../byte-stream.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import type { SigningKey } from "../../keys/private.ts";
+import { command, type Decided } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
+import { signing } from "../opening.ts";
+import { jsonObject } from "../output/objects.ts";
+import { newestOf } from "../output/origin.ts";
+import { CHANGE_REASONS, READING_REASONS, sentenceOf } from "../output/reasons.ts";
+import { supersededSentence } from "../output/sentences.ts";
+import { quoted, textOfPath } from "../output/text.ts";
+import type { Voice } from "../output/voice.ts";
+import { allOf, dirOf } from "../words/arguments.ts";
+import { oneClusterOf } from "../words/entry-points.ts";
+import { STATUSES } from "../words/help.ts";
+import {
+  flag,
+  ONE_CLUSTER_OPTIONS,
+  optional,
+  REDO,
+  type Row,
+  TRUSTED_BASE,
+  type Values,
+} from "../words/options.ts";
+import { parseDestination } from "../words/upload-argument.ts";
 import { refusalOfRead } from "../work/build-on.ts";
-import { CHANGE_WORDS } from "../work/changes.ts";
+import { tellDifferences } from "../work/changes.ts";
 import { indexOfDirectory, sealTree } from "../work/local-index.ts";
-import { EXIT_OF_READING } from "./look.ts";
+import { type Change, DIRECTIVES, parseChange, parseChanges } from "../work/patch-changes.ts";
 import { expand, type Expanded, stagePuts, stageRequested } from "../work/patch-files.ts";
 import { noteAdvice, noteInSources, noteInTargets } from "../work/patch-notes.ts";
-import { type Change, type PatchCommand, parseChanges } from "../words/patch-line.ts";
-import { jsonObject } from "../output/objects.ts";
-import { awaitedSentence, newestOf } from "../output/origin.ts";
-import { CHANGE_REASONS, READING_REASONS, type Reason, sentenceOf } from "../output/reasons.ts";
-import { atServers, type ForChange, readForChange, readingSentence } from "../work/read.ts";
+import { atServers, failed, type ForChange, readForChange } from "../work/read.ts";
 import { replaceVersion } from "../work/replace-version.ts";
-import { scopeOf, trustOf } from "../work/trust.ts";
-import type { Teller } from "../output/teller.ts";
 import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "../work/temporary.ts";
-import { printable, quoted, textOfPath } from "../output/text.ts";
-import { supersededSentence } from "../output/sentences.ts";
-import type { ErrorDetails, View } from "../output/view.ts";
+import { scopeOf, trustOf } from "../work/trust.ts";
 import { areAllOld, copyFromVersion } from "../work/version-blocks.ts";
 
-const READ_MS = 60_000;
 const NAMES_MAX = 100; // as of a source that is uploaded
 
-/** Where to report, and how often. */
-type Telling = { readonly view: View; readonly progressMs: number; readonly tell: Teller };
 type Base = Extract<ForChange, { ok: true }>;
-/** Local files that the user is warned of. */
-type Odd = Pick<Expanded, "skipped" | "closed">;
+type Written = readonly { readonly name: string; readonly text: string }[];
 
-/** The exit status. */
-export async function patch(
-  command: PatchCommand,
-  { view, progressMs, tell }: Telling,
-  keys: readonly SigningKey[],
-): Promise<number> {
-  const fail = (code: Reason, message: string, status: number, more: ErrorDetails = {}): number => {
-    view.trouble(code, message, more);
-    return status;
-  };
+/** All add to one list, so that the changes stay in the order in which they are written. */
+const WRITTEN: Row<Written> = {
+  options: Object.entries(DIRECTIVES).map(([name, [form, about]]) =>
+    new Option(`--${name} <${form}>`, `${about}; repeatable`).argParser((text, before?: Written) => [
+      ...(before ?? []),
+      { name, text },
+    ]),
+  ),
+  absent: [],
+};
+const OPTIONS = {
+  ...ONE_CLUSTER_OPTIONS,
+  written: WRITTEN,
+  changesFile: optional(
+    "--changes <FILE>",
+    "read further changes from this file, one per line, such as `put LOCAL:PATH`; - for stdin",
+  ),
+  redo: REDO,
+  dryRun: flag("--dry-run", "print what would change, and change nothing"),
+  trustedKeys: TRUSTED_BASE,
+};
+type PatchCommand = Decided<typeof OPTIONS, typeof parse>;
+
+export default command({
+  options: OPTIONS,
+  examples: [
+    "ciruela patch -d /debian/stable --put ./x_1.1.deb:/pool/x_1.1.deb --remove /pool/x_1.0.deb node1",
+    "ciruela patch -d /site/current --changes changes.txt --dry-run node1",
+  ],
+  remarks: [
+    "The changes are made in the order in which they are written. Servers take all of them or none, and only if the directory was not changed meanwhile. Only blocks that the servers do not have are sent.",
+    "The file of --changes has one change per line, such as `put ./x.deb:/pool/x.deb` or `remove /old`. A note has a line of its own that begins with #. A new name with a blank before a #, or at its end, is refused there unless its source has that name.",
+  ],
+  statuses: {
+    ...STATUSES,
+    [SYSEXIT.ok]: "all changes were made; `--dry-run`: they were printed",
+    [SYSEXIT.data]:
+      "a change is not possible, a server sent invalid data, or no key of `--trusted-keys` has signed the image",
+    [SYSEXIT.noInput]: "no server has the image, the image has no such file, or a local file cannot be read",
+    [SYSEXIT.local]: "temporary files or stdout cannot be written, or a local file changed during the upload",
+    [SYSEXIT.again]: "another change was uploaded first, or the deadline passed: try again, or use `--redo`",
+    [SYSEXIT.refused]: "a server refused the change, or none of your keys may read the directory",
+  },
+  uploads: true,
+  parse,
+  run: signing(patch),
+});
+
+function parse({ dir, written, changesFile }: Values<typeof OPTIONS>, hosts: readonly string[]) {
+  const path = dirOf(dir, parseDestination);
+  if (!path.ok) return path;
+  const changes: Change[] = [];
+  for (const { name, text } of written) {
+    const change = parseChange(name, byteStringOfText(text), "--");
+    if (!change.ok) return refused("usage", `--${name} ${quoted(text)}: ${change.detail}`);
+    changes.push(change.value);
+  }
+  if (changes.length === 0 && changesFile === null)
+    return refused("see_help", "nothing to change: add --put LOCAL:PATH or another change");
+  return allOf({ path, changes: accepted(changes), clusters: oneClusterOf(hosts) });
+}
+
+async function patch(command: PatchCommand, voice: Voice, keys: readonly SigningKey[]): Promise<number> {
   const changes = await changesOf(command);
-  if (typeof changes === "string") return fail("usage", changes, SYSEXIT.usage);
+  if (typeof changes === "string") return voice.fail("usage", changes, SYSEXIT.usage);
   const expanded = await expand(changes);
-  if (!expanded.ok) return fail("source", expanded.detail, SYSEXIT.noInput);
+  if (!expanded.ok) return voice.fail("source", expanded.detail, SYSEXIT.noInput);
   const trust = await trustOf(command, command.path, keys);
-  if (!trust.ok) return fail("keys", trust.detail, SYSEXIT.config);
-  const { path, port, features, clusters } = command;
-  const entryPoints = clusters[0]?.entryPoints ?? [];
+  if (!trust.ok) return voice.fail("keys", trust.detail, SYSEXIT.config);
+  const { path } = command;
   for (let left = command.redo; ; left--) {
-    const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, command.deadlineMs) };
-    const reading = await readForChange(path, { kind: "index" }, from, trust.value, {
-      waitMs: command.dryRun ? 0 : command.deadlineMs,
-      tell: (image) => view.note("arriving", awaitedSentence(path, image)),
-    });
-    if (!reading.ok) return fail(reading.code, readingSentence(path, reading), EXIT_OF_READING[reading.code]);
+    const reading = await readForChange(
+      command,
+      { kind: "index" },
+      trust.value,
+      voice,
+      command.dryRun ? { waitMs: 0 } : {},
+    );
+    if (!reading.ok) return failed(voice, path, reading);
     if (reading.index.hashName !== "blake2b/256" || reading.index.blockBytes !== BLOCK_BYTES)
-      return fail(
-        "unsupported",
-        `${path}: unsupported: ${sentenceOf(READING_REASONS.unsupported)}`,
-        SYSEXIT.data,
-      );
+      return failed(voice, path, refused("unsupported"));
     const note = noteInTargets(changes, reading.index);
     if (note !== null)
-      return fail("usage", `--changes ${quoted(command.changesFile ?? "")}: ${note}`, SYSEXIT.usage);
+      return voice.fail("usage", `--changes ${quoted(command.changesFile ?? "")}: ${note}`, SYSEXIT.usage);
     const edited = applyEdits(reading.index, expanded.value.edits);
     if (!edited.ok) {
       const change = changes[expanded.value.changeOf[Number(edited.detail)] ?? 0];
       const advice = edited.code === "no_such_entry" ? noteAdvice(change) : "";
       const message = `${path}: ${printChange(change)}: ${edited.code}: ${sentenceOf(CHANGE_REASONS[edited.code])}${advice}`;
-      return fail(edited.code, message, edited.code === "no_such_entry" ? SYSEXIT.noInput : SYSEXIT.data);
+      return voice.fail(
+        edited.code,
+        message,
+        edited.code === "no_such_entry" ? SYSEXIT.noInput : SYSEXIT.data,
+      );
     }
-    const refusal = await refusalOfRead(scopeOf(command, path), reading, trust.value, view);
-    if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
+    const refusal = await refusalOfRead(scopeOf(command, path), reading, trust.value, voice);
+    if (refusal !== null) return voice.fail("not_signed", refusal, SYSEXIT.data);
     const made = makeTemporary("ciruela-patch-");
-    if (!made.ok) return fail(made.code, made.detail, SYSEXIT.local);
+    if (!made.ok) return voice.fail(made.code, made.detail, SYSEXIT.local);
     const folder = made.value;
     /** Null when the change has to be made again. */
     const attempt = async (): Promise<number | null> => {
       const staged = await stagePuts(edited.value, expanded.value, folder);
       if (!staged.ok) {
         const status = staged.code === "source" ? SYSEXIT.noInput : SYSEXIT.local;
-        return fail(staged.code, staged.detail, status);
+        return voice.fail(staged.code, staged.detail, status);
       }
-      if (command.dryRun) return await dryRun(reading, edited.value, folder, tell, fail);
+      if (command.dryRun) return await dryRun(reading, edited.value, folder, voice);
       const missing = await stageForOld(command, reading, edited.value, folder);
-      if (missing !== null)
-        return fail(
-          missing.code,
-          missing.detail,
-          missing.code === "local_disk" ? SYSEXIT.local : SYSEXIT.unreachable,
-        );
-      const telling = { view, progressMs, tell };
-      const ended = await replace(
-        command,
-        reading,
-        edited.value,
-        { ...expanded.value, folder, left },
-        telling,
-        keys,
-      );
-      if (typeof ended === "number") return ended;
+      if (missing !== null) {
+        const status = missing.code === "local_disk" ? SYSEXIT.local : SYSEXIT.unreachable;
+        return voice.fail(missing.code, missing.detail, status);
+      }
+      const { index, origin, entryPoints } = reading;
+      const source = {
+        source: folder as RootName,
+        base: edited.value.base,
+        newest: newestOf(origin),
+        oldImage: index.image,
+      };
+      const ended = await replaceVersion(atServers(command, entryPoints), source, keys, {
+        voice,
+        left,
+        arriving: origin.arriving?.image ?? null,
+        shown: (report) => ofPatch(report, path, expanded.value),
+      });
+      if (!("by" in ended)) return ended.status;
       const message = supersededSentence(path, ended.by);
       if (ended.kind === "superseded")
-        return fail("superseded", `${message}: run the command again, or use --redo`, SYSEXIT.again, {
+        return voice.fail("superseded", `${message}: run the command again, or use --redo`, SYSEXIT.again, {
           winner: ended.by,
         });
-      view.note("redo", `${message}: applying the change to it`);
+      voice.note(`${message}: applying the change to it`);
       return null;
     };
     const status = await leaveAfter(attempt, () => rmSync(folder, { recursive: true, force: true }));
@@ -150,23 +214,13 @@ async function changesOf({ changes, changesFile }: PatchCommand): Promise<readon
   }
 }
 
-async function dryRun(
-  { index }: Base,
-  { base }: Edited,
-  folder: string,
-  tell: Teller,
-  fail: (code: Reason, message: string, status: number) => number,
-): Promise<number> {
+async function dryRun({ index }: Base, { base }: Edited, folder: string, voice: Voice): Promise<number> {
   const staged = await indexOfDirectory(folder);
-  if (!staged.ok) return fail("source", staged.detail, SYSEXIT.local);
+  if (!staged.ok) return voice.fail("source", staged.detail, SYSEXIT.local);
   const made = await sealTree(overlay(base, staged.value));
-  for (const { kind, path } of differencesBetween(index, made))
-    tell.data(
-      `${CHANGE_WORDS[kind]}  ${printable(textOfPath(path))}`,
-      jsonObject("difference", { kind, path: textOfPath(path) }),
-    );
+  tellDifferences(differencesBetween(index, made), voice);
   const amount = `${staged.value.totalBytes} bytes are read from this machine`;
-  tell.note(
+  voice.note(
     `the image would change from ${index.image} to ${made.image}; ${amount}`,
     jsonObject("dry_run of patch", {
       image: made.image,
@@ -200,33 +254,8 @@ async function stageForOld(
   }
 }
 
-/** The exit status, or the image that was uploaded first. */
-async function replace(
-  command: PatchCommand,
-  { index, origin, entryPoints }: Base,
-  { base }: Edited,
-  { folder, left, ...odd }: { readonly folder: string; readonly left: number } & Odd,
-  { view, progressMs }: Telling,
-  keys: readonly SigningKey[],
-): Promise<number | Extract<Outcome, { readonly by: ImageId }>> {
-  const source = { source: folder as RootName, base, newest: newestOf(origin) };
-  const ended = await replaceVersion(
-    atServers(command, entryPoints),
-    { ...source, oldImage: index.image },
-    keys,
-    {
-      view,
-      progressMs,
-      left,
-      arriving: origin.arriving?.image ?? null,
-      shown: (report) => ofPatch(report, command.path, odd),
-    },
-  );
-  return "by" in ended ? ended : ended.status;
-}
-
 /** Names the path instead of the temporary folder that is uploaded, with the local files that are not uploaded. */
-function ofPatch(report: Report, source: string, { skipped, closed }: Odd): Report {
+function ofPatch(report: Report, source: string, { skipped, closed }: Expanded): Report {
   if (report.type === "scan") return { ...report, source };
   const odd = { skipped, closed: closed.slice(0, NAMES_MAX), closedCount: closed.length };
   return report.type === "scanned" ? { ...report, source, ...odd } : report;

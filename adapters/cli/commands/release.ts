@@ -1,14 +1,21 @@
 /** `ciruela release`: takes back a version that not all servers show yet, or releases one again. */
 import { againIn, beforeIn, newestIn, takenBackBy, wayBackFrom } from "../../../kernel/client/releases.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
+import { accepted, refused } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { SigningKey } from "../../keys/private.ts";
-import { EXIT } from "../exit.ts";
+import { command, type Decided } from "../command.ts";
+import { EXIT, EXIT_OF } from "../exit.ts";
+import { signing } from "../opening.ts";
 import { namesOf } from "../output/servers.ts";
 import { printable } from "../output/text.ts";
-import type { ReleaseCommand } from "../words/release-line.ts";
-import { withCanaries } from "../work/canary.ts";
-import { versionsSentence } from "./history.ts";
+import type { Voice } from "../output/voice.ts";
+import { allOf, dirOf } from "../words/arguments.ts";
+import { canarySteps } from "../words/canary-steps.ts";
+import { oneClusterOf } from "../words/entry-points.ts";
+import { OLD_STATUSES } from "../words/help.ts";
+import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version } from "../words/options.ts";
+import { exitOfCanaries, withCanaries } from "../work/canary.ts";
 import {
   failing,
   refusedIn,
@@ -16,31 +23,75 @@ import {
   type Situation,
   situationOf,
   tellDryRun,
-  type Telling,
 } from "../work/sign-again.ts";
-import { chosenIn, signedSentence } from "../work/versions.ts";
+import { chosenIn, signedSentence, versionsSentence } from "../work/versions.ts";
 
-/** The exit status. */
-export async function release(
-  command: ReleaseCommand,
-  telling: Telling,
-  keys: readonly SigningKey[],
-): Promise<number> {
-  const { path, wanted } = command;
-  const fail = failing(telling, path);
-  const found = await situationOf(command, keys, fail);
-  if (typeof found === "number") return found;
-  return wanted === "stop" ? stop(command, found, telling, keys) : retry(command, found, telling, keys);
+const VERBS = ["stop", "retry"] as const;
+const OPTIONS = {
+  ...ONE_CLUSTER_OPTIONS,
+  to: optional(
+    "--to <VERSION>",
+    "`retry`: image id of `ciruela history`, or its first digits (default: the last version that was refused or taken back)",
+    version,
+  ),
+  canary: optional(
+    "--canary <STEPS>",
+    "`retry`: let some servers try the version first, as in `sync`",
+    canarySteps,
+  ),
+  trustedKeys: trustedKeys("sign only a version that a key of this file has signed"),
+  dryRun: flag("--dry-run", "print what would be done; change nothing"),
+};
+type ReleaseCommand = Decided<typeof OPTIONS, typeof parse>;
+
+export default command({
+  usage: "[options] stop|retry -d PATH [--] ENTRY_POINT...",
+  options: OPTIONS,
+  examples: [
+    "ciruela release stop -d /site/current node1.example.org",
+    "ciruela release retry -d /site/current node1.example.org",
+    "ciruela release retry -d /site/current --canary 1,all node1.example.org",
+  ],
+  remarks: [
+    "`stop` takes back a version that not all servers show yet: it is on its way, a check looks at it, or some servers try it first. All servers have the version before then. `ciruela rollback` passes over a version that was taken back.",
+    "`retry` releases a version once more that a check has refused or that was taken back, without its uploader. Some server must have it: those that others tried first have kept it where `keep-versions` is set.",
+    "Both sign with your key, and upload no files.",
+  ],
+  statuses: {
+    ...OLD_STATUSES,
+    [EXIT.ok]:
+      "the servers have the version before (`stop`), or the version that was tried again (`retry`), as many as `sync` asks for; `--dry-run`: what would be done was printed",
+    [EXIT.destination]: "the path of `--dir` is not valid",
+    [EXIT.upload]:
+      "there is nothing to stop or to try again, no server has the version that it takes, no key of `--trusted-keys` has signed it, a server refused it, no server answered, or the deadline passed",
+  },
+  uploads: true,
+  exits: EXIT_OF,
+  parse,
+  run: signing(async (command: ReleaseCommand, voice, keys) => {
+    const found = await situationOf(command, keys, failing(voice, command.path));
+    if (typeof found === "number") return found;
+    return (command.wanted === "stop" ? stop : retry)(command, found, voice, keys);
+  }),
+});
+
+function parse({ dir, to, canary }: Values<typeof OPTIONS>, words: readonly string[]) {
+  const [verb, ...hosts] = words.filter((word) => word !== "--");
+  const wanted = VERBS.find((each) => each === verb);
+  if (wanted === undefined) return refused("see_help", "write `ciruela release stop` or `release retry`");
+  if (wanted === "stop" && (canary !== null || to !== null))
+    return refused("see_help", "--canary and --to are for `release retry`");
+  return allOf({ wanted: accepted(wanted), path: dirOf(dir), clusters: oneClusterOf(hosts) });
 }
 
 async function stop(
   command: ReleaseCommand,
   found: Situation,
-  telling: Telling,
+  voice: Voice,
   keys: readonly SigningKey[],
 ): Promise<number> {
   const { path, dryRun } = command;
-  const fail = failing(telling, path);
+  const fail = failing(voice, path);
   const newest = newestIn(found);
   const isOpen = found.arriving !== null || found.behind.length > 0;
   if (newest === null || !isOpen)
@@ -51,13 +102,13 @@ async function stop(
   const stopped = takenBackBy(found, newest);
   const before = beforeIn(found, newest);
   const staying = stopped === null ? before : newest;
-  const refusal = staying === null ? null : refusedIn(command, found, staying.image, telling);
+  const refusal = staying === null ? null : refusedIn(command, found, staying.image, voice);
   if (refusal !== null) return refusal;
   if (stopped !== null) {
     const sentence = `${printable(path)}: ${stopped.image} is taken back already, and ${newest.image} stays`;
-    if (dryRun) return tellDryRun(telling, sentence, { path, image: newest.image, old_image: stopped.image });
-    telling.view.note("release", sentence);
-    return signAgain(command, newest.image, { signedAt: newest.timestamp }, telling, keys);
+    if (dryRun) return tellDryRun(voice, sentence, { path, image: newest.image, old_image: stopped.image });
+    voice.note(sentence);
+    return signAgain(command, newest.image, { signedAt: newest.timestamp }, voice, keys);
   }
   if (before === null)
     return fail(
@@ -65,20 +116,19 @@ async function stop(
       `${printable(path)}: ${newest.image} is the first version, or no server keeps the one before: there is nothing to go back to; upload a corrected one`,
     );
   const sentence = `${printable(path)}: ${newest.image} is taken back, and ${before.image}, ${signedSentence(before)}, stays`;
-  if (dryRun) return tellDryRun(telling, sentence, { path, image: before.image, old_image: newest.image });
-  telling.view.note("release", sentence);
-  return signAgain(command, before.image, { signedAt: wayBackFrom(newest) }, telling, keys);
+  if (dryRun) return tellDryRun(voice, sentence, { path, image: before.image, old_image: newest.image });
+  voice.note(sentence);
+  return signAgain(command, before.image, { signedAt: wayBackFrom(newest) }, voice, keys);
 }
 
 async function retry(
   command: ReleaseCommand,
   found: Situation,
-  telling: Telling,
+  voice: Voice,
   keys: readonly SigningKey[],
 ): Promise<number> {
   const { path, canary, dryRun } = command;
-  const { view } = telling;
-  const fail = failing(telling, path);
+  const fail = failing(voice, path);
   const { refused, arriving } = found;
   if (arriving !== null)
     return fail(
@@ -98,18 +148,18 @@ async function retry(
       "nothing_open",
       `${printable(path)}: no version was refused or taken back: there is nothing to try again`,
     );
-  const refusal = refusedIn(command, found, target.image, telling);
+  const refusal = refusedIn(command, found, target.image, voice);
   if (refusal !== null) return refusal;
   const present = found.versions.find(({ isPresent }) => isPresent) ?? null; // of a first version there is none
   const where = target === present && found.behind.length > 0 ? `, for ${namesOf(found.behind)}` : "";
   const sentence = `${printable(path)}: ${target.image}, ${signedSentence(target)}, is released again${where}`;
   if (dryRun)
-    return tellDryRun(telling, sentence, {
+    return tellDryRun(voice, sentence, {
       path,
       image: target.image,
       old_image: present?.image ?? target.image,
     });
-  view.note("release", sentence);
+  voice.note(sentence);
   const job: UploadJob = {
     source: "" as RootName, // nothing is read
     path,
@@ -117,13 +167,8 @@ async function retry(
     oldImage: present?.image ?? null,
     newest: Math.max(target.timestamp, present?.timestamp ?? 0),
   };
-  if (canary === null) return signAgain(command, target.image, job, telling, keys);
-  const jobs = await withCanaries({ ...command, uploads: [job] }, canary, keys, view);
-  if (!jobs.ok)
-    return fail(
-      jobs.code,
-      jobs.detail,
-      jobs.code === "usage" || jobs.code === "keys" ? EXIT.usage : EXIT.upload,
-    );
-  return signAgain(command, target.image, jobs.value[0] ?? job, telling, keys);
+  if (canary === null) return signAgain(command, target.image, job, voice, keys);
+  const jobs = await withCanaries({ ...command, uploads: [job] }, canary, keys, voice);
+  if (!jobs.ok) return fail(jobs.code, jobs.detail, exitOfCanaries(jobs.code));
+  return signAgain(command, target.image, jobs.value[0] ?? job, voice, keys);
 }

@@ -4,13 +4,18 @@
  */
 import { beforeIn, comingBackIn, newestIn, wayBackFrom } from "../../../kernel/client/releases.ts";
 import type { ImageId } from "../../../kernel/ids.ts";
-import { EXIT } from "../exit.ts";
 import type { SigningKey } from "../../keys/private.ts";
+import { command, type Decided } from "../command.ts";
+import { EXIT, EXIT_OF } from "../exit.ts";
+import { signing } from "../opening.ts";
 import { namesOf } from "../output/servers.ts";
 import { printable } from "../output/text.ts";
-import type { RollbackCommand } from "../words/history-line.ts";
-import { amountsOf, changesBetween } from "../work/changes.ts";
-import { amountsSentence, readVersion, tellChanges, versionsSentence } from "./history.ts";
+import type { Voice } from "../output/voice.ts";
+import { allOf, dirOf } from "../words/arguments.ts";
+import { oneClusterOf } from "../words/entry-points.ts";
+import { OLD_STATUSES } from "../words/help.ts";
+import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version } from "../words/options.ts";
+import { amountsOf, amountsSentence, changesBetween, tellChanges } from "../work/changes.ts";
 import { readingSentence } from "../work/read.ts";
 import {
   failing,
@@ -19,19 +24,63 @@ import {
   type Situation,
   situationOf,
   tellDryRun,
-  type Telling,
 } from "../work/sign-again.ts";
-import { acceptedIn, chosenIn, type ShownVersion, signedSentence } from "../work/versions.ts";
+import {
+  acceptedIn,
+  chosenIn,
+  readVersion,
+  type ShownVersion,
+  signedSentence,
+  versionsSentence,
+} from "../work/versions.ts";
 
-/** The exit status. */
-export async function rollback(
+const OPTIONS = {
+  ...ONE_CLUSTER_OPTIONS,
+  to: optional(
+    "--to <VERSION>",
+    "image id of `ciruela history`, or its first digits (default: the version before the present one)",
+    version,
+  ),
+  trustedKeys: trustedKeys("go back only to a version that a key of this file has signed"),
+  dryRun: flag("--dry-run", "print the version and what would change; change nothing"),
+};
+type RollbackCommand = Decided<typeof OPTIONS, typeof parse>;
+
+export default command({
+  options: OPTIONS,
+  examples: [
+    "ciruela rollback -d /site/current node1.example.org",
+    "ciruela rollback -d /site/current --to 3f9c --confirm all node1.example.org",
+  ],
+  remarks: [
+    "The client signs the old version again with your key. Servers that have kept it need no bytes; the others fetch them from these.",
+    "A second rollback without --to takes the first one back.",
+  ],
+  statuses: {
+    ...OLD_STATUSES,
+    [EXIT.ok]:
+      "the old version is back, on as many servers as `sync` asks for; `--dry-run`: what would change was printed",
+    [EXIT.destination]: "the path of `--dir` is not valid",
+    [EXIT.upload]:
+      "no server has such a version, no key of `--trusted-keys` has signed it, another upload came first, a server refused the version, no server answered, or the deadline passed",
+  },
+  uploads: true,
+  exits: EXIT_OF,
+  parse,
+  run: signing(rollback),
+});
+
+function parse({ dir }: Values<typeof OPTIONS>, hosts: readonly string[]) {
+  return allOf({ path: dirOf(dir), clusters: oneClusterOf(hosts) });
+}
+
+async function rollback(
   command: RollbackCommand,
-  telling: Telling,
+  voice: Voice,
   keys: readonly SigningKey[],
 ): Promise<number> {
   const { path, dryRun } = command;
-  const { view } = telling;
-  const fail = failing(telling, path);
+  const fail = failing(voice, path);
   const found = await situationOf(command, keys, fail);
   if (typeof found === "number") return found;
   const chosen = targetOf(found, command.to);
@@ -48,23 +97,23 @@ export async function rollback(
     ...found.silent,
   ];
   if (isSame && lacking.length === 0) {
-    view.note("unchanged", `${printable(path)}: ${target.image} is the present version: nothing to do`);
+    voice.note(`${printable(path)}: ${target.image} is the present version: nothing to do`);
     return EXIT.ok;
   }
-  const refusal = refusedIn(command, found, target.image, telling);
+  const refusal = refusedIn(command, found, target.image, voice);
   if (refusal !== null) return refusal;
   const sentence = isSame
     ? `${printable(path)}: ${target.image} once more, for ${namesOf(lacking)}; to return to another version, name it with --to`
     : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${signedSentence(target)}`;
-  if (dryRun) return tellDifference(command, newest, from ?? null, target, sentence, telling, fail);
-  view.note("rollback", sentence);
+  if (dryRun) return tellDifference(command, newest, from ?? null, target, sentence, voice);
+  voice.note(sentence);
   const isStop = isOnItsWay && target === beforeIn(found, newest);
-  if (isStop) return signAgain(command, target.image, { signedAt: wayBackFrom(newest) }, telling, keys);
+  if (isStop) return signAgain(command, target.image, { signedAt: wayBackFrom(newest) }, voice, keys);
   // The same once more: the command waits for it, and what it takes back stays so.
   if (isSame && isOnItsWay)
-    return signAgain(command, target.image, { signedAt: newest.timestamp }, telling, keys);
+    return signAgain(command, target.image, { signedAt: newest.timestamp }, voice, keys);
   const way = { oldImage: newest.image, newest: newest.timestamp };
-  return signAgain(command, target.image, way, telling, keys);
+  return signAgain(command, target.image, way, voice, keys);
 }
 
 type Chosen =
@@ -90,16 +139,16 @@ async function tellDifference(
   from: ShownVersion | null,
   target: ShownVersion,
   sentence: string,
-  telling: Telling,
-  fail: ReturnType<typeof failing>,
+  voice: Voice,
 ): Promise<number> {
+  const fail = failing(voice, command.path);
   const then = await readVersion(command, target);
   if (!then.ok) return fail(then.code, readingSentence(`${command.path} ${target.image}`, then));
   const now = from === null ? null : await readVersion(command, from);
   if (now?.ok === false) return fail(now.code, readingSentence(`${command.path} ${from?.image}`, now));
   const changes = now === null ? [] : changesBetween(now.index, then.index);
-  tellChanges(changes, telling.tell);
+  tellChanges(changes, voice);
   const amounts = now === null ? "" : `: ${amountsSentence(amountsOf(changes))}`;
   const change = { path: command.path, image: target.image, old_image: newest.image };
-  return tellDryRun(telling, `${sentence}${amounts}`, change);
+  return tellDryRun(voice, `${sentence}${amounts}`, change);
 }

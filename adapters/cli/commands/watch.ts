@@ -7,14 +7,20 @@ import { dirname, resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { ANSWER_MS } from "../../../kernel/client/reader.ts";
 import type { VPath } from "../../../kernel/ids.ts";
+import { accepted, refused, type Result } from "../../../kernel/result.ts";
 import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
 import { errnoOf } from "../../config/text-file.ts";
-import { SYSEXIT } from "../exit.ts";
+import { command, type Decided } from "../command.ts";
+import { SYSEXIT, type Trouble } from "../exit.ts";
+import { withAccess } from "../opening.ts";
 import { jsonObject, type Members } from "../output/objects.ts";
-import type { Teller } from "../output/teller.ts";
 import { printable, quoted } from "../output/text.ts";
 import { lastingRefusal } from "../output/unreachable.ts";
-import type { WatchCommand } from "../words/watch-line.ts";
+import type { Voice } from "../output/voice.ts";
+import { allOf, dirOf } from "../words/arguments.ts";
+import { parseClusters } from "../words/entry-points.ts";
+import { STATUSES } from "../words/help.ts";
+import { accessOptions, flag, required, type Values } from "../words/options.ts";
 import { type Answer, createVersionQuestion } from "../work/ask-version.ts";
 import { MAY_NOT_READ, readingSentence } from "../work/read.ts";
 import { runCommand } from "../work/run-command.ts";
@@ -36,27 +42,87 @@ type Arrived = {
 /** Returns a status where the client has to end. */
 type Deal = (arrived: Arrived) => Promise<number | null>;
 
+const OPTIONS = {
+  ...accessOptions("sign in to closed clusters with"),
+  dir: required(
+    "-d, --dir <PATH>",
+    "directory of this machine, such as /srv/ciruela/site/current; with hosts an uploaded directory, such as /site/current",
+  ),
+  onlyNew: flag("--only-new", "leave out the version that is there at the start"),
+};
+type WatchCommand = Decided<typeof OPTIONS, typeof parse>;
+type Watched =
+  | { readonly kind: "directory"; readonly directory: string }
+  | { readonly kind: "path"; readonly path: VPath; readonly entryPoints: readonly string[] };
+
+export default command({
+  usage: "[options] -d PATH [ENTRY_POINT...] [-- COMMAND [ARGUMENT...]]",
+  options: OPTIONS,
+  examples: [
+    "ciruela watch -d /srv/ciruela/site/current -- systemctl reload my-application",
+    "ciruela watch -d /site/current node1.example.org -- ./deployed.sh",
+    "ciruela watch -d /site/current --json node1.example.org",
+  ],
+  remarks: [
+    "Without a host, PATH is a directory of this machine, as a server keeps it there; no server has to answer. With hosts it is a path of their cluster, and the client asks one of them every second.",
+    "COMMAND runs once at the start if a version is there, and once for each new version that stays. If versions come while it runs, it runs once more for the last one. If it fails, the client reports that and waits for the next version. Without COMMAND the client prints a line for each version.",
+    "COMMAND runs without a shell. It gets CIRUELA_DIR, the directory, or with hosts CIRUELA_PATH, CIRUELA_IMAGE and CIRUELA_OLD_IMAGE, which is empty for the first version. {} in an argument is replaced by PATH.",
+  ],
+  statuses: {
+    ...STATUSES,
+    [SYSEXIT.ok]: "the program that reads its output has ended",
+    [SYSEXIT.noInput]:
+      "the local directory cannot be watched, no server is configured for the path, or COMMAND cannot be started for the first version",
+    [SYSEXIT.unreachable]: "no server answered at the start",
+    [SYSEXIT.local]: "stdout could not be written",
+  },
+  parse,
+  run(command, run) {
+    run.manner.isEndless = true;
+    return withAccess(command, run, true, () => watch(command, run.voice, run.stop));
+  },
+});
+
+/** `run`: a program and its arguments, behind the first `--`; empty: a line is printed for each version. */
+function parse({ dir }: Values<typeof OPTIONS>, words: readonly string[]) {
+  const end = words.includes("--") ? words.indexOf("--") : words.length;
+  return allOf({ watched: watchedBy(dir, words.slice(0, end)), run: accepted(words.slice(end + 1)) });
+}
+
+function watchedBy(dir: string, hosts: readonly string[]): Result<Watched, Trouble> {
+  const clusters = parseClusters(hosts, true);
+  if (!clusters.ok) return refused(clusters.code, `${clusters.detail}; a command to run comes behind --`);
+  const [cluster] = clusters.value;
+  if (cluster === undefined) {
+    if (dir === "" || dir.includes("\0"))
+      return refused("destination", `--dir ${quoted(dir)} is not the name of a directory`);
+    return accepted({ kind: "directory", directory: dir });
+  }
+  const path = dirOf(dir);
+  return path.ok ? accepted({ kind: "path", path: path.value, entryPoints: cluster.entryPoints }) : path;
+}
+
 /** The exit status. Ends when it is stopped, after a command that still runs. */
-export function watch(command: WatchCommand, tell: Teller, stop: AbortSignal): Promise<number> {
+function watch(command: WatchCommand, voice: Voice, stop: AbortSignal): Promise<number> {
   const { watched } = command;
   let isFirst = !command.onlyNew; // later no user looks on, and the command may come back
   const deal: Deal = (arrived) => {
     const mayEnd = isFirst;
     isFirst = false;
-    return dealWith(arrived, command, { tell, stop, mayEnd });
+    return dealWith(arrived, command, { voice, stop, mayEnd });
   };
   return watched.kind === "directory"
-    ? watchDirectory(resolve(watched.directory), command, deal, tell, stop)
-    : watchPath(watched, command, deal, tell, stop);
+    ? watchDirectory(resolve(watched.directory), command, deal, voice, stop)
+    : watchPath(watched, command, deal, voice, stop);
 }
 
 async function dealWith(
   { place, line, members, environment }: Arrived,
   { run, json }: WatchCommand,
-  { tell, stop, mayEnd }: { readonly tell: Teller; readonly stop: AbortSignal; readonly mayEnd: boolean },
+  { voice, stop, mayEnd }: { readonly voice: Voice; readonly stop: AbortSignal; readonly mayEnd: boolean },
 ): Promise<number | null> {
   if (run.length === 0) {
-    tell.data(line, jsonObject("version", members));
+    voice.data(line, jsonObject("version", members));
     return null;
   }
   const words = run.map((word) => word.replaceAll(PLACEHOLDER, place));
@@ -64,14 +130,14 @@ async function dealWith(
   const program = quoted(words[0] ?? "");
   if (ran.kind === "not_started") {
     const message = `${program} ${ran.how}`;
-    if (mayEnd) return tell.fail("source", message, SYSEXIT.noInput);
-    tell.note(`warning: ${message}`, jsonObject("warning", { reason: "source", message }));
+    if (mayEnd) return voice.fail("source", message, SYSEXIT.noInput);
+    voice.note(`warning: ${message}`, jsonObject("warning", { reason: "source", message }));
     return null;
   }
   const { status, signal } = ran;
-  tell.data(null, jsonObject("version", { ...members, status }));
+  voice.data(null, jsonObject("version", { ...members, status }));
   const how = status === null ? `was ended by ${signal}` : `ended with status ${status}`;
-  if (status !== 0 && !stop.aborted) tell.note(`warning: ${program} ${how}`, null);
+  if (status !== 0 && !stop.aborted) voice.note(`warning: ${program} ${how}`);
   return null;
 }
 
@@ -79,12 +145,12 @@ function watchDirectory(
   directory: string,
   { onlyNew }: WatchCommand,
   deal: Deal,
-  tell: Teller,
+  voice: Voice,
   stop: AbortSignal,
 ): Promise<number> {
   const wrong = wrongIn(directory);
   if (wrong !== null)
-    return Promise.resolve(tell.fail("source", `${quoted(directory)} ${wrong}`, SYSEXIT.noInput));
+    return Promise.resolve(voice.fail("source", `${quoted(directory)} ${wrong}`, SYSEXIT.noInput));
   return new Promise((done, fail) => {
     let dealing: Promise<number | null> = Promise.resolve(null);
     let isStart = true;
@@ -112,7 +178,7 @@ function watchDirectory(
     };
     const watching = watchVersions(directory, arrived, { onError });
     isStart = false;
-    if (!isThere) tellWaiting(quoted(directory), tell);
+    if (!isThere) tellWaiting(quoted(directory), voice);
     stop.addEventListener("abort", () => end(SYSEXIT.ok), { once: true });
   });
 }
@@ -130,15 +196,15 @@ function wrongIn(directory: string): string | null {
   }
 }
 
-function tellWaiting(where: string, tell: Teller): void {
-  tell.note(`${where}: there is no version yet; waiting for the first one`, null);
+function tellWaiting(where: string, voice: Voice): void {
+  voice.note(`${where}: there is no version yet; waiting for the first one`);
 }
 
 async function watchPath(
-  { path, entryPoints }: Extract<WatchCommand["watched"], { kind: "path" }>,
+  { path, entryPoints }: Extract<Watched, { kind: "path" }>,
   { port, onlyNew }: WatchCommand,
   deal: Deal,
-  tell: Teller,
+  voice: Voice,
   stop: AbortSignal,
 ): Promise<number> {
   const waitsUntil = performance.now() + ANSWER_MS;
@@ -155,9 +221,9 @@ async function watchPath(
     if (answer === undefined) break;
     if (before === null && answer.kind === "silent" && wasLate() && performance.now() < waitsUntil) continue;
     const restMs = Math.max(ASK_MS, answerMs() * REST_FACTOR);
-    const failure = before === null ? failureOf(answer, path, entryPoints, tell) : null;
+    const failure = before === null ? failureOf(answer, path, entryPoints, voice) : null;
     if (failure !== null) return failure;
-    if (answer.kind !== before) tellChange(answer.kind, before, path, tell);
+    if (answer.kind !== before) tellChange(answer.kind, before, path, voice);
     if (answer.kind === "version") {
       const { version, address } = answer;
       const old = told;
@@ -199,24 +265,24 @@ function failureOf(
   { kind }: Answer,
   path: VPath,
   entryPoints: readonly string[],
-  tell: Teller,
+  voice: Voice,
 ): number | null {
   if (kind === "silent") {
     const sentence = readingSentence(path, { ok: false, code: "unreachable", detail: entryPoints.join(" ") });
-    return tell.fail("unreachable", `${sentence}; a command to run comes behind --`, SYSEXIT.unreachable);
+    return voice.fail("unreachable", `${sentence}; a command to run comes behind --`, SYSEXIT.unreachable);
   }
   if (kind === "refused")
-    return tell.fail("may_not_read", readingSentence(path, MAY_NOT_READ), SYSEXIT.refused);
+    return voice.fail("may_not_read", readingSentence(path, MAY_NOT_READ), SYSEXIT.refused);
   if (kind !== "not_configured") return null;
   const what = "the server is not configured for it";
   const advice = "check the path; for a directory of this machine name no host";
-  return tell.fail("nothing_there", `${path}: ${what}; ${advice}`, SYSEXIT.noInput);
+  return voice.fail("nothing_there", `${path}: ${what}; ${advice}`, SYSEXIT.noInput);
 }
 
-function tellChange(kind: Answer["kind"], before: Answer["kind"] | null, path: VPath, tell: Teller): void {
-  const warn = (what: string): void => tell.note(`warning: ${path}: ${what}; asking again`, null);
+function tellChange(kind: Answer["kind"], before: Answer["kind"] | null, path: VPath, voice: Voice): void {
+  const warn = (what: string): void => voice.note(`warning: ${path}: ${what}; asking again`);
   if (kind === "silent") warn(lastingRefusal() ?? "no server answers");
   else if (kind === "refused") warn("none of your keys may read it any more");
-  else if (before === "silent" || before === "refused") tell.note(`${path}: a server answers again`, null);
-  else if (kind === "nothing" && before === null) tellWaiting(path, tell);
+  else if (before === "silent" || before === "refused") voice.note(`${path}: a server answers again`);
+  else if (kind === "nothing" && before === null) tellWaiting(path, voice);
 }

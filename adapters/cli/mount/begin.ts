@@ -4,15 +4,18 @@ import { setTimeout } from "node:timers/promises";
 import { runInBackground } from "../../mount/background.ts";
 import { talkTo } from "../../mount/control.ts";
 import type { MountRecord } from "../../mount/folder.ts";
+import type { Run } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
+import { openToRead } from "../opening.ts";
 import { quoted } from "../output/text.ts";
-import type { MountCommand } from "../words/mount-line.ts";
-import { failed } from "../commands/look.ts";
+import type { MountCommand } from "./command.ts";
+import { failed } from "../work/read.ts";
 import {
   type Begin,
   failState,
   isBegunElsewhere,
-  type MountRun,
+  keysFor,
+  located,
   type Place,
   placeFor,
   withOthers,
@@ -28,49 +31,49 @@ import { serversBeside } from "../work/servers-beside.ts";
 const LOCK_MS = 10_000;
 const LOCK_AGAIN_MS = 100;
 
-export async function begin(command: MountCommand, wanted: Begin, run: MountRun): Promise<number> {
-  const { tell } = run;
+export async function begin(command: MountCommand, wanted: Begin, run: Run): Promise<number> {
+  const { voice } = run;
   if (isBegunElsewhere(command)) {
+    run.manner.hasResult = false;
     const ran = await runInBackground();
     if (ran.ok) return ran.value;
-    return tell.fail("no_mount", `the mount in the background ${ran.detail}`, SYSEXIT.local);
+    return voice.fail("no_mount", `the mount in the background ${ran.detail}`, SYSEXIT.local);
   }
-  const place = placeFor(wanted.directory, tell);
+  const place = placeFor(wanted.directory, voice);
   if (typeof place === "number") return place;
   const { folder } = place;
-  const why = await lock(place).catch((error: unknown) => failState(tell, folder, error));
+  const why = await lock(place).catch((error: unknown) => failState(voice, folder, error));
   if (typeof why === "number") return why;
-  if (why !== null) return tell.fail("mounted", `${quoted(wanted.directory)} ${why}`, SYSEXIT.local);
-  const status = await openFirst(command, wanted, place, run);
+  if (why !== null) return voice.fail("mounted", `${quoted(wanted.directory)} ${why}`, SYSEXIT.local);
+  const status = await openFirst(located(command), wanted, place, run);
   if ((await changesIn(folder)) === null) folder.remove();
   return status;
 }
 
-async function openFirst(command: MountCommand, wanted: Begin, place: Place, run: MountRun): Promise<number> {
-  const { tell } = run;
+async function openFirst(command: MountCommand, wanted: Begin, place: Place, run: Run): Promise<number> {
+  const { voice } = run;
   const kept = await changesIn(place.folder);
   const isWritable = wanted.way === "write";
-  if (kept === "damaged") return failDamaged(tell, wanted.directory, place.folder);
+  if (kept === "damaged") return failDamaged(voice, wanted.directory, place.folder);
   if (kept !== null && (!isWritable || kept.record.path !== wanted.path))
-    return tell.fail("changes_kept", keptSentence(wanted, kept.record), SYSEXIT.local);
-  const opened = await run.open(command, isWritable);
-  if (!opened.ok)
-    return tell.fail(opened.code, opened.detail, opened.code === "keys" ? SYSEXIT.config : SYSEXIT.usage);
-  const trust = await trustOf(command, wanted.path, isWritable ? opened.value : undefined);
-  if (!trust.ok) return tell.fail("keys", trust.detail, SYSEXIT.config);
+    return voice.fail("changes_kept", keptSentence(wanted, kept.record), SYSEXIT.local);
+  const keys = isWritable ? await keysFor(command, run) : await openToRead(command, run, null);
+  if (typeof keys === "number") return keys;
+  const trust = await trustOf(command, wanted.path, keys ?? undefined);
+  if (!trust.ok) return voice.fail("keys", trust.detail, SYSEXIT.config);
   const versions = versionsOf(command, wanted.path, trust.value, wanted);
   const first = await (kept === null ? versions.newest() : versions.known(kept.record.image, kept.text));
-  if (!first.ok) return failed(tell, wanted.path, { ok: false, code: first.code, detail: first.detail });
+  if (!first.ok) return failed(voice, wanted.path, { ok: false, code: first.code, detail: first.detail });
   // A version that is opened by its id has no signatures: the record of its changes has them.
   const signed =
     kept === null
       ? signedOf(first.value, command)
       : { signedMs: kept.record.signedMs, unproved: kept.record.unproved };
   const record = { path: wanted.path, image: first.value.index.image, ...signed };
-  const refusal = isWritable ? await refusalOfMounted(command, record, trust.value, run.view) : null;
+  const refusal = isWritable ? await refusalOfMounted(command, record, trust.value, run.voice) : null;
   if (refusal !== null) {
     first.value.close();
-    return tell.fail("not_signed", refusal, SYSEXIT.data);
+    return voice.fail("not_signed", refusal, SYSEXIT.data);
   }
   const others = kept?.record.others ?? (await serversBeside(first.value.origin));
   const more = withOthers(command, others);

@@ -6,8 +6,9 @@ import type { Version } from "../../mount/version.ts";
 import { SYSEXIT } from "../exit.ts";
 import { WHY_WORDS } from "../output/reasons.ts";
 import { quoted } from "../output/text.ts";
-import type { MountRun, Shown } from "./run.ts";
-import { keysFor, uploadChanges } from "./upload.ts";
+import { withFail } from "../output/voice.ts";
+import { keysFor, type Shown } from "./run.ts";
+import { uploadChanges } from "./upload.ts";
 import { settleTree } from "./versions.ts";
 
 /** The exit status. */
@@ -28,7 +29,7 @@ export async function endOf(
   const keep = (why: KeptWhy, status: number): number => {
     folder.keepWhy(why);
     const todo = "`ciruela mount commit` uploads them, `ciruela mount discard` drops them";
-    run.tell.note(`the changes of ${quoted(place.directory)} stay on this machine: ${todo}`, null);
+    run.voice.note(`the changes of ${quoted(place.directory)} stay on this machine: ${todo}`);
     return status;
   };
   if (isCommitOnly) return keep(COMMIT_ONLY, SYSEXIT.ok);
@@ -37,20 +38,20 @@ export async function endOf(
   const keys = await keysFor(uploading, run);
   if (typeof keys === "number") return keep(NO_KEYS, keys);
   let why: KeptWhy = { reason: "unreachable", message: WHY_WORDS.unreachable };
-  const view: MountRun["view"] = {
-    ...run.view,
+  const voice = withFail({
+    ...run.voice,
     trouble(reason, message, more) {
       why = { reason, message };
-      run.view.trouble(reason, message, more);
+      run.voice.trouble(reason, message, more);
     },
     report(report) {
       if (report.type === "finished" && !report.ok)
         why = { reason: report.why, message: WHY_WORDS[report.why] };
-      run.view.report(report);
+      run.voice.report(report);
     },
-  };
+  });
   const command = { ...uploading, path };
-  const { status, image } = await uploadChanges(command, version, { ...run, view }, place, keys);
+  const { status, image } = await uploadChanges(command, version, voice, place, keys);
   if (status !== SYSEXIT.ok) return keep(why, status);
   if (image === null) tree.discard();
   else {

@@ -4,15 +4,15 @@ import type { ReadingCode } from "../../../kernel/client/reader.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { Result } from "../../../kernel/result.ts";
 import type { Version } from "../../mount/version.ts";
-import type { Teller } from "../output/teller.ts";
-import type { MountCommand } from "../words/mount-line.ts";
+import type { Voice } from "../output/voice.ts";
+import type { MountCommand } from "./command.ts";
 import { createVersionQuestion } from "../work/ask-version.ts";
 
 export type Following = {
   readonly command: MountCommand;
   readonly path: VPath;
   readonly newest: () => Promise<Result<Version, ReadingCode>>;
-  readonly tell: Teller;
+  readonly voice: Voice;
   /** Shows it. */
   readonly next: (version: Version) => Promise<void>;
   readonly gone: Promise<void>;
@@ -26,7 +26,7 @@ export type Follower = {
 const ASK_MS = 1_000;
 const REST_FACTOR = 20; // between two questions, where the answers are long
 
-export function follow(first: Version, { command, path, newest, tell, next, gone }: Following): Follower {
+export function follow(first: Version, { command, path, newest, voice, next, gone }: Following): Follower {
   const { port, clusters } = command;
   const { ask } = createVersionQuestion(path, { port, entryPoints: clusters[0]?.entryPoints ?? [] });
   const ended = new AbortController();
@@ -45,7 +45,7 @@ export function follow(first: Version, { command, path, newest, tell, next, gone
       await next(opened.value);
     } else if (!opened.ok && wasRefused !== image) {
       wasRefused = image;
-      tell.note(`warning: the newer version ${image} cannot be shown yet: ${opened.code}`, null);
+      voice.note(`warning: the newer version ${image} cannot be shown yet: ${opened.code}`);
     }
   }
 

@@ -8,13 +8,14 @@ import { lossOf, lossSentence } from "../../mount/lost-files.ts";
 import { takeRoom } from "../../mount/room.ts";
 import { createTree } from "../../mount/tree/tree.ts";
 import type { Version } from "../../mount/version.ts";
+import type { Run } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { quoted } from "../output/text.ts";
-import type { MountCommand, MountWanted } from "../words/mount-line.ts";
+import type { MountCommand, MountWanted } from "./command.ts";
 import { agrees, isTerminal } from "../work/editor.ts";
-import { failed } from "../commands/look.ts";
-import { type MountRun, type Place, placeFor, recalled } from "./run.ts";
-import { changesIn, failDamaged, type Kept, keptSentence, keysFor, uploadChanges } from "./upload.ts";
+import { failed } from "../work/read.ts";
+import { keysFor, type Place, placeFor, recalled } from "./run.ts";
+import { changesIn, failDamaged, type Kept, keptSentence, uploadChanges } from "./upload.ts";
 import { settleTree, type Versions, versionsOf } from "./versions.ts";
 import { NO_TRUST } from "../work/trust.ts";
 import { leaveAfter } from "../work/temporary.ts";
@@ -30,7 +31,7 @@ type Later = Extract<MountWanted, { kind: "commit" | "discard" | "end" }>;
 export async function perform(
   command: MountCommand,
   wanted: Later,
-  run: MountRun,
+  run: Run,
   wasThere = false,
 ): Promise<number> {
   const status = await attempt(command, wanted, run, wasThere);
@@ -41,10 +42,10 @@ export async function perform(
 async function attempt(
   command: MountCommand,
   { kind, directory: written }: Later,
-  run: MountRun,
+  run: Run,
   wasThere: boolean,
 ): Promise<number | typeof ENDED> {
-  const place = placeFor(written, run.tell);
+  const place = placeFor(written, run.voice);
   if (typeof place === "number") return place;
   const { directory, folder } = place;
   const talk = await talkTo(folder.path);
@@ -55,11 +56,11 @@ async function attempt(
     if (left === "damaged")
       return kind === "discard"
         ? await discard(folder, talk, written, run)
-        : failDamaged(run.tell, written, folder);
+        : failDamaged(run.voice, written, folder);
     const found = folder.read();
     if (found === null || (talk === null && left === null)) {
       if ((hasWaited && kind !== "discard") || (isDead && kind === "end")) return SYSEXIT.ok;
-      return run.tell.fail(
+      return run.voice.fail(
         "not_mounted",
         `${quoted(written)} is not mounted, and has no changes`,
         SYSEXIT.noInput,
@@ -67,7 +68,7 @@ async function attempt(
     }
     const { isWritable, isCommitOnly = false } = found.record;
     if (kind !== "end" && !isWritable)
-      return run.tell.fail(
+      return run.voice.fail(
         "usage",
         `${quoted(written)} is mounted without --write: it has no changes`,
         SYSEXIT.usage,
@@ -78,21 +79,20 @@ async function attempt(
       commit(recalled(command, found.record), { directory: written, folder }, by, run, kind === "end");
     const status = isWritable && !isKept ? await upload(talk) : SYSEXIT.ok;
     if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && talk !== null)
-      run.tell.note(
+      run.voice.note(
         `${quoted(written)} stays mounted: \`umount\` keeps its changes here, \`ciruela mount discard\` drops them`,
-        null,
       );
     if (kind === "commit" || status !== SYSEXIT.ok || talk === null) return status;
     const { trouble } = await askAfterOthers(talk, { ask: "end" });
     if (trouble !== null && trouble !== ENDED)
-      return run.tell.fail("no_mount", `${quoted(directory)}: ${trouble}`, SYSEXIT.local);
+      return run.voice.fail("no_mount", `${quoted(directory)}: ${trouble}`, SYSEXIT.local);
     await talk.closed;
     if (!isWritable) return status;
     // What programs have changed since is uploaded by the process of the mount, which has no terminal to say that it failed.
     await waitForUpload(folder, written, run);
     if ((await changesIn(folder)) === null) return status;
     if (!isKept) return await upload(null);
-    run.tell.note(`the changes of ${quoted(written)} stay here: \`ciruela mount commit\` uploads them`, null);
+    run.voice.note(`the changes of ${quoted(written)} stay here: \`ciruela mount commit\` uploads them`);
     return status;
   } finally {
     talk?.close();
@@ -100,14 +100,14 @@ async function attempt(
 }
 
 /** After an unmount its process uploads the changes: until it has ended, no other one does. Returns false if there was none. */
-async function waitForUpload(folder: MountFolder, written: string, { tell }: MountRun): Promise<boolean> {
+async function waitForUpload(folder: MountFolder, written: string, { voice }: Run): Promise<boolean> {
   const begun = performance.now();
   let isTold = false;
   let hasWaited = false;
   while (folder.read() !== null && !folder.lock()) {
     hasWaited = true;
     if (!isTold && performance.now() - begun > TOLD_MS) {
-      tell.note(`waiting until the changes of ${quoted(written)} are uploaded`, null);
+      voice.note(`waiting until the changes of ${quoted(written)} are uploaded`);
       isTold = true;
     }
     await setTimeout(LOCK_AGAIN_MS);
@@ -119,14 +119,14 @@ async function discard(
   folder: MountFolder,
   talk: Talk | null,
   written: string,
-  run: MountRun,
+  run: Run,
 ): Promise<number | typeof ENDED> {
   if (talk === null) folder.remove();
   const { trouble, note } = talk === null ? DONE : await talk.ask({ ask: "discard" });
   if (trouble === ENDED) return ENDED;
-  if (trouble !== null) return run.tell.fail("no_mount", `${quoted(written)}: ${trouble}`, SYSEXIT.local);
-  run.tell.note(`the changes of ${quoted(written)} were dropped`, null);
-  if (note !== undefined) run.tell.note(`note: ${quoted(written)} shows ${note}`, null);
+  if (trouble !== null) return run.voice.fail("no_mount", `${quoted(written)}: ${trouble}`, SYSEXIT.local);
+  run.voice.note(`the changes of ${quoted(written)} were dropped`);
+  if (note !== undefined) run.voice.note(`note: ${quoted(written)} shows ${note}`);
   return SYSEXIT.ok;
 }
 
@@ -135,12 +135,12 @@ async function commit(
   command: MountCommand,
   place: Place,
   talk: Talk | null,
-  run: MountRun,
+  run: Run,
   waits: boolean,
 ): Promise<number | typeof ENDED> {
   const { folder, directory } = place;
   const unchanged = (): number => {
-    run.view.note("unchanged", `${quoted(directory)} has no changes: nothing was uploaded`);
+    run.voice.note(`${quoted(directory)} has no changes: nothing was uploaded`);
     return SYSEXIT.ok;
   };
   const first = await changesIn(folder);
@@ -154,10 +154,10 @@ async function commit(
   const { trouble: busy } =
     talk === null ? DONE : await (waits ? askAfterOthers(talk, hold) : talk.ask(hold));
   if (busy === ENDED) return ENDED;
-  if (busy !== null) return run.tell.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
+  if (busy !== null) return run.voice.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
   const kept = await changesIn(folder);
   if (kept === null) return unchanged();
-  if (kept === "damaged") return failDamaged(run.tell, directory, folder);
+  if (kept === "damaged") return failDamaged(run.voice, directory, folder);
   takeRoom(folder.path);
   const { record, text, index } = kept;
   const { cacheBytes = 0 } = record;
@@ -165,14 +165,14 @@ async function commit(
   // Its blocks are needed where a change has covered a part of one.
   const opened = await versions.known(index.image, text);
   if (!opened.ok)
-    return failed(run.tell, record.path, { ok: false, code: opened.code, detail: opened.detail });
+    return failed(run.voice, record.path, { ok: false, code: opened.code, detail: opened.detail });
   const version = opened.value;
   const uploading = { ...command, path: record.path, allowEmpty };
   const { status, image } = await leaveAfter(
-    () => uploadChanges(uploading, version, run, place, keys, kept.draft),
+    () => uploadChanges(uploading, version, run.voice, place, keys, kept.draft),
     (exited) => {
       const todo = "the next `ciruela mount commit` goes on from what the servers have by then";
-      if (exited) run.tell.note(`${keptSentence(place, record.path)}; ${todo}`, null);
+      if (exited) run.voice.note(`${keptSentence(place, record.path)}; ${todo}`);
     },
   );
   // The directory was unmounted meanwhile: the process of the mount has uploaded the changes, or says why not.
@@ -185,7 +185,7 @@ async function commit(
   version.close();
   const { trouble } = await talk.ask({ ask: "settle", image: image ?? index.image });
   if (trouble !== null)
-    run.tell.note(`warning: ${quoted(directory)} still shows the version before: ${trouble}`, null);
+    run.voice.note(`warning: ${quoted(directory)} still shows the version before: ${trouble}`);
   return status;
 }
 

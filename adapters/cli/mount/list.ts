@@ -3,19 +3,20 @@ import { type Difference, differencesBetween } from "../../../kernel/index/diffe
 import { changedTree } from "../../mount/changed-tree.ts";
 import { talkTo } from "../../mount/control.ts";
 import { allFolders } from "../../mount/folder.ts";
+import type { Run } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
-import { printable, quoted, textOfPath } from "../output/text.ts";
-import { CHANGE_WORDS } from "../work/changes.ts";
-import { type MountRun, placeFor } from "./run.ts";
+import { printable, quoted } from "../output/text.ts";
+import { tellDifferences } from "../work/changes.ts";
+import { placeFor } from "./run.ts";
 import { changesIn, failDamaged, type Kept } from "./upload.ts";
 
-export async function list({ tell }: MountRun): Promise<number> {
+export async function list({ voice }: Run): Promise<number> {
   for (const folder of allFolders()) {
     const found = folder.read();
     const changes = await changesIn(folder);
     if (changes === "damaged")
-      tell.note(`warning: ${quoted(folder.path)} has changes of a mount that cannot be read`, null);
+      voice.note(`warning: ${quoted(folder.path)} has changes of a mount that cannot be read`);
     if (found === null) continue;
     const talk = await talkTo(folder.path);
     talk?.close();
@@ -33,7 +34,7 @@ export async function list({ tell }: MountRun): Promise<number> {
           : "read-only",
       ...(isChanged ? [`changes that were not uploaded${why === null ? "" : ` (${why.message})`}`] : []),
     ];
-    tell.data(
+    voice.data(
       `${printable(directory)}  ${path}  ${image}  ${words.join(", ")}  ${printable(folder.path)}`,
       jsonObject("mount", {
         directory,
@@ -52,29 +53,28 @@ export async function list({ tell }: MountRun): Promise<number> {
 }
 
 /** Against the version that is mounted: no server is asked. */
-export async function status(written: string, { tell }: MountRun): Promise<number> {
-  const place = placeFor(written, tell);
+export async function status(written: string, { voice }: Run): Promise<number> {
+  const place = placeFor(written, voice);
   if (typeof place === "number") return place;
   const { folder } = place;
   const found = folder.read();
   const kept = await changesIn(folder);
-  if (kept === "damaged") return failDamaged(tell, written, folder);
+  if (kept === "damaged") return failDamaged(voice, written, folder);
   if (found === null || (kept === null && !(await isMounted(folder.path))))
-    return tell.fail("not_mounted", `${quoted(written)} is not mounted, and has no changes`, SYSEXIT.noInput);
+    return voice.fail(
+      "not_mounted",
+      `${quoted(written)} is not mounted, and has no changes`,
+      SYSEXIT.noInput,
+    );
   const why = folder.whyKept();
-  if (kept !== null && why !== null) tell.note(`not uploaded: ${why.message}`, null);
+  if (kept !== null && why !== null) voice.note(`not uploaded: ${why.message}`);
   if (kept !== null && folder.sent.isOpen(kept.index.image))
-    tell.note(
+    voice.note(
       "an upload of changes has not ended yet, or was interrupted: the next commit finds out what the servers have",
-      null,
     );
   const changes = kept === null ? [] : await differencesOf(kept, folder.changes);
-  for (const { kind, path } of changes)
-    tell.data(
-      `${CHANGE_WORDS[kind]}  ${printable(textOfPath(path))}`,
-      jsonObject("difference", { kind, path: textOfPath(path) }),
-    );
-  if (changes.length === 0) tell.note(`${quoted(written)} has no changes`, null);
+  tellDifferences(changes, voice);
+  if (changes.length === 0) voice.note(`${quoted(written)} has no changes`);
   return SYSEXIT.ok;
 }
 

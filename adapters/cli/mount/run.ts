@@ -1,29 +1,27 @@
 /** What `ciruela mount` needs to know of a mount, whichever of its words is meant. */
 import { resolve } from "node:path";
-import type { Result } from "../../../kernel/result.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { isBackground } from "../../mount/background.ts";
 import { folderOf, type MountFolder, type MountRecord, placeOf } from "../../mount/folder.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import { ErrnoError } from "../../disk/libc.ts";
 import { SYSEXIT } from "../exit.ts";
-import type { Teller } from "../output/teller.ts";
+import type { Run } from "../command.ts";
+import { openToRead, signingKeys } from "../opening.ts";
 import { quoted } from "../output/text.ts";
-import type { View } from "../output/view.ts";
-import type { MountCommand, MountWanted } from "../words/mount-line.ts";
+import type { Voice } from "../output/voice.ts";
+import type { MountCommand, MountWanted } from "./command.ts";
 import type { Versions } from "./versions.ts";
 
-export type MountRun = {
-  readonly tell: Teller;
-  readonly view: View;
-  readonly progressMs: number;
-  readonly stop: AbortSignal;
-  /** Reaches closed clusters from then on. With `signs` the keys of the user are there, or the reason why none is. */
-  readonly open: (
-    command: MountCommand,
-    signs: boolean,
-  ) => Promise<Result<readonly SigningKey[], "usage" | "keys">>;
-};
+/** Gathered once: at the end of a mount there may be no terminal any more to ask for a passphrase. */
+let gathered: ReturnType<typeof signingKeys> | null = null;
+
+/** Keys that sign the changes; or the exit status. Closed clusters can be reached from then on. */
+export async function keysFor(command: MountCommand, run: Run): Promise<readonly SigningKey[] | number> {
+  const { keys, problems } = await (gathered ??= signingKeys(command, run.voice));
+  if (problems.length > 0) return run.voice.fail("keys", problems.join("; "), SYSEXIT.config);
+  return (await openToRead(command, run, keys)) ?? keys;
+}
 
 /** Whether a second process speaks to the user, and this one only waits for it. */
 export function isBegunElsewhere({ wanted }: MountCommand): boolean {
@@ -42,35 +40,35 @@ export type Shown = {
   /** The command with those, too. */
   readonly uploading: MountCommand;
   readonly wanted: Begin;
-  readonly run: MountRun;
+  readonly run: Run;
   readonly place: Place;
   readonly versions: Versions;
 };
 
 /** Where the directory is, and what is remembered of it; or the exit status. */
-export function placeFor(written: string, tell: Teller): Place | number {
+export function placeFor(written: string, voice: Voice): Place | number {
   let directory: string;
   try {
     directory = placeOf(written);
   } catch (error) {
     if (errnoOf(error) !== "ENOENT") throw error;
     const todo = "the working directory was removed: change to another one, or write the whole path";
-    return tell.fail("destination", `${quoted(written)}: ${todo}`, SYSEXIT.usage);
+    return voice.fail("destination", `${quoted(written)}: ${todo}`, SYSEXIT.usage);
   }
   const folder = folderOf(directory);
   if (folder !== null) return { directory, folder };
   const advice = "set HOME, or XDG_STATE_HOME to an absolute path";
-  return tell.fail(
+  return voice.fail(
     "local_disk",
     `${quoted(written)}: there is no folder for what is mounted: ${advice}`,
     SYSEXIT.local,
   );
 }
 
-export function failState(tell: Teller, { path }: MountFolder, error: unknown): number {
+export function failState(voice: Voice, { path }: MountFolder, error: unknown): number {
   const errno = error instanceof ErrnoError ? error.errno : errnoOf(error);
   const todo = "free space there, or set XDG_STATE_HOME to another folder";
-  return tell.fail("local_disk", `${quoted(path)} cannot be written (${errno}): ${todo}`, SYSEXIT.local);
+  return voice.fail("local_disk", `${quoted(path)} cannot be written (${errno}): ${todo}`, SYSEXIT.local);
 }
 
 /** With files by their whole names: the process of a mount leaves the working directory. */

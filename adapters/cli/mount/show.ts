@@ -15,7 +15,7 @@ import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originSentence } from "../output/origin.ts";
 import { READING_REASONS } from "../output/reasons.ts";
-import type { Teller } from "../output/teller.ts";
+import type { Voice } from "../output/voice.ts";
 import { quoted } from "../output/text.ts";
 import { noteArrival } from "./arrived.ts";
 import { follow, type Follower } from "./follow.ts";
@@ -26,7 +26,7 @@ import { newestSoon, settleTree } from "./versions.ts";
 
 export async function show(first: Version, signed: Signed, shown: Shown): Promise<number> {
   const { command, others, uploading, wanted, run, place, versions } = shown;
-  const { tell, stop } = run;
+  const { voice, stop } = run;
   const { directory, folder } = place;
   const { path, way, accessMs, isShared } = wanted;
   const isWritable = way === "write";
@@ -42,7 +42,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     noteWith(version, signed)();
     if (isWritable) room = openRoom(folder.path, version.text.length);
   } catch (error) {
-    return failState(tell, folder, error);
+    return failState(voice, folder, error);
   }
   const tree = createTree({
     version,
@@ -100,14 +100,14 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
       renewRoom();
       watchSent();
     },
-    crashed: (error) => tell.note(`a bug of ciruela, please report it: ${String(error)}`, null),
+    crashed: (error) => voice.note(`a bug of ciruela, please report it: ${String(error)}`),
   });
   if (!mounted.ok) {
     tree.close();
     const what = `${quoted(wanted.directory)} ${mounted.detail}`;
     return mounted.code === "destination"
-      ? tell.fail("destination", what, SYSEXIT.usage)
-      : tell.fail(
+      ? voice.fail("destination", what, SYSEXIT.usage)
+      : voice.fail(
           "no_mount",
           `${quoted(wanted.directory)} cannot be mounted: ${mounted.detail}`,
           SYSEXIT.local,
@@ -120,9 +120,9 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     detach();
   });
   folder.keepWhy(null);
-  tellMounted(version, { wanted, place, tell, isChanged: tree.isChanged });
+  tellMounted(version, { wanted, place, voice, isChanged: tree.isChanged });
   if (!wanted.isForeground) {
-    tell.result(SYSEXIT.ok, Math.round(performance.now()));
+    voice.result(SYSEXIT.ok, Math.round(performance.now()));
     goOnAlone(folder.log);
   }
   versions.times.keep(version, tree.times);
@@ -138,7 +138,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
       }
       await renew(tree.show({ version: opened, times }));
     };
-    follower = follow(version, { command: uploading, path, newest: versions.newest, tell, next, gone });
+    follower = follow(version, { command: uploading, path, newest: versions.newest, voice, next, gone });
   }
   await gone;
   ended.abort();
@@ -154,9 +154,9 @@ function tellMounted(
   {
     wanted,
     place,
-    tell,
+    voice,
     isChanged,
-  }: Pick<Shown, "wanted" | "place"> & { readonly tell: Teller; readonly isChanged: boolean },
+  }: Pick<Shown, "wanted" | "place"> & { readonly voice: Voice; readonly isChanged: boolean },
 ): void {
   const { path, way, directory: written } = wanted;
   const { directory, folder } = place;
@@ -164,8 +164,8 @@ function tellMounted(
   const what = isChanged
     ? `${path}: ${index.image}, with the changes that were not uploaded`
     : originSentence(path, index.image, origin);
-  tell.note(`${quoted(written)} shows ${what}`, null);
-  tell.data(
+  voice.note(`${quoted(written)} shows ${what}`);
+  voice.data(
     null,
     jsonObject("mount", {
       directory,

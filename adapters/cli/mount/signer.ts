@@ -1,8 +1,8 @@
 /** Whether a key that the user trusts has signed the version of a mount. A commit may come days later, and from another process. */
 import type { MountRecord } from "../../mount/folder.ts";
 import type { Version } from "../../mount/version.ts";
-import type { View } from "../output/view.ts";
-import type { MountCommand } from "../words/mount-line.ts";
+import type { Voice } from "../output/voice.ts";
+import type { MountCommand } from "./command.ts";
 import { refusalOf } from "../work/build-on.ts";
 import { signerAt } from "../work/signer.ts";
 import { scopeOf, type Trust } from "../work/trust.ts";
@@ -20,11 +20,11 @@ export async function refusalOfMounted(
   command: MountCommand,
   { path, image, signedMs: timestamp, unproved }: Signed & Pick<MountRecord, "path" | "image">,
   trust: Trust,
-  view: View,
+  voice: Voice,
 ): Promise<string | null> {
   if (unproved === undefined) return null;
   const scope = scopeOf(command, path);
   const signatures = unproved.map((each) => Buffer.from(each, "base64"));
   const signer = await signerAt(scope, image, { timestamp, signatures }, trust);
-  return refusalOf({ scope, image, signer, trust }, view);
+  return refusalOf({ scope, image, signer, trust }, voice);
 }

@@ -10,11 +10,11 @@ import { readDraft } from "../../mount/tree/read-draft.ts";
 import type { Version } from "../../mount/version.ts";
 import { SYSEXIT } from "../exit.ts";
 import type { Reason } from "../output/reasons.ts";
-import type { Teller } from "../output/teller.ts";
+import type { Voice } from "../output/voice.ts";
 import { quoted } from "../output/text.ts";
-import type { MountCommand } from "../words/mount-line.ts";
+import type { MountCommand } from "./command.ts";
 import { indexOfText } from "../work/local-index.ts";
-import type { MountRun, Place } from "./run.ts";
+import type { Place } from "./run.ts";
 import { refusalOfMounted } from "./signer.ts";
 import { trustOf } from "../work/trust.ts";
 
@@ -40,20 +40,10 @@ export async function changesIn(folder: MountFolder): Promise<Kept | "damaged" |
   }
 }
 
-export function failDamaged(tell: Teller, written: string, folder: MountFolder): number {
+export function failDamaged(voice: Voice, written: string, folder: MountFolder): number {
   const todo = "copy what you need from there, then use `ciruela mount discard`";
   const what = `${quoted(written)} has changes in ${quoted(folder.path)} that cannot be read: ${todo}`;
-  return tell.fail("changes_kept", what, SYSEXIT.local);
-}
-
-/** Keys that sign the changes; or the exit status. Closed clusters can be reached from then on. */
-export async function keysFor(
-  command: MountCommand,
-  { tell, open }: MountRun,
-): Promise<readonly SigningKey[] | number> {
-  const keys = await open(command, true);
-  if (keys.ok) return keys.value;
-  return tell.fail(keys.code, keys.detail, keys.code === "keys" ? SYSEXIT.config : SYSEXIT.usage);
+  return voice.fail("changes_kept", what, SYSEXIT.local);
 }
 
 /** Where changes are that were not uploaded: without a mount the directory does not show them. */
@@ -68,7 +58,7 @@ export type Uploaded = { readonly status: number; readonly image: ImageId | null
 export async function uploadChanges(
   command: MountCommand & { readonly path: VPath },
   version: Version,
-  { view, progressMs }: MountRun,
+  voice: Voice,
   { directory, folder }: Place,
   keys: readonly SigningKey[],
   draft: Draft = readDraft(version.index, folder.changes),
@@ -78,16 +68,16 @@ export async function uploadChanges(
   const { changes, sent } = folder;
   const kept = keptSentence({ directory, folder }, command.path);
   const fail = (code: Reason, message: string, status: number): Uploaded => {
-    view.trouble(code, `${message}; ${kept}`);
+    voice.trouble(code, `${message}; ${kept}`);
     return { status, image: null };
   };
   if (record?.unproved !== undefined) {
     const trust = await trustOf(command, command.path, keys);
     if (!trust.ok) return fail(trust.code, trust.detail, SYSEXIT.config);
-    const refusal = await refusalOfMounted(command, record, trust.value, view);
+    const refusal = await refusalOfMounted(command, record, trust.value, voice);
     if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
   }
   const mounted = { directory, kept, version, changes, draft, sent, cacheBytes };
-  const end: CommitEnd = await commitChanges(command, mounted, { view, progressMs }, keys);
+  const end: CommitEnd = await commitChanges(command, mounted, voice, keys);
   return { status: end.status, image: end.kind === "made" ? end.image : null };
 }

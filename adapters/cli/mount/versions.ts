@@ -9,7 +9,7 @@ import { openVersion } from "../../mount/open-version.ts";
 import type { Outdated } from "../../mount/tree/move-on.ts";
 import type { Tree } from "../../mount/tree/tree.ts";
 import type { Version } from "../../mount/version.ts";
-import type { MountCommand } from "../words/mount-line.ts";
+import type { MountCommand } from "./command.ts";
 import { NO_TRUST, type Trust } from "../work/trust.ts";
 
 const READ_MS = 60_000;

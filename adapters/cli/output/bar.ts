@@ -4,14 +4,14 @@ import { createFacts, learn } from "./facts.ts";
 import { createLines, type LineOptions } from "./lines.ts";
 import type { Output } from "./output.ts";
 import { drawScan, drawUploads, type Screen } from "./picture.ts";
-import type { View } from "./view.ts";
+import type { Voice } from "./voice.ts";
 
 export type BarOptions = LineOptions & {
   /** As it is now: windows change their size. */
   readonly screen: () => Screen;
 };
 
-export function createBar(options: BarOptions): View {
+export function createBar(options: BarOptions): Voice {
   const { stderr, screen } = options;
   const facts = createFacts();
   let scans = new Map<string, Extract<Report, { type: "scan" }>>();
@@ -45,7 +45,7 @@ export function createBar(options: BarOptions): View {
   const lines = createLines({ ...options, stdout: above(options.stdout), stderr: above(stderr) });
 
   return {
-    keys: (publicKeys, warnings) => lines.keys(publicKeys, warnings),
+    ...lines,
     report(report) {
       learn(facts, report);
       if (report.type === "scan") scans.set(report.source, report);
@@ -54,21 +54,6 @@ export function createBar(options: BarOptions): View {
       if (report.type === "error") scans = new Map();
       draw();
     },
-    trouble(code, message) {
-      erase();
-      lines.trouble(code, message);
-    },
-    note(code, message) {
-      erase();
-      lines.note(code, message);
-    },
-    interrupted(signal) {
-      erase();
-      lines.interrupted(signal);
-    },
-    result(result) {
-      erase();
-      lines.result(result);
-    },
+    result: erase,
   };
 }

@@ -2,15 +2,13 @@
 import { isatty } from "node:tty";
 import type { Report } from "../../../kernel/report.ts";
 import { jsonObject } from "./objects.ts";
-import type { Output } from "./output.ts";
+import { createOutput } from "./output.ts";
 import { drawFetching, screenNow } from "./picture.ts";
 import { shareOf } from "./sentences.ts";
-import type { Teller } from "./teller.ts";
+import type { Voice } from "./voice.ts";
 import { formatBytes } from "./text.ts";
 
 const STDERR = 2;
-const LINE_MS = 30_000; // as of uploads
-const JSON_MS = 1_000;
 
 export type FetchProgress = {
   report(report: Report): void;
@@ -18,9 +16,9 @@ export type FetchProgress = {
   end(): void;
 };
 
-export function createFetchProgress(json: boolean, tell: Teller, stderr: Output): FetchProgress {
+export function createFetchProgress(json: boolean, voice: Voice): FetchProgress {
+  const stderr = createOutput(STDERR);
   const drawable = !json && isatty(STDERR) && process.env["TERM"] !== "dumb";
-  const interval = json ? JSON_MS : LINE_MS;
   let toldAt = performance.now();
   let shown = false;
   return {
@@ -32,10 +30,10 @@ export function createFetchProgress(json: boolean, tell: Teller, stderr: Output)
         shown = true;
         return;
       }
-      if (performance.now() - toldAt < interval) return;
+      if (performance.now() - toldAt < voice.progressMs) return;
       toldAt = performance.now();
       const share = shareOf(bytes, bytesTotal);
-      tell.note(
+      voice.note(
         `Progress of ${path}: ${share}% (${formatBytes(bytes)} of ${formatBytes(bytesTotal)})`,
         jsonObject("progress of get", { path, bytes, bytes_total: bytesTotal }),
       );

@@ -1,11 +1,11 @@
-/** `--json` of commands that upload: one object per line on stdout, the last one of type `result`. */
+/** `--json`: one object per line on stdout, the last one of type `result`. */
 import { unreachable } from "../../../kernel/assert.ts";
 import type { Report } from "../../../kernel/report.ts";
 import { EXIT } from "../exit.ts";
 import { createFacts, type Facts, learn, tellOnce, type UploadFacts } from "./facts.ts";
 import { type JsonObject, jsonObject, lineOfObject, type Members, type Part } from "./objects.ts";
 import type { Output } from "./output.ts";
-import { type Reason, WARNING_REASONS, wordsOf } from "./reasons.ts";
+import { type Reason, type WARNING_REASONS, wordsOf } from "./reasons.ts";
 import {
   failureSentence,
   clocksSentence,
@@ -15,49 +15,54 @@ import {
   unreachableSentence,
 } from "./sentences.ts";
 import { missingObject } from "./servers.ts";
-import type { ErrorDetails, Result, View } from "./view.ts";
+import { type ErrorDetails, type Voice, withFail } from "./voice.ts";
 
-export type JsonOptions = { readonly version: string; readonly stdout: Output };
+export type JsonOptions = {
+  readonly version: string;
+  readonly stdout: Output;
+  readonly progressMs: number;
+  /** The last object lists the uploads. */
+  readonly uploads: boolean;
+};
 
-export function createJson({ version, stdout }: JsonOptions): View {
+export function createJson({ version, stdout, progressMs, uploads }: JsonOptions): Voice {
   const facts = createFacts();
   let publicKeys: readonly string[] = [];
   let failure: { readonly reason: string; readonly message: string } | null = null;
-  const say = (object: JsonObject) => stdout.write(lineOfObject(object));
-  const fail = (reason: string, message: string, more: ErrorDetails = {}) => {
+  const say = (object?: JsonObject | null): void => {
+    if (object) stdout.write(lineOfObject(object));
+  };
+  const trouble = (reason: string, message: string, more: ErrorDetails = {}) => {
     failure ??= { reason, message };
     say(jsonObject("error", { reason, message, ...more }));
   };
-  return {
+  return withFail({
+    progressMs,
     keys(keys) {
       publicKeys = keys;
     },
     report(report) {
       learn(facts, report);
       if (report.type === "error")
-        return fail(report.code, sourceSentence(report), { source: report.source });
+        return trouble(report.code, sourceSentence(report), { source: report.source });
       if (report.type === "finished" || report.type === "whole" || report.type === "hooks") return; // in the last line
       if (report.type === "fetching") return; // of a reader
       if (report.type === "slow_clock" && !tellOnce(facts, report.type)) return;
       if (report.type === "unreachable" && !tellOnce(facts, `${report.cluster} ${report.host}`)) return;
       say(objectOf(report, publicKeys));
     },
-    trouble: fail,
-    note(code, message, more) {
-      // The last line shows that nothing changed.
-      if (Object.hasOwn(WARNING_REASONS, code))
-        say(jsonObject("warning", { reason: code, message, ...more }));
-      if (code === "text_kept") say(jsonObject("error", { reason: code satisfies Reason, message }));
+    data: (_, object) => say(object),
+    bytes: (_, object) => say(object?.()),
+    note: (_, object) => say(object),
+    trouble,
+    interrupted: (signal) => trouble("interrupted", interruptedSentences(facts, signal).join("\n")),
+    result(status, elapsedMs) {
+      // A server that was refused is no failure where others have answered, or have taken the upload.
+      const why = status === EXIT.ok ? null : failure;
+      if (uploads) say(jsonObject("result", { version, ...resultOf(status, elapsedMs, facts), ...why }));
+      else say(jsonObject("result of reading", { version, status, elapsed_ms: elapsedMs, ...why }));
     },
-    interrupted(signal) {
-      fail("interrupted", interruptedSentences(facts, signal).join("\n"));
-    },
-    result(result) {
-      // A server that was refused is no failure where others have taken the upload.
-      const why = result.status === EXIT.ok ? null : failure;
-      say(jsonObject("result", { version, ...resultOf(result, facts), ...why }));
-    },
-  };
+  });
 }
 
 /** Reports that have a line of their own. */
@@ -145,7 +150,7 @@ function adviceOn(
   };
 }
 
-function resultOf({ status, elapsedMs }: Result, facts: Facts): Omit<Members<"result">, "version"> {
+function resultOf(status: number, elapsedMs: number, facts: Facts): Omit<Members<"result">, "version"> {
   const uploads = [...facts.uploads.values()];
   const [first] = uploads;
   const only = uploads.length === 1 && first !== undefined ? first : null;

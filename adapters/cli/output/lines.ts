@@ -3,40 +3,40 @@ import { escaped } from "../../printable.ts";
 import { createFacts, learn, tellOnce } from "./facts.ts";
 import type { Output } from "./output.ts";
 import {
-  closedSentence,
   clocksSentence,
   finishedSentence,
   hookSentences,
   interruptedSentences,
   keySentences,
   missingSentences,
-  privilegedSentence,
   progressSentence,
   rejectedSentence,
   safeLine,
   scannedSentence,
   scanSentence,
-  skippedSentence,
   slowClockSentence,
   sourceSentence,
+  sourceWarnings,
   uncheckedSentence,
   unreachableSentence,
 } from "./sentences.ts";
-import type { View } from "./view.ts";
+import { type Voice, withFail } from "./voice.ts";
 
 export type LineOptions = {
   readonly version: string;
   readonly stdout: Output;
   readonly stderr: Output;
+  readonly progressMs: number;
   /** Since the start of the run. */
   readonly elapsedMs: () => number;
 };
 
-export function createLines({ version, stdout, stderr, elapsedMs }: LineOptions): View {
+export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: LineOptions): Voice {
   const facts = createFacts();
   let publicKeys: readonly string[] = [];
   const say = (sentence: string) => stderr.write(`${escaped(sentence)}\n`);
-  return {
+  return withFail({
+    progressMs,
     keys(keys, warnings) {
       publicKeys = keys;
       for (const sentence of keySentences(version, keys, warnings)) say(sentence);
@@ -48,12 +48,7 @@ export function createLines({ version, stdout, stderr, elapsedMs }: LineOptions)
           return say(scanSentence(report));
         case "scanned": {
           if (!tellOnce(facts, `scanned ${report.source}`)) return;
-          const skipped = skippedSentence(report);
-          if (skipped !== null) say(skipped);
-          const closed = closedSentence(report);
-          if (closed !== null) say(closed);
-          const privileged = privilegedSentence(report);
-          if (privileged !== null) say(privileged);
+          for (const sentence of sourceWarnings(report)) say(sentence);
           return say(scannedSentence(report, elapsedMs()));
         }
         case "progress":
@@ -98,15 +93,17 @@ export function createLines({ version, stdout, stderr, elapsedMs }: LineOptions)
           return;
       }
     },
-    trouble(_, message) {
-      say(`error: ${message}`);
+    data(line) {
+      if (line !== null) stdout.write(`${escaped(line)}\n`);
     },
-    note: (_, message) => say(message),
+    bytes: (bytes) => stdout.write(bytes),
+    note: say,
+    trouble: (_, message) => say(`error: ${message}`),
     interrupted(signal) {
       for (const sentence of interruptedSentences(facts, signal)) say(sentence);
       for (const upload of facts.uploads.values())
         if (upload.finished === null) for (const sentence of missingSentences(upload)) say(sentence);
     },
     result() {},
-  };
+  });
 }

@@ -44,35 +44,25 @@ export function scannedSentence(report: Extract<Report, { type: "scanned" }>, el
   return `Done ${image.slice(0, 8)}. Indexed ${counts} (${formatBytes(bytes)}) in ${formatElapsed(elapsedMs)}.`;
 }
 
-/** Null when everything is uploaded. */
-export function skippedSentence({ source, skipped }: Extract<Report, { type: "scanned" }>): string | null {
-  if (skipped.length === 0) return null;
-  const names = skipped.slice(0, NAMES_MAX).map(quoted).join(", ");
-  const more = skipped.length > NAMES_MAX ? ", ..." : "";
-  return `warning: ${quoted(source)}: sockets, pipes and devices are not uploaded: ${names}${more}`;
-}
-
-/** Null when all users of this machine can read everything that is uploaded. */
-export function closedSentence({
-  source,
-  closed,
-  closedCount,
-}: Extract<Report, { type: "scanned" }>): string | null {
-  if (closedCount === 0) return null;
-  const names = closed.slice(0, NAMES_MAX).map(quoted).join(", ");
-  const more = closedCount > NAMES_MAX ? `, ... (${closedCount} in all)` : "";
-  return `warning: ${quoted(source)}: private on this machine, but readable by all users of the servers, because file modes are not copied: ${names}${more}`;
-}
-
-/** Null when no program is known to run with more rights than its user has. */
-export function privilegedSentence({
-  source,
-  privileged = [],
-}: Extract<Report, { type: "scanned" }>): string | null {
-  if (privileged.length === 0) return null;
-  const names = privileged.slice(0, NAMES_MAX).map(quoted).join(", ");
-  const more = privileged.length > NAMES_MAX ? ", ..." : "";
-  return `warning: ${quoted(source)}: programs that lose their setuid or setgid bit on the servers, because file modes are not copied: ${names}${more}`;
+/** Files of a source that will not be on the servers as they are here. */
+export function sourceWarnings(report: Extract<Report, { type: "scanned" }>): readonly string[] {
+  const { source, skipped, closed, closedCount, privileged = [] } = report;
+  const warning = (
+    what: string,
+    names: readonly string[],
+    count = names.length,
+    more = ", ...",
+  ): string[] => {
+    const list = names.slice(0, NAMES_MAX).map(quoted).join(", ") + (count > NAMES_MAX ? more : "");
+    return count === 0 ? [] : [`warning: ${quoted(source)}: ${what}: ${list}`];
+  };
+  const why = "because file modes are not copied";
+  const open = `private on this machine, but readable by all users of the servers, ${why}`;
+  return [
+    ...warning("sockets, pipes and devices are not uploaded", skipped),
+    ...warning(open, closed, closedCount, `, ... (${closedCount} in all)`),
+    ...warning(`programs that lose their setuid or setgid bit on the servers, ${why}`, privileged),
+  ];
 }
 
 export function scanSentence({ source, bytes, bytesTotal }: Extract<Report, { type: "scan" }>): string {

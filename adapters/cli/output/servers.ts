@@ -4,7 +4,7 @@ import type { Missing, ServerName } from "../../../kernel/report.ts";
 import type { Problem, Surveyed } from "../../../kernel/client/survey.ts";
 import { type Members, jsonObject, type Part } from "./objects.ts";
 import type { WARNING_REASONS } from "./reasons.ts";
-import type { Teller } from "./teller.ts";
+import type { Voice } from "./voice.ts";
 import { printable } from "./text.ts";
 import { denialWords, refusalAt } from "./unreachable.ts";
 
@@ -106,7 +106,7 @@ export function problemsSentence(problems: readonly Problem[]): string {
 }
 
 /** Servers of older versions do not report silent ones, so the list of servers may lack one. */
-export function tellUncounted(servers: readonly Surveyed[], tell: Teller): void {
+export function tellUncounted(servers: readonly Surveyed[], voice: Voice): void {
   const answering = servers.filter(({ answered }) => answered);
   const older = answering.filter(({ namesSilent }) => !namesSilent);
   if (older.length === 0 || older.length < answering.length) return; // one report is enough
@@ -115,11 +115,11 @@ export function tellUncounted(servers: readonly Surveyed[], tell: Teller): void 
   const message = `${all}: this version does not report silent servers: a server that is down since the others started is missing in this list`;
   const reason: keyof typeof WARNING_REASONS = "silent_unknown";
   const hosts = older.map(({ address }) => address);
-  tell.note(`note: ${message}`, jsonObject("warning", { reason, message, hosts }));
+  voice.note(`note: ${message}`, jsonObject("warning", { reason, message, hosts }));
 }
 
 /** One line where some servers lack an addition to the protocol that others have: such a cluster is slower. */
-export function tellFeatures(servers: readonly Surveyed[], tell: Teller): void {
+export function tellFeatures(servers: readonly Surveyed[], voice: Voice): void {
   const answering = servers.filter(({ answered }) => answered);
   const names = [...new Set(answering.flatMap(({ features }) => features))].toSorted();
   const lacking = names.flatMap((feature) => {
@@ -133,7 +133,7 @@ export function tellFeatures(servers: readonly Surveyed[], tell: Teller): void {
   const features = Object.fromEntries(
     lacking.map(({ feature, without }) => [feature, without.map(({ address }) => address)]),
   );
-  tell.note(`note: ${message}`, jsonObject("warning", { reason, message, features }));
+  voice.note(`note: ${message}`, jsonObject("warning", { reason, message, features }));
 }
 
 export function namesOf(servers: readonly Surveyed[]): string {

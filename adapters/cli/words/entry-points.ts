@@ -51,6 +51,28 @@ export function parseClusters(
   return accepted([...clusters.values()]);
 }
 
+/** The same for a command that needs a server. */
+export function clustersOf(
+  words: readonly string[],
+  multiple: boolean,
+): Result<readonly ClusterJob[], "host" | "see_help"> {
+  const clusters = parseClusters(words, multiple);
+  return clusters.ok && clusters.value.length === 0
+    ? refused("see_help", "no server: add a host at the end")
+    : clusters;
+}
+
+/** All hosts belong to one cluster, also with `--` between them. */
+export function oneClusterOf(words: readonly string[]): ReturnType<typeof clustersOf> {
+  const hosts = words.filter((word) => word !== "--");
+  return clustersOf(hosts, true);
+}
+
+export function entryPointsOf(words: readonly string[]): Result<readonly string[], "host" | "see_help"> {
+  const clusters = oneClusterOf(words);
+  return clusters.ok ? accepted(clusters.value.flatMap(({ entryPoints }) => entryPoints)) : clusters;
+}
+
 function groupsOf(words: readonly string[]): readonly (readonly string[])[] {
   const groups: string[][] = [[]];
   for (const word of words) {

@@ -10,9 +10,10 @@ import type { Reading } from "../../../kernel/client/reader.ts";
 import { type ImageId, keyOf } from "../../../kernel/ids.ts";
 import { printPublicKey } from "../../keys/public.ts";
 import { addTrustedKey, type Scope, trustedKeysFile, trustedLine } from "../../trust/trusted-keys.ts";
+import { jsonObject } from "../output/objects.ts";
 import { READING_REASONS, sentenceOf } from "../output/reasons.ts";
 import { printable, quoted } from "../output/text.ts";
-import type { View } from "../output/view.ts";
+import type { Voice } from "../output/voice.ts";
 import { agrees } from "./editor.ts";
 import { type Signer, signerAt, signerSentence } from "./signer.ts";
 import { trustedKeysSentence, type Trust } from "./trust.ts";
@@ -27,16 +28,17 @@ export type Base = {
 };
 
 /** Null when the command may go on, which it may have warned of; else why it is refused as `not_signed`. */
-export function refusalOf(base: Base, view: Pick<View, "note">): string | null {
+export function refusalOf(base: Base, voice: Voice): string | null {
   const { scope, image, signer, trust } = base;
   if (signer.trust === "trusted") return null;
   const { path } = scope;
-  tellProblems(trust, view);
+  tellProblems(trust, voice);
   if (trust.mustBeSigned)
     return `${printable(path)}: not_signed: ${sentenceOf(READING_REASONS.not_signed)} (${signerSentence(image, signer)})`;
   const key = signer.key === null ? null : printPublicKey(signer.key);
   const message = `warning: ${strangerSentence(base)}. ${adviceOf(base)}`;
-  view.note("untrusted_signer", message, { path, image, key, key_comment: signer.comment });
+  const about = { path, image, key, key_comment: signer.comment };
+  voice.note(message, jsonObject("warning", { reason: "untrusted_signer", message, ...about }));
   return null;
 }
 
@@ -45,34 +47,34 @@ export async function refusalOfRead(
   scope: Scope,
   { index: { image }, origin }: Extract<Reading, { ok: true }>,
   trust: Trust,
-  view: Pick<View, "note">,
+  voice: Voice,
 ): Promise<string | null> {
-  return refusalOf({ scope, image, trust, signer: await signerAt(scope, image, origin, trust) }, view);
+  return refusalOf({ scope, image, trust, signer: await signerAt(scope, image, origin, trust) }, voice);
 }
 
 /** Asks at the terminal; the key is trusted from then on, where a server has named it. */
-export async function agreesTo(base: Base, view: Pick<View, "note">): Promise<boolean> {
+export async function agreesTo(base: Base, voice: Voice): Promise<boolean> {
   const { scope, signer, trust } = base;
   if (signer.trust === "trusted") return true;
-  tellProblems(trust, view);
-  view.note("untrusted_signer", `${strangerSentence(base)}.`);
+  tellProblems(trust, voice);
+  voice.note(`${strangerSentence(base)}.`);
   if (signer.key === null) {
-    view.note("untrusted_signer", adviceOf(base));
+    voice.note(adviceOf(base));
     return agrees("Go on all the same?");
   }
-  view.note("untrusted_signer", "Its owner sees the fingerprint with `ssh-keygen -lf KEY.pub`.");
+  voice.note("Its owner sees the fingerprint with `ssh-keygen -lf KEY.pub`.");
   const where = `all of ${printable(`/${keyOf(scope.path)}`)} at ${scope.entryPoints.join(", ")}`;
   if (!(await agrees(`Trust this key from now on, for ${where}?`))) return false;
   const file = trustedKeysFile(process.env);
   const why = addTrustedKey(file, scope, signer.key, signer.comment ?? "");
   const kept = `the key was added to ${quoted(file ?? "")}`;
-  view.note("untrusted_signer", why === null ? kept : `warning: the key is trusted only this time: ${why}`);
+  voice.note(why === null ? kept : `warning: the key is trusted only this time: ${why}`);
   return true;
 }
 
-function tellProblems(trust: Trust, view: Pick<View, "note">): void {
+function tellProblems(trust: Trust, voice: Voice): void {
   const message = trustedKeysSentence(trust);
-  if (message !== null) view.note("trusted_keys_wrong", message);
+  if (message !== null) voice.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
 }
 
 function strangerSentence(base: Base): string {

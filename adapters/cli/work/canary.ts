@@ -6,16 +6,16 @@ import { parseMachineId, type ImageId, type MachineId } from "../../../kernel/id
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import type { CanaryStep } from "../words/canary-steps.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
-import type { SyncCommand } from "../words/command-line.ts";
+import type { ClusterOptions } from "../words/options.ts";
+import { EXIT } from "../exit.ts";
 import { nameOf } from "../output/sentences.ts";
 import { nameOfServer } from "../output/servers.ts";
 import { quoted } from "../output/text.ts";
 import { adviceOnRefusal } from "../output/unreachable.ts";
-import type { View } from "../output/view.ts";
+import type { Voice } from "../output/voice.ts";
 import { refusalOf } from "./build-on.ts";
 import { byCause, mayNotRead } from "./denials.ts";
-import { MAY_NOT_READ, readingSentence, survey } from "./read.ts";
+import { fromOf, MAY_NOT_READ, readingSentence, survey } from "./read.ts";
 import { NO_SIGNER, signerOf } from "./signer.ts";
 import { scopeOf, trustOf } from "./trust.ts";
 
@@ -26,25 +26,19 @@ type Refusal = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed
 
 /** The uploads with their steps. Refused before any server hears of them where one could not wait. */
 export async function withCanaries(
-  command: ClusterOptions & Pick<SyncCommand, "uploads">,
+  command: ClusterOptions & { readonly uploads: readonly UploadJob[] },
   steps: readonly CanaryStep[],
   keys: readonly SigningKey[],
-  view: View,
+  voice: Voice,
 ): Promise<Result<readonly UploadJob[], Refusal>> {
-  const { uploads, clusters, port, features, deadlineMs } = command;
+  const { uploads, clusters } = command;
   const [cluster] = clusters;
   if (cluster === undefined || clusters.length > 1)
     return refused("usage", "--canary takes one cluster: name one host, or add -m if all are of one cluster");
   const jobs: UploadJob[] = [];
   for (const job of uploads) {
-    const from = {
-      port,
-      features,
-      entryPoints: cluster.entryPoints,
-      deadlineMs: Math.min(LOOK_MS, deadlineMs),
-    };
     const about = nameOf({ cluster: cluster.name, path: job.path });
-    const all = await survey(job.path, from);
+    const all = await survey(job.path, fromOf(command, LOOK_MS));
     if (mayNotRead(all)) return refused("may_not_read", readingSentence(`${about}: --canary`, MAY_NOT_READ));
     const servers = all.filter(({ isConfigured }) => isConfigured !== false);
     const answering = servers.filter(({ answered }) => answered);
@@ -61,10 +55,7 @@ export async function withCanaries(
       );
     const silent = servers.filter(({ answered }) => !answered);
     for (const [words, some] of byCause(silent))
-      view.note(
-        "canary",
-        `note: ${about}: ${namesOf(some)} ${words}, and takes the version with the last step`,
-      );
+      voice.note(`note: ${about}: ${namesOf(some)} ${words}, and takes the version with the last step`);
     const groups = groupsOf(answering, steps);
     if (!groups.ok) return groups;
     const before = presentAt(answering);
@@ -76,14 +67,18 @@ export async function withCanaries(
       const signer = listed === undefined ? NO_SIGNER : await signerOf(listed, trust.value);
       const why = refusalOf(
         { scope: scopeOf(command, job.path), image: before, signer, trust: trust.value, isWayBack: true },
-        view,
+        voice,
       );
       if (why !== null) return refused("not_signed", why);
     }
-    view.note("canary", `canary: ${about}: ${groups.value.map(namesOf).join(", then ")}, then all others`);
+    voice.note(`canary: ${about}: ${groups.value.map(namesOf).join(", then ")}, then all others`);
     jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), before } });
   }
   return accepted(jobs);
+}
+
+export function exitOfCanaries(code: Refusal): number {
+  return code === "usage" || code === "keys" ? EXIT.usage : EXIT.upload;
 }
 
 /** Each server once, in the first step that has it: by name, so that the same ones try each version. */

@@ -2,6 +2,9 @@
 import { type Difference, differencesBetween } from "../../../kernel/index/difference.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { findFile, sizeOf } from "../../../kernel/index/view.ts";
+import { jsonObject } from "../output/objects.ts";
+import { formatBytes, printable, textOfPath } from "../output/text.ts";
+import type { Voice } from "../output/voice.ts";
 
 export type Changed = Difference & {
   /** Bytes of the file in the older and in the newer version; null where it is no file. */
@@ -10,7 +13,7 @@ export type Changed = Difference & {
 };
 
 /** `--json` has the kinds themselves, as `audit` has. */
-export const CHANGE_WORDS: Readonly<Record<Difference["kind"], string>> = {
+const CHANGE_WORDS: Readonly<Record<Difference["kind"], string>> = {
   extra: "added",
   missing: "removed",
   type: "type",
@@ -49,4 +52,27 @@ export function amountsOf(changes: readonly Changed[]): Amounts {
 function bytesOf(index: PackedIndex, { path }: Difference): number | null {
   const at = findFile(index, path);
   return at < 0 ? null : sizeOf(index, at);
+}
+
+export function amountsSentence({ added, changed, removed, bytes }: Amounts): string {
+  return `${added} added, ${changed} changed, ${removed} removed, ${formatBytes(bytes)}`;
+}
+
+export function tellChanges(changes: readonly Changed[], voice: Voice): void {
+  for (const { kind, path, before, after } of changes) {
+    const sizes = [before, after].flatMap((size) => (size === null ? [] : [formatBytes(size)]));
+    const size = sizes.length === 0 ? "" : `  ${sizes.join(" -> ")}`;
+    voice.data(
+      `${CHANGE_WORDS[kind]}  ${printable(textOfPath(path))}${size}`,
+      jsonObject("difference of diff", { kind, path: textOfPath(path), old_size: before, size: after }),
+    );
+  }
+}
+
+/** The same without sizes. */
+export function tellDifferences(differences: readonly Difference[], voice: Voice): void {
+  for (const { kind, path: bytes } of differences) {
+    const path = textOfPath(bytes);
+    voice.data(`${CHANGE_WORDS[kind]}  ${printable(path)}`, jsonObject("difference", { kind, path }));
+  }
 }

@@ -5,71 +5,67 @@ import { fileCount, hashOfBlock, kindOf, placeOfBlock } from "../../../kernel/in
 import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../kernel/client/uploader.ts";
 import { keyProblems } from "../../keys/gather.ts";
 import { readPipes } from "../../keys/piped.ts";
-import type { SyncCommand } from "../words/command-line.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { EXIT } from "../exit.ts";
 import { indexOfDirectory } from "./local-index.ts";
 import { jsonObject } from "../output/objects.ts";
-import { read, survey } from "./read.ts";
+import { fromOf, read, survey } from "./read.ts";
 import { NO_TRUST } from "./trust.ts";
 import { nameOfServer } from "../output/servers.ts";
 import { nameOf } from "../output/sentences.ts";
-import type { Teller } from "../output/teller.ts";
 import { formatBytes, quoted } from "../output/text.ts";
 import { adviceOnRefusal, denialWords } from "../output/unreachable.ts";
-import type { View } from "../output/view.ts";
+import type { Voice } from "../output/voice.ts";
 
 const READ_MS = 30_000;
 
+type SyncCommand = ClusterOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
+
 /** The exit status is that of an upload; the servers are not told of it. */
-export async function dryRun(command: SyncCommand, tell: Teller, view: View): Promise<number> {
-  await warnOfKeys(command, tell);
+export async function dryRun(command: SyncCommand, voice: Voice): Promise<number> {
+  await warnOfKeys(command, voice);
   let status: number = EXIT.ok;
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
     const known = indexes.get(job.source);
     const index = known === undefined ? await indexOfDirectory(job.source) : null;
-    if (index?.ok === false) {
-      view.trouble("source", index.detail);
-      return EXIT.destination;
-    }
+    if (index?.ok === false) return voice.fail("source", index.detail, EXIT.destination);
     const own = known ?? index?.value;
     if (own === undefined) continue;
     indexes.set(job.source, own);
     for (const cluster of command.clusters) {
-      if (await tellUpload(command, job, cluster, own, tell)) continue;
+      if (await tellUpload(command, job, cluster, own, voice)) continue;
       const about = nameOf({ cluster: cluster.name, path: job.path });
-      view.trouble(
-        "unreachable",
-        `${about}: no server answered: ${adviceOnRefusal() ?? "check the hosts and the port"}`,
-      );
-      status = EXIT.upload;
+      const advice = adviceOnRefusal() ?? "check the hosts and the port";
+      status = voice.fail("unreachable", `${about}: no server answered: ${advice}`, EXIT.upload);
     }
   }
   return status;
 }
 
 /** A dry run needs no key, so it goes on. */
-async function warnOfKeys({ identityFiles, identityVariables }: SyncCommand, tell: Teller): Promise<void> {
+async function warnOfKeys({ identityFiles, identityVariables }: SyncCommand, voice: Voice): Promise<void> {
   await readPipes(identityFiles);
   for (const problem of await keyProblems(
     { files: identityFiles, variables: identityVariables },
     process.env,
   )) {
     const message = `the upload would fail: ${problem}`;
-    tell.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
+    voice.note(`warning: ${message}`, jsonObject("warning", { reason: "unusable_key", message }));
   }
 }
 
 /** False when no server answered. */
 async function tellUpload(
-  { port, features, deadlineMs, allowEmpty }: SyncCommand,
+  command: SyncCommand,
   job: UploadJob,
-  { name, entryPoints }: ClusterJob,
+  cluster: ClusterJob,
   index: PackedIndex,
-  tell: Teller,
+  voice: Voice,
 ): Promise<boolean> {
   const { path, source, mode } = job;
-  const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
+  const { name } = cluster;
+  const from = fromOf(command, READ_MS, cluster);
   const servers = await survey(path, from);
   const there = await read(path, { kind: "index" }, from, NO_TRUST);
   const old = there.ok ? there.index : null;
@@ -78,7 +74,10 @@ async function tellUpload(
   const changed = old === null ? null : differencesBetween(old, index).length;
   const about = nameOf({ cluster: name, path });
   const isRefused =
-    mode === "replace" && !allowEmpty && fileCount(index) === 0 && (old === null ? 0 : fileCount(old)) > 0;
+    mode === "replace" &&
+    !command.allowEmpty &&
+    fileCount(index) === 0 &&
+    (old === null ? 0 : fileCount(old)) > 0;
   const refusal = isRefused
     ? "; it has no files, but the image at the destination has some: the upload needs --allow-empty"
     : "";
@@ -104,7 +103,7 @@ async function tellUpload(
       state: holdings[0]?.state ?? null,
     })),
   });
-  tell.data(line, object);
+  voice.data(line, object);
   for (const server of servers) {
     const [holding] = server.holdings;
     const has = !server.answered
@@ -114,7 +113,7 @@ async function tellUpload(
       : holding === undefined
         ? "has no image there"
         : `has ${holding.image}`;
-    tell.data(`  ${nameOfServer(server)}  ${holding?.image === index.image ? "has this image" : has}`, null);
+    voice.data(`  ${nameOfServer(server)}  ${holding?.image === index.image ? "has this image" : has}`, null);
   }
   // A key may upload where it may not read.
   return servers.some(({ answered, denial }) => answered || denial === "may_not_read");

@@ -8,9 +8,10 @@ import type { UploaderState, UploadJob } from "../../../kernel/client/uploader.t
 import type { Report } from "../../../kernel/report.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { AgentRefused, type SigningKey } from "../../keys/private.ts";
+import { jsonObject } from "../output/objects.ts";
 import { printable } from "../output/text.ts";
-import type { View } from "../output/view.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { Voice } from "../output/voice.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { type Ended, upload } from "./upload.ts";
 
 const DEADLINE_MS = 30_000; // as long as an upload waits for all servers
@@ -40,7 +41,7 @@ export async function endReleases(
   { transfers = [] }: Ended,
   options: ClusterOptions,
   keys: readonly SigningKey[],
-  view: Pick<View, "note">,
+  voice: Voice,
 ): Promise<void> {
   // No early success: receipts come at once, since the servers have the image, and say nothing of this signature.
   const brief = { ...options, confirm: null, earlyMs: DEADLINE_MS, deadlineMs: DEADLINE_MS };
@@ -56,8 +57,7 @@ export async function endReleases(
     });
     if (isOver) continue;
     const what = `${printable(job.path)}: the release is complete, but it could not be signed once more, so its way back is still valid`;
-    view.note("way_back_valid", `warning: ${what}; upload the same version again, without --canary`, {
-      path: job.path,
-    });
+    const message = `warning: ${what}; upload the same version again, without --canary`;
+    voice.note(message, jsonObject("warning", { reason: "way_back_valid", message, path: job.path }));
   }
 }

@@ -10,7 +10,7 @@ import { now } from "../../clock.ts";
 import type { Storage } from "../../port.ts";
 import { printable } from "../output/text.ts";
 import { SOURCE_REASONS } from "../output/reasons.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { drive } from "./drive.ts";
 import { createSourceStorage } from "./source-storage.ts";
 

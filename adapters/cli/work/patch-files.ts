@@ -22,7 +22,7 @@ import { streamOf } from "../../byte-stream.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import { isClosed, isTemporary } from "./closed.ts";
 import { copyContent } from "./copy-content.ts";
-import type { Change } from "../words/patch-line.ts";
+import type { Change } from "./patch-changes.ts";
 import { isOfWriting, temporarySentence } from "./temporary.ts";
 import { quoted, textOfPath } from "../output/text.ts";
 import type { Copy } from "./version-blocks.ts";

@@ -7,7 +7,7 @@ import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { findDirectory, findFile } from "../../../kernel/index/view.ts";
 import { type ByteString, bytesOf, textOfByteString } from "../../../kernel/text.ts";
 import { quoted, textOfPath } from "../output/text.ts";
-import type { Change } from "../words/patch-line.ts";
+import type { Change } from "./patch-changes.ts";
 
 const NOTE = /[\s\u200b\u2060]#/;
 const BLANK_AT_END = /[\s\u200b\u2060]$/;

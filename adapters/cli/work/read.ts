@@ -26,8 +26,10 @@ import { newerElsewhere } from "./newer-elsewhere.ts";
 import { type Seen, withDenials } from "./denials.ts";
 import { PAGE_MS, type PagesOptions } from "../../net/pages.ts";
 import { drive } from "./drive.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
-import type { ReadOptions } from "../words/look-line.ts";
+import { EXIT_OF_READING } from "../exit.ts";
+import { awaitedSentence } from "../output/origin.ts";
+import type { Voice } from "../output/voice.ts";
+import type { ClusterOptions, ReadOptions } from "../words/options.ts";
 import { sentenceOf } from "../output/reasons.ts";
 import { wordsOfReading } from "../output/unreachable.ts";
 import { createSourceStorage } from "./source-storage.ts";
@@ -93,6 +95,7 @@ export async function reasonOf(reading: Failed, startedAt: number): Promise<Fail
   return isRefused ? { ...reading, code: "may_not_read" } : reading;
 }
 
+const READ_MS = 60_000;
 /** After this time the user is told why the command waits. */
 const SOON_MS = 3_000;
 const AGAIN_MS = 500;
@@ -100,6 +103,17 @@ const AGAIN_MS_MAX = 5_000; // an index may have some megabytes
 
 /** `entryPoints`: servers that have it, for an upload that takes its place. */
 export type ForChange = Reading & { readonly entryPoints: readonly string[] };
+
+/** How a command that uploads reads from a cluster, by default from its first one. */
+export function fromOf(options: ClusterOptions, readMs: number, cluster = options.clusters[0]): From {
+  const { port, features, deadlineMs } = options;
+  return {
+    port,
+    features,
+    entryPoints: cluster?.entryPoints ?? [],
+    deadlineMs: Math.min(readMs, deadlineMs),
+  };
+}
 
 /** The same command for these servers of its first cluster. */
 export function atServers<Command extends Pick<ClusterOptions, "clusters">>(
@@ -114,16 +128,18 @@ export function atServers<Command extends Pick<ClusterOptions, "clusters">>(
  * Reads the image that a change is applied to: the newest one, also where the server that was named is behind. If the servers are downloading a newer version, it waits for that one:
  * otherwise one of the two would replace the other. If no client or server has the rest of the newer version, servers accept
  * a change of the present one.
+ * @param readMs  for one reading
  * @param waitMs  after this time the present version is returned
- * @param tell  called once, with the image of the newer version
  */
 export async function readForChange(
-  path: VPath,
+  command: ClusterOptions & { readonly path: VPath },
   wanted: Wanted,
-  options: From,
   trust: Trust,
-  { waitMs, tell }: { readonly waitMs: number; readonly tell: (image: ImageId) => void },
+  voice: Voice,
+  { readMs = READ_MS, waitMs = command.deadlineMs } = {},
 ): Promise<ForChange> {
+  const { path } = command;
+  const options = fromOf(command, readMs);
   const startedAt = performance.now();
   let isTold = false;
   let from = options;
@@ -142,7 +158,7 @@ export async function readForChange(
     if (arriving?.hasSource !== true || waitedMs >= waitMs) return { ...reading, entryPoints };
     if (!isTold && waitedMs >= SOON_MS) {
       isTold = true;
-      tell(arriving.image);
+      voice.note(awaitedSentence(path, arriving.image));
     }
     await setTimeout(againMs);
   }
@@ -209,4 +225,9 @@ const DETAILED: readonly ReadingCode[] = [
 /** @param where  the path, and the file in it */
 export function readingSentence(where: string, { code, detail }: Extract<Reading, { ok: false }>): string {
   return `${where}: ${code}: ${sentenceOf(wordsOfReading(code))}${DETAILED.includes(code) ? ` (${printable(detail)})` : ""}`;
+}
+
+/** Reports why an image could not be read; returns the exit status. */
+export function failed(voice: Voice, where: string, reading: Failed): number {
+  return voice.fail(reading.code, readingSentence(where, reading), EXIT_OF_READING[reading.code]);
 }

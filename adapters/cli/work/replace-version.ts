@@ -17,8 +17,8 @@ import type { SigningKey } from "../../keys/private.ts";
 import { SYSEXIT } from "../exit.ts";
 import { createFacts, type Facts, learn } from "../output/facts.ts";
 import { arrivingSentence } from "../output/origin.ts";
-import type { View } from "../output/view.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { Voice } from "../output/voice.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { type Ended, upload } from "./upload.ts";
 import { whoWins } from "./who-wins.ts";
 
@@ -27,8 +27,7 @@ const SETTLE_MS = 30_000; // after the upload has ended, for servers to agree
 type Finished = Extract<Report, { type: "finished" }>;
 
 export type ReplaceOptions = {
-  readonly view: View;
-  readonly progressMs: number;
+  readonly voice: Voice;
   /** How often the change may be made again. */
   readonly left: number;
   /** A newer version that the servers were downloading when the change was made. */
@@ -47,7 +46,7 @@ export async function replaceVersion(
   command: ClusterOptions & { readonly path: VPath },
   source: Omit<UploadJob, "path" | "mode"> & { readonly oldImage: ImageId },
   keys: readonly SigningKey[],
-  { view, progressMs, left, arriving, storage, shown }: ReplaceOptions,
+  { voice, left, arriving, storage, shown }: ReplaceOptions,
 ): Promise<Replaced> {
   const { oldImage } = source;
   const job: UploadJob = { ...source, path: command.path, mode: "replace" };
@@ -62,7 +61,7 @@ export async function replaceVersion(
   const uploading = upload(
     [job],
     command,
-    progressMs,
+    voice.progressMs,
     keys,
     (report) => {
       learn(facts, report);
@@ -72,7 +71,7 @@ export async function replaceVersion(
       if (report.type === "error") refusals.push(report.code);
       // The end of the upload is reported when the servers have agreed on an image.
       if (report.type === "finished") finished = report;
-      else view.report(shown(report));
+      else voice.report(shown(report));
     },
     // The index goes to one server, which gives it to the others.
     { connections: 1, stop: stop.signal, ...(storage === undefined ? {} : { storage }) },
@@ -80,7 +79,7 @@ export async function replaceVersion(
   const watching = whoWins(command, oldImage, () => ours, done.signal);
   const tellEnd = (won: boolean): void => {
     const end = finished ?? (won ? endSeen(facts, performance.now() - startedAt) : null);
-    if (end !== null) view.report(won ? { ...end, ok: true, why: "received" } : end);
+    if (end !== null) voice.report(won ? { ...end, ok: true, why: "received" } : end);
   };
   const mustSay = command.confirm !== null;
   const first = await Promise.race([uploading, watching]);
@@ -92,11 +91,10 @@ export async function replaceVersion(
   await uploading;
   const won = outcome.kind === "made";
   tellEnd(won);
-  if (won && ours === oldImage)
-    view.note("unchanged", "warning: nothing was changed: the image is the same as before");
+  if (won && ours === oldImage) voice.note("warning: nothing was changed: the image is the same as before");
   if ("by" in outcome) return outcome;
   if (!won && arriving !== null && isContested(refusals))
-    view.trouble("arriving", arrivingSentence(command.path, arriving));
+    voice.trouble("arriving", arrivingSentence(command.path, arriving));
   return {
     status: won ? SYSEXIT.ok : exitOf(ended?.sourceFailed === true, finished, refusals),
     image: ours,

@@ -6,20 +6,18 @@ import type { SigningKey } from "../../keys/private.ts";
 import { EXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import type { Reason } from "../output/reasons.ts";
-import type { Teller } from "../output/teller.ts";
-import type { View } from "../output/view.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { Voice } from "../output/voice.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { refusalOf } from "./build-on.ts";
 import { endReleases } from "./end-release.ts";
-import { versionsSentence } from "../commands/history.ts";
+import { fromOf } from "./read.ts";
 import { NO_SIGNER } from "./signer.ts";
 import { scopeOf, type Trust, trustOf } from "./trust.ts";
 import { upload } from "./upload.ts";
-import { type Versions, versionsAt } from "./versions.ts";
+import { type Versions, versionsAt, versionsSentence } from "./versions.ts";
 
 const READ_MS = 60_000;
 
-export type Telling = { readonly view: View; readonly progressMs: number; readonly tell: Teller };
 export type AgainCommand = ClusterOptions & { readonly path: VPath };
 export type Situation = Versions & { readonly trust: Trust };
 
@@ -29,12 +27,10 @@ export async function situationOf(
   keys: readonly SigningKey[],
   fail: ReturnType<typeof failing>,
 ): Promise<Situation | number> {
-  const { path, clusters, port, deadlineMs } = command;
+  const { path } = command;
   const trust = await trustOf(command, path, keys);
   if (!trust.ok) return fail("keys", trust.detail, EXIT.usage);
-  const entryPoints = clusters[0]?.entryPoints ?? [];
-  const from = { port, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
-  const found = await versionsAt(path, from, trust.value);
+  const found = await versionsAt(path, fromOf(command, READ_MS), trust.value);
   return found.ok ? { ...found.value, trust: trust.value } : fail(found.code, versionsSentence(path, found));
 }
 
@@ -43,11 +39,11 @@ export function refusedIn(
   command: AgainCommand,
   { versions, trust }: Situation,
   image: ImageId,
-  telling: Telling,
+  voice: Voice,
 ): number | null {
   const signer = versions.find((each) => each.image === image) ?? NO_SIGNER;
-  const why = refusalOf({ scope: scopeOf(command, command.path), image, signer, trust }, telling.view);
-  return why === null ? null : failing(telling, command.path)("not_signed", why);
+  const why = refusalOf({ scope: scopeOf(command, command.path), image, signer, trust }, voice);
+  return why === null ? null : failing(voice, command.path)("not_signed", why);
 }
 
 /** The exit status. */
@@ -55,35 +51,33 @@ export async function signAgain(
   command: AgainCommand,
   image: ImageId,
   more: Partial<UploadJob>,
-  { view, progressMs }: Telling,
+  voice: Voice,
   keys: readonly SigningKey[],
 ): Promise<number> {
   const source = "" as RootName; // nothing is read
   const job = { source, known: image, path: command.path, mode: "replace", oldImage: null, ...more } as const;
   // A server that has the version has checked it when it came: that it checks nothing now is no news.
-  const ended = await upload([job], command, progressMs, keys, (report) => {
+  const ended = await upload([job], command, voice.progressMs, keys, (report) => {
     if ((report.type !== "received" && report.type !== "hooks") || report.hooks?.after === "failed")
-      view.report(report);
-    else if (report.type === "received") view.report({ ...report, hooks: null });
+      voice.report(report);
+    else if (report.type === "received") voice.report({ ...report, hooks: null });
   });
-  await endReleases(ended, command, keys, view);
+  await endReleases(ended, command, keys, voice);
   return ended.succeeded ? EXIT.ok : EXIT.upload;
 }
 
 /** What a command would do; the exit status. */
 export function tellDryRun(
-  { tell }: Telling,
+  voice: Voice,
   sentence: string,
   change: { readonly path: VPath; readonly image: ImageId; readonly old_image: ImageId },
 ): number {
-  tell.note(`${sentence}; nothing was changed`, jsonObject("dry_run of rollback", change));
+  voice.note(`${sentence}; nothing was changed`, jsonObject("dry_run of rollback", change));
   return EXIT.ok;
 }
 
 /** Reports why a command has changed nothing. */
-export function failing({ view }: Telling, path: VPath) {
-  return (code: Reason, message: string, status: number = EXIT.upload): number => {
-    view.trouble(code, message, { path });
-    return status;
-  };
+export function failing(voice: Voice, path: VPath) {
+  return (code: Reason, message: string, status: number = EXIT.upload): number =>
+    voice.fail(code, message, status, { path });
 }

@@ -13,7 +13,7 @@ import { parsePublicKeys } from "../../keys/public.ts";
 import { knownClustersFile, readKnownClusters } from "../../trust/known-clusters.ts";
 import { readTrustedKeys, type Scope, type Trusted, trustedKeysFile } from "../../trust/trusted-keys.ts";
 import { quoted } from "../output/text.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { ClusterOptions } from "../words/options.ts";
 
 export type Trust = Signers & {
   /** With `--trusted-keys`: a version that none of them has signed is refused. */

@@ -7,14 +7,14 @@
 import { fileCount } from "../../../kernel/index/view.ts";
 import { type ClusterJob, type UploadJob, SOURCE_EMPTY } from "../../../kernel/client/uploader.ts";
 import type { SigningKey } from "../../keys/private.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { agrees, isTerminal } from "./editor.ts";
-import { read, readingSentence } from "./read.ts";
+import { fromOf, read, readingSentence } from "./read.ts";
 import { NO_TRUST } from "./trust.ts";
 import { nameOf } from "../output/sentences.ts";
 import { quoted } from "../output/text.ts";
 import { type Ended, upload } from "./upload.ts";
-import type { View } from "../output/view.ts";
+import type { Voice } from "../output/voice.ts";
 
 const READ_MS = 30_000;
 
@@ -25,9 +25,8 @@ type Loss = { readonly what: string; readonly isKnown: boolean };
 export async function uploadSources(
   jobs: readonly UploadJob[],
   options: Options,
-  progressMs: number,
   keys: readonly SigningKey[],
-  view: View,
+  voice: Voice,
 ): Promise<Ended> {
   const agreed = new Set<string>();
   for (;;) {
@@ -37,9 +36,9 @@ export async function uploadSources(
         ? job
         : { ...job, mustHaveFiles: true },
     );
-    const ended = await upload(careful, options, progressMs, keys, (report) => {
+    const ended = await upload(careful, options, voice.progressMs, keys, (report) => {
       if (report.type === "error" && report.code === SOURCE_EMPTY) empty = report.source;
-      else view.report(report);
+      else voice.report(report);
     });
     if (empty === null) return ended;
     for (const job of jobs.filter(({ source, mode }) => source === empty && mode === "replace"))
@@ -47,7 +46,7 @@ export async function uploadSources(
         const loss = await lossAt(job, cluster, options);
         if (loss === null || (await isWanted(empty, loss, options))) continue;
         const message = `${quoted(empty)} has no files, but ${loss.what}: nothing was uploaded; to upload it all the same, add --allow-empty`;
-        view.trouble(SOURCE_EMPTY, message, { source: empty, cluster: cluster.name, path: job.path });
+        voice.trouble(SOURCE_EMPTY, message, { source: empty, cluster: cluster.name, path: job.path });
         return { succeeded: false, sourceFailed: loss.isKnown };
       }
     agreed.add(empty);
@@ -55,14 +54,9 @@ export async function uploadSources(
 }
 
 /** Null when the destination has no files. */
-async function lossAt(
-  { path }: UploadJob,
-  { name, entryPoints }: ClusterJob,
-  { port, features, deadlineMs }: Options,
-): Promise<Loss | null> {
-  const from = { port, features, entryPoints, deadlineMs: Math.min(READ_MS, deadlineMs) };
-  const there = await read(path, { kind: "index" }, from, NO_TRUST);
-  const about = nameOf({ cluster: name, path });
+async function lossAt({ path }: UploadJob, cluster: ClusterJob, options: Options): Promise<Loss | null> {
+  const there = await read(path, { kind: "index" }, fromOf(options, READ_MS, cluster), NO_TRUST);
+  const about = nameOf({ cluster: cluster.name, path });
   if (there.ok) {
     const files = fileCount(there.index);
     return files === 0 ? null : { what: `${about} has ${files}`, isKnown: true };

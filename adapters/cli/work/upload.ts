@@ -15,8 +15,9 @@ import {
 import { now } from "../../clock.ts";
 import type { Storage } from "../../port.ts";
 import type { SigningKey } from "../../keys/private.ts";
+import { EXIT } from "../exit.ts";
 import { withoutTemporary } from "./closed.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { drive } from "./drive.ts";
 import { NOT_TEXT, withoutOddNames } from "./old-servers.ts";
 import { createSourceStorage } from "./source-storage.ts";
@@ -31,6 +32,12 @@ export type Ended = {
   /** How each upload has ended, where any was begun. */
   readonly transfers?: Readonly<UploaderState["transfers"]>;
 };
+
+/** The exit status of `sync`, `edit` and `put-file`. */
+export function exitOf({ succeeded, sourceFailed }: Ended): number {
+  if (sourceFailed) return EXIT.destination;
+  return succeeded ? EXIT.ok : EXIT.upload;
+}
 
 export async function upload(
   uploads: readonly UploadJob[],

@@ -5,7 +5,7 @@
 import { open } from "node:fs/promises";
 import type { VPath } from "../../../kernel/ids.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { oldServersAt } from "./old-servers.ts";
 import { NO_TRUST } from "./trust.ts";
 

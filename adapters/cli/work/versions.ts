@@ -4,12 +4,17 @@ import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import type { ListedSigning } from "../../../kernel/client/survey.ts";
 import { type Releases, releasesAt } from "../../../kernel/client/releases.ts";
 import { printPublicKey } from "../../keys/public.ts";
-import type { ReadOptions } from "../words/look-line.ts";
-import { quoted } from "../output/text.ts";
+import type { ReadOptions } from "../words/options.ts";
+import { SYSEXIT } from "../exit.ts";
+import { COMMAND_REASONS, sentenceOf } from "../output/reasons.ts";
+import { printable, quoted } from "../output/text.ts";
+import { wordsOfReading } from "../output/unreachable.ts";
+import type { Voice } from "../output/voice.ts";
+import { STATUSES } from "../words/help.ts";
 import { mayNotRead, type Seen } from "./denials.ts";
-import { patientSurvey } from "./read.ts";
+import { patientSurvey, read } from "./read.ts";
 import { type Signer, signerOf, signerSentence } from "./signer.ts";
-import { type Trust, withWrongLine } from "./trust.ts";
+import { NO_TRUST, type Trust, withWrongLine } from "./trust.ts";
 
 /** A signing: when, in milliseconds since 1970, and by which key. */
 export type Signed = Signer & { readonly timestamp: number };
@@ -107,4 +112,51 @@ export function signingSentence({ timestamp, key, comment }: Signed): string {
 
 export function signedSentence(version: Signed): string {
   return `signed ${signingSentence(version)}`;
+}
+
+export function readVersion(
+  {
+    path,
+    port,
+    features,
+    deadlineMs,
+  }: Pick<ReadOptions, "port" | "features" | "deadlineMs"> & { readonly path: VPath },
+  { image, holders }: { readonly image: ImageId; readonly holders: readonly string[] },
+): ReturnType<typeof read> {
+  const from = { port, features, deadlineMs, entryPoints: holders, asksOthers: false, version: image };
+  return read(path, { kind: "index" }, from, NO_TRUST); // its signature was checked with the list
+}
+
+/** Of `history` and `diff`. */
+export const VERSION_STATUSES = {
+  ...STATUSES,
+  [SYSEXIT.ok]: "the versions were read",
+  [SYSEXIT.data]: "a server sent invalid data, or no key of `--trusted-keys` has signed a version",
+  [SYSEXIT.noInput]: "no server has such a version",
+  [SYSEXIT.again]: "the deadline passed, or a version was deleted while it was read: try again",
+};
+
+const EXIT_OF = {
+  unreachable: SYSEXIT.unreachable,
+  may_not_read: SYSEXIT.refused,
+  no_history: SYSEXIT.noInput,
+  not_signed: SYSEXIT.data,
+  no_such_version: SYSEXIT.noInput,
+  ambiguous: SYSEXIT.usage,
+} as const;
+
+type Refusal = { readonly code: keyof typeof EXIT_OF; readonly detail: string };
+
+export function versionsSentence(path: string, { code, detail }: Refusal): string {
+  const words =
+    code === "unreachable" || code === "not_signed" || code === "may_not_read"
+      ? wordsOfReading(code)
+      : COMMAND_REASONS[code];
+  const more = detail === path ? "" : ` (${printable(detail)})`;
+  return `${printable(path)}: ${code}: ${sentenceOf(words)}${more}`;
+}
+
+/** Returns the exit status. */
+export function failedVersions(voice: Voice, path: string, refusal: Refusal): number {
+  return voice.fail(refusal.code, versionsSentence(path, refusal), EXIT_OF[refusal.code]);
 }

@@ -2,7 +2,7 @@
 import { setTimeout } from "node:timers/promises";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { type Settled, settled } from "../../../kernel/client/settle.ts";
-import type { ClusterOptions } from "../words/cluster-options.ts";
+import type { ClusterOptions } from "../words/options.ts";
 import { survey } from "./read.ts";
 
 const WATCH_MS = 1_000; // between two looks

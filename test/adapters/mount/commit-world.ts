@@ -6,7 +6,7 @@ import { mkdirSync } from "node:fs";
 import { createSourceStorage } from "../../../adapters/cli/work/source-storage.ts";
 import { indexOfText, printTree } from "../../../adapters/cli/work/local-index.ts";
 import { settleTree, type Versions } from "../../../adapters/cli/mount/versions.ts";
-import type { View } from "../../../adapters/cli/output/view.ts";
+import { voiceWith } from "../../cli/told.ts";
 import { createBlake2b } from "../../../adapters/blake2b.ts";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";
 import { commitChanges } from "../../../adapters/mount/commit.ts";
@@ -300,8 +300,8 @@ export class Mount {
       cacheBytes: 0,
     };
     const options = { ...OPTIONS, redo: redo ? 10 : 0 };
-    const telling = { view: this.#view(), progressMs: 1_000 };
-    const end = await commitChanges(options, mounted, telling, [], this.#serversFor);
+    const voice = voiceWith({ trouble: (code, message) => void this.said.push(`${code}: ${message}`) });
+    const end = await commitChanges(options, mounted, voice, [], this.#serversFor);
     if (end.kind === "failed") return "failed";
     if (end.kind === "unchanged") return "unchanged";
     this.#isSettling = true;
@@ -439,19 +439,6 @@ export class Mount {
       },
     };
   };
-
-  #view(): View {
-    const say = (code: string, message: string): void => void this.said.push(`${code}: ${message}`);
-    const nothing = (): void => undefined;
-    return {
-      keys: nothing,
-      report: nothing,
-      trouble: say,
-      note: nothing,
-      interrupted: nothing,
-      result: nothing,
-    };
-  }
 }
 
 function storageOf(storage: Parameters<typeof serversOf>[1]["storage"]) {

@@ -1,9 +1,14 @@
 import { readdirSync, readFileSync } from "node:fs";
+import { Help } from "commander";
 import { expect, test } from "vitest";
-import { describeClient } from "../../../adapters/cli/words/describe.ts";
+import { loadClient } from "../../../adapters/cli/words/command-line.ts";
 import { tableOf } from "../../../adapters/cli/words/option-table.ts";
 import { readVersion } from "../../../adapters/version.ts";
 import { manualPages } from "./manual.ts";
+import { withStatuses } from "./statuses.ts";
+import { COMMANDS } from "../../../adapters/cli/command-list.ts";
+
+const describeClient = await loadClient();
 
 const pages = manualPages(readVersion());
 
@@ -13,6 +18,18 @@ test("packaging/man/ is what --help says, and the package hands it to man: `npm 
   for (const { file, text } of pages) expect(readFileSync(`packaging/man/${file}`, "utf8"), file).toBe(text);
   const described = JSON.parse(readFileSync("package.json", "utf8")) as { readonly man: readonly string[] };
   expect(described.man.toSorted()).toEqual(files.map((file) => `packaging/man/${file}`).toSorted());
+});
+
+test("the exit statuses in docs/scripting.md are those of --help: `npm run manual` writes them", async () => {
+  const page = readFileSync("docs/scripting.md", "utf8");
+  expect(await withStatuses(page)).toBe(page);
+});
+
+test("each file of commands/ is a command of the list, which tells its words as its options do", () => {
+  const files = Object.keys(COMMANDS).map((name) => `${name}.ts`);
+  expect(readdirSync("adapters/cli/commands").toSorted()).toEqual(files.toSorted());
+  for (const command of describeClient("1.2.3", () => {}).commands)
+    expect(command.createHelp().subcommandTerm(command)).toBe(new Help().subcommandTerm(command));
 });
 
 test("each command has two examples or more, which show that command and no other", () => {

@@ -2,9 +2,11 @@
  * Manual pages from the tables of `--help`: one for each program and for each command of the client. No text of theirs
  * is written by hand, so that they cannot say anything else.
  */
-import { describeClient } from "../../../adapters/cli/words/describe.ts";
+import { loadClient } from "../../../adapters/cli/words/command-line.ts";
 import { type OptionRow, type Table, tableOf } from "../../../adapters/cli/words/option-table.ts";
 import { describeServer } from "../../../adapters/config/server-options.ts";
+
+const describeClient = await loadClient();
 
 export type Page = { readonly file: string; readonly text: string };
 

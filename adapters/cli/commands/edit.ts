@@ -1,0 +1,132 @@
+/** `ciruela edit`: changes one file of an image in an editor. A text that could not be uploaded is kept. */
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { isPipe } from "../../keys/piped.ts";
+import { command } from "../command.ts";
+import { EXIT, EXIT_OF } from "../exit.ts";
+import { signing } from "../opening.ts";
+import { quoted, shellWord } from "../output/text.ts";
+import type { Voice } from "../output/voice.ts";
+import { hostWords } from "../words/entry-points.ts";
+import { OLD_STATUSES } from "../words/help.ts";
+import { DIR, flag, hidden, PORT, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
+import { changeFile, type FileCommand, parseFileCommand, type Place, type Way } from "../work/change-file.ts";
+import { agrees, differenceOf, edit, isTerminal } from "../work/editor.ts";
+
+const SOON_MS = 3_000; // an editor with a window of its own may return before that is closed
+const WINDOW = " If the editor opens a window of its own, make it wait, as in `EDITOR='code --wait'`.";
+
+export default command({
+  options: {
+    ...UPLOAD_OPTIONS,
+    dir: DIR,
+    file: required("-f, --file <PATH>", "file to edit, such as /data.json"),
+    redo: REDO,
+    trustedKeys: TRUSTED_BASE,
+    yes: flag(
+      "-y, --yes",
+      "ask nothing: upload without showing the difference, and only warn of a new signer",
+    ),
+    editor: { options: [hidden("--editor <PROGRAM>", "accepted for scripts of 0.6.12, without effect")] },
+  },
+  examples: [
+    "ciruela edit -d /site/current -f /flags.json node1",
+    "EDITOR='code --wait' ciruela edit -d /site/current -f /flags.json --redo 3 node1",
+  ],
+  remarks: [
+    "The editor is that of CIRUELA_EDITOR, VISUAL or EDITOR, or else vim, vi, nano or editor. Other files of the directory are not downloaded.",
+  ],
+  statuses: {
+    ...OLD_STATUSES,
+    [EXIT.ok]: "the edited file was uploaded, or the editor left it unchanged",
+    [EXIT.destination]:
+      "a path is not valid, temporary files cannot be written, the editor failed, or you declined the signer or the upload; your text is kept",
+    [EXIT.upload]:
+      "the servers have no such directory or file, the path is a directory, no key of `--trusted-keys` has signed the image, another change was uploaded first, a server refused the upload, no server answered, or the deadline passed",
+  },
+  uploads: true,
+  exits: EXIT_OF,
+  parse: parseFileCommand,
+  run: signing((command, voice, keys) => {
+    const asks = !command.yes && !command.json && isTerminal();
+    return changeFile(command, voice, keys, byEditor(command, voice, asks));
+  }),
+});
+
+function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
+  /** The contents that the servers have: at first those that the editor was given. */
+  let fetched: Uint8Array | null = null;
+  let isEditing = false; // an editor that still runs may be about to write
+  return {
+    mustExist: true,
+    asks,
+    kept: (place) => (isEditing || differs(copyAt(place), fetched) ? keptSentence(command, place) : null),
+    async prepare(place, before, now) {
+      const { name, folder, staged } = place;
+      const file = copyAt(place);
+      const there = now.file?.bytes ?? new Uint8Array();
+      const touched = before !== null && Buffer.compare(before.file?.bytes ?? new Uint8Array(), there) !== 0;
+      if (touched && !asks)
+        return {
+          kind: "failed",
+          code: "remote",
+          message: `${name}: another upload has changed this file meanwhile`,
+        };
+      if (before === null) {
+        mkdirSync(dirname(file));
+        writeFileSync(file, there, { flag: "wx" });
+      }
+      fetched = there;
+      const startedAt = performance.now();
+      if (before === null || touched) {
+        isEditing = true;
+        const wrong = await edit(file);
+        isEditing = false;
+        if (wrong !== null) return { kind: "failed", code: "source", message: wrong };
+      }
+      const edited = readFileSync(file);
+      if (Buffer.compare(edited, there) === 0) {
+        const advice = performance.now() - startedAt < SOON_MS ? WINDOW : "";
+        return { kind: "unchanged", message: `warning: file is unchanged.${advice}` };
+      }
+      if (asks) {
+        for (const line of differenceOf(there, file, folder, name)) voice.note(line);
+        if (!(await agrees(`Upload it to ${command.path}?`)))
+          return { kind: "failed", code: "source", message: "you declined the upload: nothing was changed" };
+      }
+      writeFileSync(staged, edited);
+      return null;
+    },
+  };
+}
+
+/** The copy for the editor, under its own name. Other files that the editor writes beside it are not uploaded. */
+function copyAt({ folder, name }: Place): string {
+  return join(folder, "edited", basename(name));
+}
+
+/** Whether the user's text is in the temporary file only. */
+function differs(file: string, fetched: Uint8Array | null): boolean {
+  try {
+    return fetched !== null && Buffer.compare(readFileSync(file), fetched) !== 0;
+  } catch {
+    return existsSync(file);
+  }
+}
+
+/** Where the user's text is, and the command that uploads it. */
+function keptSentence(command: FileCommand, place: Place): string {
+  const file = copyAt(place);
+  const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys } = command;
+  const options = [
+    ...identityFiles.filter((each) => !isPipe(each)).flatMap((each) => ["-i", each]), // a pipe is empty by then
+    ...identityVariables.flatMap((each) => ["-k", each]),
+    ...(trustedKeys === null || isPipe(trustedKeys) ? [] : ["--trusted-keys", trustedKeys]),
+    ...(confirm === null ? [] : ["--confirm", String(confirm)]),
+  ];
+  const change = ["-d", path, "-s", file, "-f", place.name];
+  const global = port === PORT ? [] : ["--port", String(port)];
+  const words = ["ciruela", ...global, "put-file", ...options, ...change, ...hostWords(clusters)];
+  const line = words.map(shellWord).join(" ");
+  return `your text is kept in ${quoted(file)}; to upload it over the present file: ${line}`;
+}

@@ -1,0 +1,85 @@
+/** `ciruela put-file`: adds one local file to an image, or replaces one. */
+import { chmodSync, statSync } from "node:fs";
+import type { Report } from "../../../kernel/report.ts";
+import { errnoOf } from "../../config/text-file.ts";
+import { command } from "../command.ts";
+import { EXIT, EXIT_OF } from "../exit.ts";
+import { signing } from "../opening.ts";
+import { quoted } from "../output/text.ts";
+import { OLD_STATUSES } from "../words/help.ts";
+import { DIR, hidden, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
+import { type Changed, changeFile, parseFileCommand, stagingSentence } from "../work/change-file.ts";
+import { isClosed } from "../work/closed.ts";
+import { copyContent } from "../work/copy-content.ts";
+
+const SOURCE = required("-s, --source <FILE>", "local file to upload");
+
+export default command({
+  options: {
+    ...UPLOAD_OPTIONS,
+    dir: DIR,
+    local: { ...SOURCE, options: [...SOURCE.options, hidden("--source-file <FILE>", "same as --source")] },
+    file: required("-f, --file <PATH>", "path of the file in the directory, such as /data.json"),
+    redo: REDO,
+    trustedKeys: TRUSTED_BASE,
+  },
+  examples: [
+    "ciruela put-file -d /site/current -s rates.json -f /rates.json node1",
+    "./make-rates | ciruela put-file -d /site/current -s /dev/stdin -f /rates.json --redo 5 node1",
+  ],
+  statuses: {
+    ...OLD_STATUSES,
+    [EXIT.ok]: "the upload succeeded",
+    [EXIT.destination]:
+      "a path is not valid, the local file cannot be read, or temporary files cannot be written",
+    [EXIT.upload]:
+      "the servers have no such directory or file, the path is a directory, no key of `--trusted-keys` has signed the image, another change was uploaded first, a server refused the upload, no server answered, or the deadline passed",
+  },
+  uploads: true,
+  exits: EXIT_OF,
+  parse: parseFileCommand,
+  run: signing(async (command, voice, keys) => {
+    const { local } = command;
+    const wrong = wrongLocal(local);
+    if (wrong !== null) return voice.fail("source", wrong, EXIT_OF.source);
+    return changeFile(command, voice, keys, {
+      mustExist: false,
+      asks: false,
+      prepare: async ({ staged }, before) => (before === null ? take(local, staged) : null), // a pipe gives it once
+      shown: (report) => ofFile(report, local),
+    });
+  }),
+});
+
+/** Copies the local file with its executable bit; returns why that failed, or null. */
+async function take(local: string, staged: string): Promise<Changed | null> {
+  try {
+    await copyContent(local, staged);
+    chmodSync(staged, (statSync(local).mode & 0o100) === 0 ? 0o644 : 0o755);
+    return null;
+  } catch (error) {
+    if (stagingSentence(staged, error) !== null) throw error;
+    return { kind: "failed", code: "source", message: unreadableSentence(local, error) };
+  }
+}
+
+/** Names the user's file instead of the temporary folder, and takes its mode for the warning. */
+function ofFile(report: Report, local: string): Report {
+  if (report.type !== "scanned") return report;
+  const stats = statSync(local, { throwIfNoEntry: false });
+  if (stats === undefined || !isClosed(stats)) return report;
+  return { ...report, source: local, closed: [local], closedCount: 1 };
+}
+
+/** Why the local file cannot be used, or null. `/dev/stdin` and `<(command)` can. */
+function wrongLocal(file: string): string | null {
+  try {
+    return statSync(file).isDirectory() ? `--source ${quoted(file)} is a directory: name a file` : null;
+  } catch (error) {
+    return unreadableSentence(file, error);
+  }
+}
+
+function unreadableSentence(file: string, error: unknown): string {
+  return `--source ${quoted(file)} cannot be read (${errnoOf(error)}): name a readable file`;
+}

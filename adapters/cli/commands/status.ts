@@ -1,0 +1,135 @@
+/** `ciruela status`: which image each server has, and why a server lacks the newest one. */
+import { type Hold, isCutOff, type Surveyed } from "../../../kernel/client/survey.ts";
+import { contactWords } from "../../../kernel/contact.ts";
+import { parseVPath } from "../../../kernel/ids.ts";
+import { accepted, refused } from "../../../kernel/result.ts";
+import { command } from "../command.ts";
+import { SYSEXIT } from "../exit.ts";
+import { reading } from "../opening.ts";
+import { jsonObject, type Members, type Part } from "../output/objects.ts";
+import {
+  nameOfServer,
+  objectOfServer,
+  problemsSentence,
+  silenceObject,
+  silenceSentence,
+  tellFeatures,
+  tellUncounted,
+} from "../output/servers.ts";
+import { printable } from "../output/text.ts";
+import { denialWords, reasonOfDenial } from "../output/unreachable.ts";
+import type { Voice } from "../output/voice.ts";
+import { allOf, wrongDir } from "../words/arguments.ts";
+import { entryPointsOf } from "../words/entry-points.ts";
+import { STATUSES } from "../words/help.ts";
+import { optional, readOptions, trustedKeys, type Values } from "../words/options.ts";
+import { mayNotRead, type Seen } from "../work/denials.ts";
+import { failed, MAY_NOT_READ, patientSurvey } from "../work/read.ts";
+
+const OPTIONS = {
+  ...readOptions("30s"),
+  trustedKeys: trustedKeys("accepted as by other commands that read; `status` checks no signatures"),
+  dir: optional(
+    "-d, --dir <PATH>",
+    "show only this image, such as /site/current, or this base directory, such as /site (default: all)",
+  ),
+};
+
+export default command({
+  options: OPTIONS,
+  examples: [
+    "ciruela status -d /site/current node1.example.org",
+    "ciruela status -d /site --json node1.example.org",
+  ],
+  remarks: [
+    "Each line has a server, a path, an image id, the state of the image, and when it was signed last.",
+  ],
+  statuses: { ...STATUSES, [SYSEXIT.ok]: "at least one server answered" },
+  parse,
+  run: reading(async (command, voice) => {
+    const servers = await patientSurvey(command.path, command);
+    const where = command.path ?? "status";
+    if (mayNotRead(servers)) return failed(voice, where, MAY_NOT_READ);
+    if (!servers.some(({ answered }) => answered))
+      return failed(voice, where, refused("unreachable", command.entryPoints.join(" ")));
+    const newest = newestOf(servers);
+    for (const server of servers) tellServer(server, newest, voice);
+    tellUncounted(servers, voice);
+    tellFeatures(servers, voice);
+    return SYSEXIT.ok;
+  }),
+});
+
+function parse({ dir }: Values<typeof OPTIONS>, hosts: readonly string[]) {
+  const path = dir === null ? null : parseVPath(dir);
+  const checked = dir !== null && path === null ? wrongDir(dir, "is not a path", "/site") : accepted(path);
+  return allOf({ entryPoints: entryPointsOf(hosts), path: checked });
+}
+
+/** A line for each image of a server, or one that it has none, with the reasons why it lacks the newest one. */
+function tellServer(server: Seen, newest: ReadonlyMap<string, string>, voice: Voice): void {
+  const { answered, holdings, problems, denial } = server;
+  const itself = objectOfServer(server);
+  const tellOne = (line: string, more: Omit<Members<"server of status">, keyof typeof itself>): void =>
+    voice.data(line, jsonObject("server of status", { ...itself, ...more }));
+  const name = nameOfServer(server);
+  const unheard = server.isHeard ? null : silenceSentence(server);
+  const whyOf = (all: Surveyed["problems"]): string => {
+    const why = [unheard ?? "", problemsSentence(all)].filter((each) => each !== "").join("; ");
+    return why === "" ? "" : `  (${why})`;
+  };
+  const reasonsOf = (all: Surveyed["problems"]) => (all.length === 0 ? {} : { problems: all });
+  const isElsewhere = server.isConfigured === false;
+  if (denial !== null && !isElsewhere)
+    return tellOne(`${name}  refused  ${denialWords(denial)}`, {
+      state: "refused",
+      reason: reasonOfDenial(denial),
+    });
+  if (!answered && denial === null) {
+    const line = `${name}  unreachable  ${silenceSentence(server) ?? contactWords("unreachable", server.address)}`;
+    return tellOne(line, { state: "unreachable", ...silenceObject(server) });
+  }
+  if (holdings.length === 0) {
+    const line = `${name}  absent${isElsewhere ? "  (the server is not configured for this path)" : whyOf(problems)}`;
+    const more = isElsewhere ? { configured: false } : reasonsOf(problems);
+    return tellOne(line, { state: "absent", ...more });
+  }
+  for (const { path, image, since, state, hold } of holdings) {
+    const lacks = state !== "complete" || since < (newest.get(path) ?? "");
+    // The command `after` may have failed for the version that is there.
+    const told = lacks
+      ? problems
+      : problems.filter((each) => each.about === `hooks of ${path}` || isCutOff(each));
+    const signed = since === "" ? "not signed" : `signed ${printable(since)}`;
+    tellOne(`${name}  ${printable(path)}  ${image}  ${state}  ${signed}${holdSentence(hold)}${whyOf(told)}`, {
+      path,
+      image,
+      state,
+      since, // the older name of the same time
+      signed: since === "" ? null : since,
+      ...(hold === undefined ? {} : { waits: waitsOf(hold) }),
+      ...reasonsOf(told),
+    });
+  }
+}
+
+/** Why a version does not show, although the server has it. */
+function holdSentence(hold: Hold | undefined): string {
+  if (hold === undefined) return "";
+  const { waitsFor, step, steps, isChecked } = hold;
+  if (isChecked) return "  (its check looks at it)";
+  const which = step === null ? "" : `, step ${step} of ${steps}`;
+  return `  (canary release${which}: waits for ${printable(waitsFor.join(", "))})`;
+}
+
+function waitsOf({ waitsFor, step, steps, isChecked }: Hold): Part<"waits"> {
+  return { check: isChecked, servers: waitsFor, step, steps };
+}
+
+/** By path, the newest time of signing that any server lists. */
+function newestOf(servers: readonly Surveyed[]): ReadonlyMap<string, string> {
+  const newest = new Map<string, string>();
+  for (const { path, since } of servers.flatMap(({ holdings }) => holdings))
+    if (since > (newest.get(path) ?? "")) newest.set(path, since);
+  return newest;
+}

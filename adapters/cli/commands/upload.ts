@@ -1,0 +1,82 @@
+/** `ciruela upload`, deprecated since 0.6.12: uploads one directory to several `HOST:/PATH`. */
+import type { ClusterJob, UploadJob, UploadMode } from "../../../kernel/client/uploader.ts";
+import { accepted, refused } from "../../../kernel/result.ts";
+import type { RootName } from "../../../kernel/storage/call.ts";
+import { command, type Decided } from "../command.ts";
+import { EXIT, EXIT_OF } from "../exit.ts";
+import { signing } from "../opening.ts";
+import { quoted } from "../output/text.ts";
+import { parseClusters } from "../words/entry-points.ts";
+import { OLD_STATUSES } from "../words/help.ts";
+import { ALLOW_EMPTY, CACHE, flag, optional, UPLOAD_OPTIONS, type Values } from "../words/options.ts";
+import { parseDestination } from "../words/upload-argument.ts";
+
+const OPTIONS = {
+  ...UPLOAD_OPTIONS,
+  directory: optional("-d, --directory <DIR>", "directory to upload"),
+  replace: flag("--replace", "replace the image at the destination"),
+  allowEmpty: ALLOW_EMPTY,
+  cache: CACHE,
+  failOnConflict: flag(
+    "-x, --no-fail-on-conflict",
+    "leave another image at the destination, without an error",
+  ),
+  // For the help alone: the program reads its own options also behind the command.
+  shownPort: optional("--port <N>", "same as --port before the command"),
+  shownThreads: optional("--disk-threads <N>", "same as --disk-threads before the command"),
+};
+
+export default command({
+  usage: "[options] HOST:/PATH...",
+  options: OPTIONS,
+  examples: [
+    "ciruela upload -d ./build node1.example.org:/site/v1 node2.example.org:/site/v1",
+    "ciruela upload -d ./build --replace node1.example.org:/site/current",
+  ],
+  remarks: ["Deprecated, for scripts of 0.6.12. `ciruela sync` has more options and reports more."],
+  statuses: {
+    ...OLD_STATUSES,
+    [EXIT.ok]: "the upload succeeded",
+    [EXIT.destination]:
+      "`-d` is missing, a server refused the upload, no server answered, or the deadline passed",
+    [EXIT.usage]:
+      "an option, a host, a key or a destination is not valid, or the directory cannot be read, or has no files and would replace files",
+  },
+  uploads: true,
+  exits: EXIT_OF,
+  parse,
+  run: signing(async (command: Decided<typeof OPTIONS, typeof parse>, voice, keys) => {
+    const { uploadSources } = await import("../work/upload-sources.ts");
+    const statuses: number[] = [];
+    for (const { job, clusters } of command.parts) {
+      const ended = await uploadSources([job], { ...command, clusters }, keys, voice);
+      statuses.push(ended.sourceFailed ? EXIT.usage : ended.succeeded ? EXIT.ok : EXIT.destination);
+    }
+    return Math.max(...statuses);
+  }),
+});
+
+/** Each part is an upload to all hosts that were named with one path. */
+function parse({ directory, replace, failOnConflict }: Values<typeof OPTIONS>, words: readonly string[]) {
+  if (directory === null) return refused("destination", "no directory: add -d DIR");
+  const mode: UploadMode = replace ? "replace" : failOnConflict ? "append" : "append_weak";
+  const hosts = new Map<string, string[]>();
+  for (const word of words) {
+    const at = word.indexOf(":/");
+    if (at < 1)
+      return refused("usage", `${quoted(word)} is not HOST:/PATH: write it as in node1.example.org:/site/v1`);
+    const path = word.slice(at + 1);
+    hosts.set(path, [...(hosts.get(path) ?? []), word.slice(0, at)]);
+  }
+  if (hosts.size === 0) return refused("usage", "no destination: add HOST:/PATH at the end");
+  const parts: { readonly job: UploadJob; readonly clusters: readonly ClusterJob[] }[] = [];
+  for (const [text, names] of hosts) {
+    const path = parseDestination(text);
+    if (!path.ok) return refused("usage", `${path.detail}; write it as in HOST:${path.code}`);
+    const clusters = parseClusters(names, false);
+    if (!clusters.ok) return clusters;
+    const job = { source: directory as RootName, path: path.value, mode, oldImage: null };
+    parts.push({ job, clusters: clusters.value });
+  }
+  return accepted({ parts, clusters: parts.flatMap(({ clusters }) => clusters), trustedKeys: null });
+}

@@ -1,0 +1,49 @@
+/** What `ls`, `cat` and `get` share. */
+import type { Reading } from "../../../kernel/client/reader.ts";
+import type { Entry } from "../../../kernel/index/packed.ts";
+import { SYSEXIT } from "../exit.ts";
+import { type JsonObject, jsonObject } from "../output/objects.ts";
+import { originObject, originSentence } from "../output/origin.ts";
+import { printable, textOfPath } from "../output/text.ts";
+import type { Voice } from "../output/voice.ts";
+import { STATUSES } from "../words/help.ts";
+import { type Trust, trustedKeysSentence } from "./trust.ts";
+
+export const VERIFIED =
+  "The client verifies the index and every block. With --trusted-keys it reads only images that one of these keys has signed.";
+export const READING_STATUSES = {
+  ...STATUSES,
+  [SYSEXIT.ok]: "everything was read",
+  [SYSEXIT.data]: "a server sent invalid data, or no key of `--trusted-keys` has signed the image",
+  [SYSEXIT.noInput]: "no server has the image, or the image has no such file",
+  [SYSEXIT.again]: "the deadline passed, or the image changed while it was read: try again",
+};
+
+type Good = Extract<Reading, { ok: true }>;
+
+export function tellOrigin(voice: Voice, path: string, { index, origin }: Good, trust: Trust): void {
+  const message = origin.signers.length === 0 ? trustedKeysSentence(trust) : null;
+  if (message !== null) voice.note(message, jsonObject("warning", { reason: "trusted_keys_wrong", message }));
+  voice.note(
+    originSentence(path, index.image, origin),
+    jsonObject("image", { path, image: index.image, ...originObject(origin) }),
+  );
+}
+
+const SIZE_COLUMNS = 12;
+
+export function lineOf(entry: Entry): string {
+  const name = printable(textOfPath(entry.path));
+  if (entry.kind === "directory") return `d ${"".padStart(SIZE_COLUMNS)} ${name}`;
+  if (entry.kind === "link")
+    return `l ${"".padStart(SIZE_COLUMNS)} ${name} -> ${printable(textOfPath(entry.target))}`;
+  return `${entry.executable ? "x" : "f"} ${String(entry.size).padStart(SIZE_COLUMNS)} ${name}`;
+}
+
+export function objectOf(entry: Entry): JsonObject {
+  const { kind } = entry;
+  const path = textOfPath(entry.path);
+  if (kind === "directory") return jsonObject("entry", { kind, path });
+  if (kind === "link") return jsonObject("entry", { kind, path, target: textOfPath(entry.target) });
+  return jsonObject("entry", { kind, path, size: entry.size, executable: entry.executable });
+}

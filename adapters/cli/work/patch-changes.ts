@@ -1,0 +1,96 @@
+/** The changes of `ciruela patch`, as options and as lines of a file. */
+import { accepted, refused, type Result } from "../../../kernel/result.ts";
+import { bytesOf, type ByteString, linesOf } from "../../../kernel/text.ts";
+import { foreignEncoding } from "../../config/text-file.ts";
+import { quoted, textOfPath } from "../output/text.ts";
+import { parseFileBytes } from "../words/arguments.ts";
+
+/** One change as it was written. */
+export type Change = (
+  | { readonly kind: "put"; readonly local: ByteString; readonly path: ByteString }
+  | { readonly kind: "rename" | "copy"; readonly from: ByteString; readonly to: ByteString }
+  | { readonly kind: "remove"; readonly path: ByteString }
+  | { readonly kind: "set_exec"; readonly path: ByteString; readonly executable: boolean }
+) & {
+  /** In the file of `--changes`. */
+  readonly line?: number;
+};
+
+export const DIRECTIVES = {
+  put: ["LOCAL:PATH", "upload a local file or directory to this path"],
+  remove: ["PATH", "remove a file, or a directory with its contents"],
+  rename: ["FROM:TO", "rename a file or directory"],
+  copy: ["FROM:TO", "copy a file or directory; its contents are not sent again"],
+  "set-exec": ["PATH", "make a file executable"],
+  "clear-exec": ["PATH", "make a file not executable"],
+} as const;
+
+/**
+ * @param name    of an option, without its dashes
+ * @param dashes  before the name in advice: a line of a file has none
+ */
+export function parseChange(name: string, text: ByteString, dashes: "--" | ""): Result<Change, "usage"> {
+  switch (name) {
+    case "put": {
+      const at = text.lastIndexOf(":/");
+      const path = at < 1 ? null : parseFileBytes(part(text, at + 1));
+      return path === null
+        ? wrong(`write it as in ${dashes}put ./file:/path/of/file`)
+        : accepted({ kind: name, local: part(text, 0, at), path });
+    }
+    case "rename":
+    case "copy": {
+      const at = text.lastIndexOf(":/");
+      const from = parseFileBytes(part(text, 0, Math.max(0, at)));
+      const to = parseFileBytes(part(text, at + 1));
+      return at < 0 || from === null || to === null
+        ? wrong(`write it as in ${dashes}${name} /old:/new`)
+        : accepted({ kind: name, from, to });
+    }
+    case "remove":
+    case "set-exec":
+    case "clear-exec": {
+      const path = parseFileBytes(text);
+      if (path === null) return wrong(`write it as in ${dashes}${name} /path/of/file`);
+      return accepted(
+        name === "remove"
+          ? { kind: name, path }
+          : { kind: "set_exec", path, executable: name === "set-exec" },
+      );
+    }
+    default:
+      return wrong(`unknown change: use one of ${Object.keys(DIRECTIVES).join(", ")}`);
+  }
+}
+
+function wrong(detail: string): Result<never, "usage"> {
+  return refused("usage", detail);
+}
+
+function part(text: ByteString, from: number, to?: number): ByteString {
+  return text.slice(from, to) as ByteString;
+}
+
+/** Lines `NAME ARGUMENT`, whose names may be no text; empty ones and those that begin with # are left out. */
+export function parseChanges(text: ByteString): Result<readonly Change[], "usage"> {
+  const foreign = foreignEncoding("", bytesOf(text));
+  if (foreign !== null) return wrong(`${foreign.what}: ${foreign.mend}`);
+  const changes: Change[] = [];
+  for (const [at, whole] of linesOf(text).entries()) {
+    const line = whole.replace(BLANKS_IN_FRONT, "") as ByteString;
+    if (line.trim() === "" || line.startsWith("#")) continue;
+    const [word = ""] = WORD.exec(line) ?? [];
+    const argument = line.slice(word.length).replace(BLANKS_IN_FRONT, "") as ByteString;
+    const change = parseChange(word.toLowerCase(), argument, "");
+    if (!change.ok) {
+      const note = /[ \t\xa0]#/.test(line) ? "; put a note on a line of its own" : "";
+      return wrong(`line ${at + 1}: ${quoted(textOfPath(line))}: ${change.detail}${note}`);
+    }
+    changes.push({ ...change.value, line: at + 1 });
+  }
+  return accepted(changes);
+}
+
+/** As bytes of UTF-8: spaces, tabs, no-break spaces, and the byte-order mark, which joined files have on later lines, too. */
+const BLANKS_IN_FRONT = /^(?:[ \t]|\xc2\xa0|\xef\xbb\xbf)+/;
+const WORD = /^[^ \t\xc2]*/;
