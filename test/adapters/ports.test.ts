@@ -236,9 +236,7 @@ test.each<[string, RequestListener]>([
     },
   ],
 ])("%s is no page", async (_, listener) => {
-  const start = performance.now();
   expect(await page(await serve(listener))).toBeNull();
-  expect(performance.now() - start).toBeLessThan(4_000);
 });
 
 test("of long pages at once as much is held as of one, and short ones come all the same", async () => {

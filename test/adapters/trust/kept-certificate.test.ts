@@ -22,7 +22,7 @@ beforeEach(() => {
   file = join(db, "certificate.pem");
   wall = START;
 });
-afterEach(() => rmSync(db, { recursive: true, force: true, maxRetries: 5 }));
+afterEach(() => rmSync(db, { recursive: true, force: true }));
 
 /** The certificate of a server that starts now, once it is in the database. */
 async function started(key = one): Promise<string> {
@@ -73,6 +73,7 @@ test("a damaged file is replaced, and a folder in its place stops nothing", asyn
   mkdirSync(file);
   const { chain } = await keepCertificate(db, () => wall).of(one);
   expect(new X509Certificate(chain).checkPrivateKey(one.privateKey)).toBe(true);
+  await until(() => existsSync(`${file}.new`)); // or it would be made while the folder is removed
 });
 
 test("the metric has the end of the certificate that browsers get, or that of an issuer which ends before it", async () => {
