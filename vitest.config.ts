@@ -5,51 +5,27 @@ import { PACKED_FLAGS } from "./sim/cli/pack.ts";
 // Each program of a test would read them at its start, which takes longer than the rest of it; nothing here speaks TLS.
 delete process.env["NODE_EXTRA_CA_CERTS"];
 
-/** No processes, sockets or clocks: two processes run file after file. */
-const PURE = [
-  ...["contract", "docs", "kernel", "programs/limits", "programs/manual", "recording", "retention", "sim", "storage"].map(
-    (folder) => `test/${folder}/**/*.test.ts`,
-  ),
-  "test/kernel/**/*.story",
-  "test/{bench/bench,mutants/others,programs/gaps/gaps,tidy}.test.ts",
-  "test/adapters/{blake2b,config-*,driver,keep-list,lent-indexes,live-folder,log,mask,open-files}.test.ts",
-  "test/adapters/{operations-page,server-file,shared-room,sync-file-system}.test.ts",
-  "test/bad-input/{catalog,files,frames,gossip,index,signatures}.test.ts",
-  "test/cli/{all-servers,append-weak,changed-source,command-line,every-option,many-blocks,newest,picture,prepared-tree}.test.ts",
-  "test/cli/{text,uploader,uploader-answers,views,who-wins}.test.ts",
+/** `npm run test:long`: clusters of real servers, searches of the simulator, and the programs that test the product. */
+const LONG = [
+  "test/cli/{client,keys,pipes,sources}.test.ts",
+  "test/e2e/!(typed).test.ts",
+  "test/mutants/mutants.test.ts",
+  "test/programs/{conflicts,fuzz,interop}/*.test.ts",
+  "test/sim/!(scripts).test.ts",
 ];
 
-/** Their modules count what all connections and requests of a process have together. */
-const ADAPTERS = "test/adapters/**/*.test.ts";
+/** Each needs a process of its own: it replaces a module of Node, or counts all connections of the process. */
+const ALONE = ["test/adapters/{key-files,sockets,admission,stranger-limit}.test.ts"];
 
-/** They take longest, whatever their size: a group that ended with one of them would leave a processor idle. */
-const FIRST = [
-  "sim/scripts",
-  "sim/run",
-  "sim/readers",
-  "sim/kernel",
-  "sim/determinism",
-  "mutants/mutants",
-  "e2e/replace",
-  "e2e/edit",
-  "adapters/sockets",
-  "e2e/crash",
-  "programs/conflicts/conflicts",
-  "e2e/cleanup",
-  "cli/client",
-  "e2e/recording",
-  "e2e/confirm",
-].map((file) => `/test/${file}.test.ts`);
+/** They take longest, whatever their size: a run that ended with one of them would leave a processor idle. */
+const FIRST = ["sim/scripts", "adapters/sockets", "e2e/replace", "e2e/mount", "e2e/edit", "mutants/mutants"];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const rank = ({ moduleId }: TestSpecification): number => {
-      const found = FIRST.findIndex((end) => moduleId.endsWith(end));
-      return found === -1 ? FIRST.length : found;
-    };
-    const groupOf = ({ project }: TestSpecification): number => project.config.sequence.groupOrder;
+    const isFirst = ({ moduleId }: TestSpecification): boolean =>
+      FIRST.some((name) => moduleId.endsWith(`/test/${name}.test.ts`));
     const sorted = await super.sort(files);
-    return sorted.toSorted((a, b) => groupOf(a) - groupOf(b) || rank(a) - rank(b));
+    return [...sorted.filter(isFirst), ...sorted.filter((each) => !isFirst(each))];
   }
 }
 
@@ -68,40 +44,15 @@ export default defineConfig({
     pool: "forks",
     execArgv: [...PACKED_FLAGS],
     isolate: false, // a process reads the kernel once, not for each file
+    maxWorkers: 3, // tests with real servers wait a third of their time
     sequence: { sequencer: LongestFirst },
+    // Node loads all but the test files itself. In Vitest's modules each use of an import is a call, and loops take several times as long.
+    setupFiles: ["test/typescript.setup.ts"],
+    server: { deps: { external: [/(?<!\.test|\.setup)\.ts$/] } },
     projects: [
-      {
-        extends: true,
-        test: {
-          name: "pure",
-          include: PURE,
-          maxWorkers: 2,
-          sequence: { groupOrder: 0 },
-        },
-      },
-      {
-        extends: true,
-        test: {
-          name: "rest",
-          include: ["test/**/*.test.ts"],
-          exclude: [...PURE, ADAPTERS],
-          // Real servers, each file at addresses of its own. They wait for each other a third of the time: three files
-          // keep two processors busy.
-          maxWorkers: 3,
-          sequence: { groupOrder: 1 },
-        },
-      },
-      {
-        extends: true,
-        test: {
-          name: "adapters",
-          include: [ADAPTERS],
-          exclude: PURE,
-          isolate: true,
-          maxWorkers: 3,
-          sequence: { groupOrder: 1 },
-        },
-      },
+      { extends: true, test: { name: "quick", include: ["test/**/*.{test.ts,story}"], exclude: [...LONG, ...ALONE] } },
+      { extends: true, test: { name: "alone", include: ALONE, isolate: true, server: { deps: { inline: [/\.ts$/] } } } },
+      { extends: true, test: { name: "long", include: LONG } },
     ],
   },
 });
