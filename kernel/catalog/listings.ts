@@ -20,8 +20,8 @@ import type { Listing, SignedState } from "../wire/signed-state.ts";
 import { encodeListing } from "../wire/state-file.ts";
 import { stateOf } from "./version.ts";
 
-/** Of all listings that are held: one of the longest. */
-const HELD_ENTRIES_MAX = BASE_ENTRIES_MAX;
+/** Of all cached listings: one of the longest. */
+const CACHED_ENTRIES_MAX = BASE_ENTRIES_MAX;
 
 /** Of an answer with the newest entries. */
 const NEWEST_MAX = 256;
@@ -76,12 +76,12 @@ export type ListingCache = {
   readonly entriesMax: number;
 };
 
-export function createListingCache(entriesMax = HELD_ENTRIES_MAX): ListingCache {
+export function createListingCache(entriesMax = CACHED_ENTRIES_MAX): ListingCache {
   return { held: new Map(), entries: 0, entriesMax };
 }
 
 /** What `listingOf` says now. */
-export function heldListing(cache: ListingCache, catalog: Catalog, base: VPath): Listing {
+export function cachedListing(cache: ListingCache, catalog: Catalog, base: VPath): Listing {
   const revision = revisionOf(catalog, base);
   const known = cache.held.get(base);
   drop(cache, base);

@@ -1,16 +1,25 @@
-/** Between the downloads and the rest of the node: which servers and clients they may ask, what becomes of their outs. */
+/**
+ * Runs the downloads of a server. `fetch/` decides what one download does next; this file tells it which servers and clients
+ * it may ask, carries out its requests, and brings their answers back.
+ */
 import { type Feature, speaksFeature } from "../features/feature.ts";
 import { assert, unreachable } from "../assert.ts";
 import { getEntry, newestIn, setWork } from "../catalog/catalog.ts";
-import type { Rank } from "../catalog/version.ts";
+import { compareVersions, type Rank } from "../catalog/version.ts";
 import type { DirectoryConfig, Limits } from "../config.ts";
 import {
+  answeredWith,
+  answeredWithDifference,
+  answeredWithSums,
   askFailed,
   diskDone,
   followsNow,
+  indexGiven,
+  isRefusal,
   recordStored,
   sourcesChanged,
   startDownload,
+  tick,
 } from "../fetch/download.ts";
 import {
   type AskPurpose,
@@ -22,10 +31,13 @@ import {
   progressMask,
 } from "../fetch/state.ts";
 import { keepWritten } from "../fetch/recent.ts";
-import { hasRoom } from "../fetch/index-budget.ts";
+import { hasRoom, shareBudget } from "../fetch/index-budget.ts";
 import type { Holder } from "../fetch/slots.ts";
 import type { Candidate } from "../fetch/sources.ts";
 import { sendWave } from "../gossip/rounds.ts";
+import { problem } from "../problems/state.ts";
+import { dataIn } from "../serving/answers.ts";
+import { wordsOfDisk } from "../storage/words.ts";
 import { mayHearOf } from "../trust/reading.ts";
 import { withKept } from "../history/comeback.ts";
 import { checkDue, isChecked, markFor } from "../hooks/owed.ts";
@@ -42,23 +54,28 @@ import { type Address, type ConnId, type ImageId, type MonoMs, type VPath, paren
 import { sample, sampleOf } from "../prng.ts";
 import { isUploader, partOf, servers } from "../receipts/watchers.ts";
 import { ask, connectionTo, isFull, isOpen, mayDial, speaks } from "../rpc/links.ts";
-import { beginBytes } from "../rpc/pace.ts";
+import { beginBytes, endBytes } from "../rpc/pace.ts";
 import type { DiskResult } from "../storage/request.ts";
-import type { Request } from "../wire/message.ts";
+import { BUSY, type Notification, type Request, type Response } from "../wire/message.ts";
 import { type GossipMessage, MASK_INDEX, MASK_WHOLE } from "../wire/packet.ts";
-import { withRoom } from "../chores/grants.ts";
-import { withSpare } from "../chores/spares.ts";
+import { grant, withRoom } from "../chores/grants.ts";
+import { heirAnswered, withSpare } from "../chores/spares.ts";
 import { countMoved } from "../chores/transfer.ts";
 import { happened } from "../node/facts.ts";
-import { shareLines } from "./lines.ts";
-import { allTakeBytes } from "../peers/dialect.ts";
-import { followNeighbours, tellIndex } from "./following.ts";
-import { tellStored } from "./stored-blocks.ts";
+import { allTakeBytes, askDialects, wordsOfNoText } from "../peers/dialect.ts";
+import { endFollowing, followAgain, followNeighbours, tellIndex, tellStored } from "./following.ts";
 import { type NodeState, type Tag, disk, sweepBy } from "../node/state.ts";
+import { watchSources } from "./lost-sources.ts";
+import { downloadInto, type DownloadTag, shareLines } from "./state.ts";
 
 export const SWEEP_MS = 250;
 
 const REUSE_IMAGES_MAX = 37; // 0.6.12's
+
+/** Codes for a missing index and for a peer's wrong bytes. The operator is told of all other codes. */
+const NOT_OF_THE_DISK: readonly string[] = ["index_missing", "index_invalid", "block_hash_mismatch"];
+
+const NO_ROOM = { ok: false, code: "no_space", detail: "the reserve would not stay free" } as const;
 
 /** @param blocks  a download with a bound of bandwidth may have so many on the way; without it, it requests none now */
 export function fetchView(node: NodeState, blocks = 0): FetchView {
@@ -74,7 +91,7 @@ export function fetchView(node: NodeState, blocks = 0): FetchView {
     looksForMoved: node.config.features.includes("moved-blocks"),
     givesSums: (holder) => holderSpeaks(node, holder, "moved-blocks"),
     hasRoom: () => hasRoom(node.downloads.running.values(), node.config.limits),
-    holds: (download) => isChecked(node, download),
+    waitsForCheck: (download) => isChecked(node, download),
     markOf: (download) => markFor(node, download),
   };
 }
@@ -165,36 +182,82 @@ function maskAt(peer: Peer, path: VPath, image: ImageId): number | null {
   return progress?.image === image ? progress.mask : null;
 }
 
+/** The upload record is durable: its download begins, or the one that has begun early may write now. */
 export function startFetch(node: NodeState, path: VPath, directory: DirectoryConfig): void {
   const { promised } = getEntry(node.catalog, path);
-  assert(promised !== null, "a download begins with a promise");
+  assert(promised !== null, "a download begins with an upload record");
   const early = node.downloads.early.get(path);
   node.downloads.early.delete(path);
   if (early?.promised.stage === promised.stage) {
-    node.downloads.running.set(path, early);
-    setWork(node.catalog, path, "fetching");
-    shareLines(node);
+    setRunning(node, early);
     return fetchOuts(node, recordStored(early, fetchView(node)));
   }
-  const view = fetchView(node);
-  const { download, out: outs } = startDownload(
-    path,
-    directory,
-    promised,
-    reuseFor(node, path, promised.image),
-    view,
-  );
-  node.downloads.running.set(path, download);
-  setWork(node.catalog, path, "fetching");
-  shareLines(node);
-  fetchOuts(node, outs);
+  const reuse = reuseFor(node, path, promised.image);
+  const { download, out } = startDownload(path, directory, promised, reuse, fetchView(node));
+  setRunning(node, download);
+  fetchOuts(node, out);
+}
+
+function setRunning(node: NodeState, download: Download): void {
+  node.downloads.running.set(download.path, download);
+  setWork(node.catalog, download.path, "fetching");
+  shareLines(node.downloads, node.now);
+}
+
+/**
+ * The upload record is being written: the index and the first blocks are requested meanwhile. Only where the sender
+ * speaks `follow`: servers and clients of 0.6.12 hear nothing before the record is durable.
+ *
+ * @param client  the connection that has brought the upload; null if a server that follows this one has brought the news, which goes
+ *   on to neighbours at once
+ */
+export function startEarly(
+  node: NodeState,
+  { path, directory, promised }: Pick<Download, "path" | "directory" | "promised">,
+  client: ConnId | null,
+): void {
+  const reuse = reuseFor(node, path, promised.image);
+  const { download, out } = startDownload(path, directory, promised, reuse, fetchView(node), false);
+  node.downloads.early.set(path, download);
+  shareLines(node.downloads, node.now);
+  if (client === null) followNeighbours(node, download);
+  fetchOuts(node, out);
+  const sent = client === null ? undefined : node.downloads.sentIndexes.get(client);
+  if (client !== null && sent?.image === promised.image) giveIndex(node, download, client, sent.text);
+}
+
+/** A client sends the index behind its upload: it is of use once the signature holds. */
+export function indexSent(
+  node: NodeState,
+  conn: ConnId,
+  { image, text }: Extract<Notification, { type: "Index" }>,
+): void {
+  for (const download of node.downloads.early.values())
+    if (download.promised.image === image && isUploader(node.watch, conn, image))
+      return giveIndex(node, download, conn, text);
+  for (const { origin, version } of node.publish.uploads.values())
+    if (origin.kind === "client" && origin.conn === conn && version.image === image)
+      node.downloads.sentIndexes.set(conn, { image, text });
+}
+
+function giveIndex(node: NodeState, download: Download, conn: ConnId, text: Uint8Array): void {
+  node.downloads.sentIndexes.delete(conn);
+  fetchOuts(node, indexGiven(download, `conn:${conn}`, text));
+}
+
+/** The upload was refused after all. */
+export function endEarly(node: NodeState, path: VPath, version: Rank): void {
+  const download = node.downloads.early.get(path);
+  if (download === undefined || compareVersions(download.promised, version) !== 0) return;
+  node.downloads.early.delete(path);
+  endFollowing(node, download, false);
 }
 
 /**
  * The image that is replaced, then its neighbours, newest first. Where the disk did not show what it has, that may be the wanted
  * image itself.
  */
-export function reuseFor(node: NodeState, path: VPath, image: ImageId): Download["reuse"] {
+function reuseFor(node: NodeState, path: VPath, image: ImageId): Download["reuse"] {
   const base = parentOf(path);
   const { committed: own } = getEntry(node.catalog, path);
   const newest =
@@ -219,17 +282,82 @@ export function cancelDownload(node: NodeState, path: VPath, stage: string, by: 
   sweepBy(node.life, node.now.mono + SWEEP_MS);
 }
 
-/** The disk has answered a download. After a failed commit either of two images may be at the path. */
+/** Four times a second: deadlines, new neighbours, and shares of the lines and of the memory. */
+export function sweepDownloads(node: NodeState): void {
+  for (const download of node.downloads.running.values()) {
+    followAgain(node, download);
+    fetchOuts(node, tick(download, fetchView(node)));
+  }
+  shareLines(node.downloads, node.now);
+  watchSources(node);
+  fetchOuts(node, shareBudget(node.downloads.running.values(), fetchView(node)));
+}
+
+/** The disk has answered a download. A prepared stage needs room for its missing blocks. */
 export function diskAnswered(
   node: NodeState,
   download: Download,
   purpose: DiskPurpose,
   result: DiskResult,
 ): void {
-  const outs = diskDone(download, purpose, result, fetchView(node));
+  heirAnswered(node, download, result);
+  const granted = result.ok && result.value.kind === "stage" ? grant(node, download, result.value) : "now";
+  if (granted === "never") return fetchOuts(node, [{ kind: "aborted", download, reason: NO_ROOM.code }]);
+  if (granted === "now") tellOperator(node, download, purpose, result);
+  const outs = diskDone(download, purpose, granted === "later" ? NO_ROOM : result, fetchView(node));
+  // After a failed commit either of two images may be at the path.
   if (isRunning(node, download))
     setWork(node.catalog, download.path, commitOf(download) === "failed" ? "unsure" : "fetching");
   fetchOuts(node, outs);
+}
+
+function tellOperator(node: NodeState, download: Download, purpose: DiskPurpose, result: DiskResult): void {
+  const { path } = download;
+  const isOver = !result.ok && isRefusal(download, purpose, result.code);
+  if (!result.ok && result.code === "index_not_text") {
+    askDialects(node);
+    if (isOver) problem(node, `download ${path}`, wordsOfNoText(node, path, result.detail));
+  } else if (!result.ok && !NOT_OF_THE_DISK.includes(result.code)) {
+    const next = isOver
+      ? "the download is given up, and tried again later"
+      : "then the download goes on automatically";
+    problem(node, `download ${path}`, `${wordsOfDisk(result)}; ${next}`);
+  } else if (result.ok && purpose.kind === "commit") problem(node, `download ${path}`, null);
+}
+
+/** A server or a client has answered a request of a download. */
+export function holderAnswered(node: NodeState, tag: DownloadTag, message: Response): void {
+  const { purpose } = tag;
+  const download = downloadInto(node.downloads, tag.path, tag.stage);
+  if (download === undefined) return requestEnded(node, purpose, dataIn(message));
+  if (purpose.kind === "sums") {
+    if (message.type !== "GetSums") return holderFailed(node, tag, "refused");
+    return fetchOuts(node, answeredWithSums(download, purpose, message, fetchView(node)));
+  }
+  const isNumbered = purpose.kind === "blocks" && purpose.isNumbered;
+  const wanted = purpose.kind === "index" ? "GetIndex" : isNumbered ? "GetBlocks" : "GetBlock";
+  if (message.type !== wanted || !("data" in message) || message.data === null) {
+    const isBusy = message.type === "Error" && message.text === BUSY;
+    return holderFailed(node, tag, isBusy ? "lost" : "refused");
+  }
+  requestEnded(node, purpose, message.data.length);
+  if (purpose.kind === "index" && "isDifference" in message)
+    return fetchOuts(node, answeredWithDifference(download, purpose, message.data, fetchView(node)));
+  const given = "given" in message ? message.given : null;
+  fetchOuts(node, answeredWith(download, purpose, message.data, fetchView(node), given));
+}
+
+export function holderFailed(node: NodeState, tag: DownloadTag, why: "refused" | "lost"): void {
+  requestEnded(node, tag.purpose, 0);
+  const download = downloadInto(node.downloads, tag.path, tag.stage);
+  if (download === undefined) return;
+  fetchOuts(node, askFailed(download, tag.purpose, why, fetchView(node)));
+}
+
+/** A request has its answer, with so many bytes, or will have none. */
+function requestEnded(node: NodeState, purpose: AskPurpose, moved: number): void {
+  const begun = purpose.kind === "blocks" ? purpose.bytes : 0;
+  endBytes(node.downloads.pacing.pace, node.config.settings.downloadRate, begun, moved, node.now.mono);
 }
 
 export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
@@ -285,7 +413,7 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
       case "trace":
         node.out.push(each);
         break;
-      case "held":
+      case "check_due":
         if (isRunning(node, each.download)) checkDue(node, each.download);
         break;
       case "done":
@@ -331,6 +459,7 @@ function isRunning({ downloads }: NodeState, download: Download): boolean {
   return downloads.running.get(download.path) === download;
 }
 
+/** A holder of these downloads has come or gone. */
 export function sourcesNews(node: NodeState, paths: Iterable<VPath>): void {
   for (const path of paths) {
     const download = node.downloads.running.get(path);

@@ -102,11 +102,19 @@ export function followed(
   if (download === undefined || download.index === null) return;
   const { stored } = download;
   if (stored.every((byte) => byte === 0)) return tell(node, conn, { type: "Have", number, have: INDEX_ONLY });
-  for (let at = 0; at < stored.length; at += BITS_BYTES_MAX) {
-    const bits = stored.slice(at, at + BITS_BYTES_MAX);
-    if (bits.some((byte) => byte !== 0))
-      tell(node, conn, { type: "Have", number, have: { kind: "bits", from: at * 8, bits } });
-  }
+  for (const have of bitsOf(stored))
+    if (have.bits.some((byte) => byte !== 0)) tell(node, conn, { type: "Have", number, have });
+}
+
+/** Many blocks were stored at once: followers get a bit for each block. */
+export function tellStored(node: NodeState, { promised, stored }: Download): void {
+  for (const [conn, number] of node.downloads.following.others.get(promised.image) ?? [])
+    for (const have of bitsOf(stored)) tell(node, conn, { type: "Have", number, have });
+}
+
+function* bitsOf(stored: Uint8Array): Generator<Extract<Have, { kind: "bits" }>> {
+  for (let at = 0; at < stored.length; at += BITS_BYTES_MAX)
+    yield { kind: "bits", from: at * 8, bits: stored.slice(at, at + BITS_BYTES_MAX) };
 }
 
 export function unfollowed(node: NodeState, conn: ConnId, number: number): void {

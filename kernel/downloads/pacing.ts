@@ -6,9 +6,9 @@
  */
 import { tick } from "../fetch/download.ts";
 import { lackingIn } from "../fetch/giving-way.ts";
-import type { AskPurpose, Download } from "../fetch/state.ts";
+import type { Download } from "../fetch/state.ts";
 import type { MonoMs } from "../ids.ts";
-import { endBytes, roomAt, roomIn } from "../rpc/pace.ts";
+import { roomAt, roomIn } from "../rpc/pace.ts";
 import { CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import { fetchOuts, fetchView } from "./downloads.ts";
 import type { NodeState } from "../node/state.ts";
@@ -48,12 +48,6 @@ function byRest(a: Download, b: Download): number {
 function notIdle(downloads: readonly Download[], since: MonoMs, now: MonoMs): void {
   for (const download of downloads)
     download.lastGoodAt = Math.min(now, download.lastGoodAt + now - since) as MonoMs;
-}
-
-/** A request has its answer, with so many bytes, or will have none. */
-export function requestEnded(node: NodeState, purpose: AskPurpose, moved: number): void {
-  const begun = purpose.kind === "blocks" ? purpose.bytes : 0;
-  endBytes(node.downloads.pacing.pace, node.config.settings.downloadRate, begun, moved, node.now.mono);
 }
 
 /** When something that waits for a bound can go on; infinite if nothing does. */

@@ -1,7 +1,8 @@
 /** The downloads of a server, and the servers that tell each other what they have of an image. */
+import { giveWay } from "../fetch/giving-way.ts";
 import type { Recent } from "../fetch/recent.ts";
 import type { AskPurpose, DiskPurpose, Download } from "../fetch/state.ts";
-import type { Address, ConnId, ImageId, MonoMs, VPath } from "../ids.ts";
+import type { Address, ConnId, ImageId, MonoMs, Now, VPath } from "../ids.ts";
 import { createPace, type Pace } from "../rpc/pace.ts";
 
 export type DownloadsState = {
@@ -92,4 +93,9 @@ export function endDownload({ running }: DownloadsState, { path }: Download): vo
 /** The upload of this connection is decided, or the connection has ended. */
 export function forgetSentIndex({ sentIndexes }: DownloadsState, conn: ConnId): void {
   sentIndexes.delete(conn);
+}
+
+/** Downloads share the lines of a server: those of small images come first. */
+export function shareLines({ running, early }: DownloadsState, now: Now): void {
+  if (running.size + early.size > 0) giveWay([...running.values(), ...early.values()], now.mono);
 }

@@ -1,7 +1,7 @@
 /**
  * Blocks that have moved in a large file, as after an insertion, are looked for in the older version of it.
  *
- *   held -> sums are requested (of a client or server that has them) -> the disk searches -> stored, or wanted after all
+ *   deferred -> sums are requested (of a client or server that has them) -> the disk searches -> stored, or wanted after all
  *
  * Meanwhile only blocks of other files are requested. Sums are hints: the disk compares each block with its hash. A download keeps
  * them for other servers, and asks for those that it does not need itself but is asked for.
@@ -13,8 +13,9 @@ import { type PackedIndex, SUM_BYTES } from "../index/packed.ts";
 import { firstBlockOf, placeOfBlock } from "../index/view.ts";
 import { SUMS_BLOCKS } from "../wire/limits.ts";
 import { MASK_WHOLE } from "../wire/packet.ts";
+import { countStored, wantAgain } from "./blocks.ts";
 import { openRepeats } from "./repeats.ts";
-import { type Holder, type Slots, arrived, hold, unhold, writeFailed } from "./slots.ts";
+import { type Holder, type Slots, arrived, defer, undefer, writeFailed } from "./slots.ts";
 import type { Source } from "./sources.ts";
 import {
   type AskPurpose,
@@ -26,7 +27,6 @@ import {
   hasStored,
   slotOf,
 } from "./state.ts";
-import { countStored, wantAgain } from "./stored.ts";
 
 /** Without new sums for this time the blocks are requested. A client sums up 256 MiB in less than a second. */
 const PATIENCE_MS = 10_000;
@@ -54,20 +54,20 @@ export function createMoved(): Moved {
   };
 }
 
-/** The slots are new: holds all blocks that an older version may have. */
+/** The slots are new: defers all blocks that an older version may have. */
 export function openMoved(download: Download, slots: Slots, index: PackedIndex, now: MonoMs): void {
   const { moved } = download;
   moved.searching = null;
   moved.since = now;
   for (const { block } of moved.files)
-    for (let each = block; each < endOfFile(index, block); each++) hold(slots, slotOf(download, each) ?? -1);
+    for (let each = block; each < endOfFile(index, block); each++) defer(slots, slotOf(download, each) ?? -1);
 }
 
 function endOfFile(index: PackedIndex, block: number): number {
   return firstBlockOf(index, placeOfBlock(index, block).entry + 1);
 }
 
-/** Whether blocks are held for a search, so that it is no sign of trouble when none is on the way. */
+/** Whether blocks are deferred for a search, so that it is no sign of trouble when none is on the way. */
 export function isMoving({ moved }: Download): boolean {
   return moved.files.length > 0;
 }
@@ -194,7 +194,7 @@ function giveUp(download: Download, slots: Slots): void {
   if (index === null) return;
   for (const { block } of files)
     for (let each = block; each < endOfFile(index, block); each++)
-      unhold(slots, slotOf(download, each) ?? -1);
+      undefer(slots, slotOf(download, each) ?? -1);
   wantAgain(download, files[0]?.block ?? 0);
   openRepeats(download, slots);
 }

@@ -1,7 +1,7 @@
 /**
  * Equal blocks of an image travel once.
  *
- *   of each set of equal blocks one is wanted, the others are held -> it is stored -> the disk copies it to all other places
+ *   of each set of equal blocks one is wanted, the others are deferred -> it is stored -> the disk copies it to all other places
  *
  * When the stage has one of them from the start (it was resumed, or an older image supplied it), all others are copied from that.
  */
@@ -11,7 +11,8 @@ import type { PackedIndex } from "../index/packed.ts";
 import { hashesOfBlocks, placesOf } from "../index/some-blocks.ts";
 import { type BlockPlace, placeOfBlock } from "../index/view.ts";
 import { BLOCKS_ASKED_MAX } from "../wire/limits.ts";
-import { type Slots, arrived, hold, kindOf, writeFailed } from "./slots.ts";
+import { countStored, wantAgain } from "./blocks.ts";
+import { type Slots, arrived, defer, kindOf, writeFailed } from "./slots.ts";
 import {
   type DiskPurpose,
   type Download,
@@ -21,7 +22,6 @@ import {
   slotOf,
   type Repeats,
 } from "./state.ts";
-import { countStored, wantAgain } from "./stored.ts";
 
 /** Requests to the disk at once, each with up to `BLOCKS_ASKED_MAX` places. */
 const REPEATS_AT_ONCE = 4;
@@ -30,7 +30,7 @@ export function createRepeats(): Repeats {
   return { rings: new Uint32Array(0), due: [], at: 0, next: null, running: new Set() };
 }
 
-/** The slots are new: holds all blocks that another one supplies. */
+/** The slots are new: defers all blocks that another one supplies. */
 export function openRepeats(download: Download, slots: Slots): void {
   const { repeats, blocks } = download;
   const { rings } = repeats;
@@ -45,10 +45,10 @@ export function openRepeats(download: Download, slots: Slots): void {
     for (let block = rings[first] ?? first; block !== first; block = rings[block] ?? first) {
       seen[block >> 3] = (seen[block >> 3] ?? 0) | (1 << (block & 7));
       if (hasStored(download, block)) from = block;
-      else hold(slots, slotOf(download, block) ?? -1);
+      else defer(slots, slotOf(download, block) ?? -1);
     }
     if (from === null) continue;
-    hold(slots, slotOf(download, first) ?? -1);
+    defer(slots, slotOf(download, first) ?? -1);
     repeats.due.push(from);
   }
 }

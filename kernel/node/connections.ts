@@ -1,24 +1,14 @@
 /** What comes over connections: requests, answers and announcements. Each goes to the room that it is about. */
 import { unreachable } from "../assert.ts";
-import { downloadInto, forgetSentIndex } from "../downloads/state.ts";
+import { forgetSentIndex } from "../downloads/state.ts";
 import { newsCame } from "../reconcile/offers.ts";
 import { baseOfKey } from "../reconcile/state.ts";
 import { type NodeState, type Tag, trace } from "./state.ts";
-import {
-  answeredWith,
-  answeredWithDifference,
-  answeredWithSums,
-  askFailed,
-  haveCame,
-  sourcesChanged,
-} from "../fetch/download.ts";
+import { haveCame, sourcesChanged } from "../fetch/download.ts";
 import type { ConnId } from "../ids.ts";
-import { dataIn } from "../serving/answers.ts";
-import { fetchOuts, fetchView } from "../downloads/downloads.ts";
-import { indexSent } from "../downloads/early.ts";
+import { fetchOuts, fetchView, holderAnswered, holderFailed, indexSent } from "../downloads/downloads.ts";
 import { watchSources } from "../downloads/lost-sources.ts";
 import { request } from "../serving/requests.ts";
-import { requestEnded } from "../downloads/pacing.ts";
 import { doubtDialects } from "../peers/dialect.ts";
 import { listingUnreadable } from "../problems/texts.ts";
 import { followed, followingClosed, followedFor, unfollowed } from "../downloads/following.ts";
@@ -29,7 +19,7 @@ import { ended } from "../rpc/credit.ts";
 import { answerCame, suspect } from "../standstill/lines.ts";
 import { seesAll } from "../trust/reading.ts";
 import { decodeFrame, isResponse } from "../wire/frame.ts";
-import { BUSY, type Response, type Notification } from "../wire/message.ts";
+import type { Response, Notification } from "../wire/message.ts";
 
 export function connClosed(node: NodeState, conn: ConnId): void {
   const line = node.links.conns.get(conn);
@@ -78,7 +68,8 @@ export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
     case "response": {
       answerCame(node, conn, bytes.length);
       const tag = answered(node.links, conn, message.id);
-      if (tag !== null) response(node, tag, message.response);
+      if (tag?.kind === "listing") listingAnswered(node, tag.key, message.response);
+      else if (tag !== null) holderAnswered(node, tag, message.response);
       return;
     }
     case "notification":
@@ -116,32 +107,7 @@ function notified(node: NodeState, conn: ConnId, notification: Notification): vo
   }
 }
 
-function response(node: NodeState, tag: Tag, message: Response): void {
-  if (tag.kind === "listing") return listingAnswered(node, tag.key, message);
-  const { purpose } = tag;
-  const download = downloadInto(node.downloads, tag.path, tag.stage);
-  if (download === undefined) return requestEnded(node, purpose, dataIn(message));
-  if (purpose.kind === "sums") {
-    if (message.type !== "GetSums") return tagFailed(node, tag, "refused");
-    return fetchOuts(node, answeredWithSums(download, purpose, message, fetchView(node)));
-  }
-  const isNumbered = purpose.kind === "blocks" && purpose.isNumbered;
-  const wanted = purpose.kind === "index" ? "GetIndex" : isNumbered ? "GetBlocks" : "GetBlock";
-  if (message.type !== wanted || !("data" in message) || message.data === null) {
-    const isBusy = message.type === "Error" && message.text === BUSY;
-    return tagFailed(node, tag, isBusy ? "lost" : "refused");
-  }
-  requestEnded(node, purpose, message.data.length);
-  if (purpose.kind === "index" && "isDifference" in message)
-    return fetchOuts(node, answeredWithDifference(download, purpose, message.data, fetchView(node)));
-  const given = "given" in message ? message.given : null;
-  fetchOuts(node, answeredWith(download, purpose, message.data, fetchView(node), given));
-}
-
 export function tagFailed(node: NodeState, tag: Tag, why: "refused" | "lost"): void {
-  if (tag.kind === "listing") return listingFailed(node, tag.key);
-  requestEnded(node, tag.purpose, 0);
-  const download = downloadInto(node.downloads, tag.path, tag.stage);
-  if (download === undefined) return;
-  fetchOuts(node, askFailed(download, tag.purpose, why, fetchView(node)));
+  if (tag.kind === "listing") listingFailed(node, tag.key);
+  else holderFailed(node, tag, why);
 }

@@ -22,9 +22,8 @@ import { forgetLineage, forgetLineages, heirCommitted, heirEnded } from "../chor
 import { indexUnused, leaveIndexes, perhapsHere } from "../chores/state.ts";
 import type { DirectoryConfig } from "../config.ts";
 import { avoid, forgetAvoided } from "../downloads/avoided.ts";
-import { endDownload } from "../downloads/state.ts";
+import { endDownload, shareLines } from "../downloads/state.ts";
 import { endFollowing } from "../downloads/following.ts";
-import { shareLines } from "../downloads/lines.ts";
 import { commitOf, type Download, placeOf } from "../fetch/state.ts";
 import { sendWave } from "../gossip/rounds.ts";
 import { forgetDeleted, tellDeleted } from "../gossip/state.ts";
@@ -126,7 +125,7 @@ function downloads(
   }
   const { download, kind } = fact;
   endDownload(node.downloads, download);
-  if (kind === "committed") shareLines(node);
+  if (kind === "committed") shareLines(node.downloads, node.now);
   else setWork(node.catalog, download.path, "none");
   endFollowing(node, download, kind === "committed");
   if (kind === "given_up") avoid(node.downloads, download, fact.reason, node.now);

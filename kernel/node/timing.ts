@@ -8,17 +8,13 @@ import { offerAgain } from "../reconcile/offers.ts";
 import { poll } from "../reconcile/reconcile.ts";
 import { expireReconcile } from "../reconcile/state.ts";
 import { type NodeState, disk } from "./state.ts";
-import { tick as tickDownload } from "../fetch/download.ts";
-import { shareBudget } from "../fetch/index-budget.ts";
 import { advance, sendRound } from "../gossip/rounds.ts";
 import { expireRecords } from "../gossip/view.ts";
 import type { MonoMs } from "../ids.ts";
 import { askForConfigs } from "../peers/config-lists.ts";
-import { SWEEP_MS, fetchOuts, fetchView } from "../downloads/downloads.ts";
-import { shareLines } from "../downloads/lines.ts";
+import { SWEEP_MS, sweepDownloads } from "../downloads/downloads.ts";
 import { newsOf } from "./gossiping.ts";
 import { lookAtTwins } from "../peers/twins.ts";
-import { watchSources } from "../downloads/lost-sources.ts";
 import { collectIndexes, removeAgain, retain } from "../chores/removals.ts";
 import { saveInRound } from "../chores/saving.ts";
 import { endStuck } from "../serving/requests.ts";
@@ -27,7 +23,6 @@ import { pacingAt } from "../downloads/pacing.ts";
 import { endUnseen } from "../problems/sightings.ts";
 import { lookForSilence } from "../peers/silence.ts";
 import { lookForStandstill } from "../standstill/standstill.ts";
-import { followAgain } from "../downloads/following.ts";
 import { deleteOldTrees } from "../chores/old-trees.ts";
 import { limitVersions } from "../history/history.ts";
 import { tellEnded } from "../problems/telling.ts";
@@ -72,13 +67,7 @@ export function wake(node: NodeState): void {
 function sweep(node: NodeState): void {
   node.life.sweepAt = (node.now.mono + SWEEP_MS) as MonoMs;
   for (const tag of expire(node.links, node.now.mono)) tagFailed(node, tag, "lost");
-  for (const download of node.downloads.running.values()) {
-    followAgain(node, download);
-    fetchOuts(node, tickDownload(download, fetchView(node)));
-  }
-  shareLines(node);
-  watchSources(node);
-  fetchOuts(node, shareBudget(node.downloads.running.values(), fetchView(node)));
+  sweepDownloads(node);
   deleteOldTrees(node);
 }
 

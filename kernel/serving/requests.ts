@@ -8,7 +8,7 @@ import { TIME_BYTES } from "../index/packed.ts";
 import { isPeersHost } from "../gossip/view.ts";
 import { cachedIndex } from "../index/cache.ts";
 import { keptAt } from "../history/state.ts";
-import { heldListing, partOfListing } from "../catalog/listings.ts";
+import { cachedListing, partOfListing } from "../catalog/listings.ts";
 import { receive } from "../publish/publish.ts";
 import type { Upload } from "../publish/state.ts";
 import { watchPath } from "../receipts/watchers.ts";
@@ -209,7 +209,7 @@ function serve(node: NodeState, question: Parked): void {
       if (directory === undefined) return answerError(node, asker, "No such config");
       const listing =
         message.part === undefined
-          ? heldListing(node.serving.listings, node.catalog, message.path)
+          ? cachedListing(node.serving.listings, node.catalog, message.path)
           : partOfListing(node.catalog, message.path, message.part);
       const { configHash } = directory;
       const keepListHash = digestOfKeepList(listedNames(node.retention, message.path));

@@ -4,9 +4,9 @@
  *
  *   download runs -> nothing new for minutes -> stalled, with its cause -> an index or a block has come
  */
+import { giversOf } from "../downloads/lost-sources.ts";
 import type { Download } from "../fetch/state.ts";
 import { countOf } from "../fetch/slots.ts";
-import { giversOf } from "../downloads/givers.ts";
 import type { Address, MonoMs, VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { type DiskName, stillDisk } from "./disks.ts";

@@ -147,7 +147,7 @@ export const OUT_OF_REACH: readonly OutOfReach[] = [
     test: "test/kernel/fetch/slots.test.ts",
   },
   {
-    file: "kernel/downloads/stored-blocks.ts",
+    file: "kernel/downloads/following.ts",
     names: ["tellStored"],
     reason: "more than 1,024 blocks of one file have moved: 33 MB, which would take minutes of a campaign",
     test: "test/kernel/fetch/following.test.ts",

@@ -381,7 +381,7 @@ function viewOf(timeline: Timeline, prng: Prng, candidates: FetchView["candidate
     looksForMoved: false,
     givesSums: () => false,
     hasRoom: () => true,
-    holds: () => false,
+    waitsForCheck: () => false,
     markOf: () => null,
   };
 }

@@ -7,7 +7,7 @@ import {
   setHidden,
 } from "../../../kernel/catalog/catalog.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import { createListingCache, heldListing } from "../../../kernel/catalog/listings.ts";
+import { createListingCache, cachedListing } from "../../../kernel/catalog/listings.ts";
 import type { Version } from "../../../kernel/catalog/version.ts";
 
 const BASE = "/k" as VPath;
@@ -28,16 +28,16 @@ test("a listing is made once for all who ask, and anew after each change", () =>
     () => removeCommitted(catalog, "/k/a" as VPath, version(3)),
   ];
   for (const change of changes) {
-    const before = heldListing(cache, catalog, BASE);
+    const before = cachedListing(cache, catalog, BASE);
     change();
-    const after = heldListing(cache, catalog, BASE);
+    const after = cachedListing(cache, catalog, BASE);
     expect(after).not.toBe(before);
     expect(after).toEqual(listingOf(catalog, BASE));
-    expect(heldListing(cache, catalog, BASE)).toBe(after);
+    expect(cachedListing(cache, catalog, BASE)).toBe(after);
     expect(cache.entries).toBe(after.length);
   }
   removeCommitted(catalog, "/k/b" as VPath, version(2));
-  expect(heldListing(cache, catalog, BASE)).toEqual([]);
+  expect(cachedListing(cache, catalog, BASE)).toEqual([]);
   expect(cache).toEqual(createListingCache());
 });
 
@@ -45,10 +45,10 @@ test("what is held together has a bound, and what was asked for last stays", () 
   const [catalog, cache] = [createCatalog(), createListingCache(10)];
   for (const base of ["a", "b", "c"])
     for (let at = 0; at < 4; at++) putCommitted(catalog, `/${base}/${at}` as VPath, version(1));
-  const [a, b] = [heldListing(cache, catalog, "/a" as VPath), heldListing(cache, catalog, "/b" as VPath)];
-  expect(heldListing(cache, catalog, "/a" as VPath)).toBe(a);
-  heldListing(cache, catalog, "/c" as VPath);
+  const [a, b] = [cachedListing(cache, catalog, "/a" as VPath), cachedListing(cache, catalog, "/b" as VPath)];
+  expect(cachedListing(cache, catalog, "/a" as VPath)).toBe(a);
+  cachedListing(cache, catalog, "/c" as VPath);
   expect([...cache.held.keys()]).toEqual(["/a", "/c"]);
-  expect(heldListing(cache, catalog, "/a" as VPath)).toBe(a);
-  expect(heldListing(cache, catalog, "/b" as VPath)).not.toBe(b);
+  expect(cachedListing(cache, catalog, "/a" as VPath)).toBe(a);
+  expect(cachedListing(cache, catalog, "/b" as VPath)).not.toBe(b);
 });

@@ -1,10 +1,10 @@
 /** Servers that fetch one image tell each other which blocks they have: whom each follows, what it asks for, what it tells. */
 import { describe, expect, test } from "vitest";
+import { tellStored } from "../../../kernel/downloads/following.ts";
 import type { Effect } from "../../../kernel/effect.ts";
 import { NEIGHBOURS, neighboursOf } from "../../../kernel/fetch/neighbours.ts";
 import type { Address, ConnId, MachineId, VPath } from "../../../kernel/ids.ts";
 import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
-import { tellStored } from "../../../kernel/downloads/stored-blocks.ts";
 import { keyed, next } from "../../../kernel/prng.ts";
 import { decodeFrame, encodeFrame } from "../../../kernel/wire/frame.ts";
 import type { Have, Notification } from "../../../kernel/wire/message.ts";
