@@ -6,7 +6,7 @@ import { below as belowOf, keyed } from "../../kernel/prng.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../disk/disk.ts";
 import { type Below, descendants, type FileNode, momentOf, settledAs } from "../disk/node.ts";
 import { byteString } from "../../kernel/text.ts";
-import { resized, wholeOf } from "../disk/file-bytes.ts";
+import { type FileBytes, resized, wholeOf } from "../disk/file-bytes.ts";
 import { createRollingHash } from "../digest/rolling-hash.ts";
 
 /** Up to so many changes all subsets are tried. */
@@ -14,11 +14,20 @@ export const EXHAUSTIVE_MAX = 12;
 /** Of more, so many by chance. */
 const SAMPLES = 4_096;
 
-/** In the order of a walk over all choices; the first keeps what it can, and the last loses it. */
-export function* everyCut(disk: SimDisk, how: CrashModel, seed: string): Generator<DiskImage> {
-  if (disk.unsynced() > EXHAUSTIVE_MAX) {
+/**
+ * In the order of a walk over all choices; the first keeps what it can, and the last loses it.
+ * @param draws  only so many, by chance
+ */
+export function* everyCut(
+  disk: SimDisk,
+  how: CrashModel,
+  seed: string,
+  draws?: number,
+): Generator<DiskImage> {
+  if (draws !== undefined || disk.unsynced() > EXHAUSTIVE_MAX) {
     const stream = keyed("sweep", seed);
-    for (let nth = 0; nth < SAMPLES; nth++) yield disk.leftBy((bound) => belowOf(stream, bound), how, settle);
+    for (let left = draws ?? SAMPLES; left > 0; left--)
+      yield disk.leftBy((bound) => belowOf(stream, bound), how, settle);
     return;
   }
   const path: { chosen: number; readonly bound: number }[] = [];
@@ -63,8 +72,20 @@ export function keyOf(image: DiskImage): string {
       if (known === undefined) files.set(node.id, files.size);
       hash.number(known ?? -1);
       hash.number(node.mode);
-      if (known === undefined) hash.text(byteString(wholeOf(node.bytes)));
+      if (known === undefined) hash.text(digestOf(node.bytes));
     }
   }
+  return hash.digest();
+}
+
+/** Thousands of cuts leave the same content. */
+const digests = new WeakMap<FileBytes, string>();
+
+function digestOf(bytes: FileBytes): string {
+  const known = digests.get(bytes);
+  if (known !== undefined) return known;
+  const hash = createRollingHash();
+  hash.text(byteString(wholeOf(bytes)));
+  digests.set(bytes, hash.digest());
   return hash.digest();
 }

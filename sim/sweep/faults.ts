@@ -6,11 +6,9 @@
  * Two changes with no sync between them are in no order: a cut may leave either, and the sweep tries both.
  */
 import type { FsCall, FsValue } from "../../kernel/storage/call.ts";
-import { programOf } from "../../kernel/storage/program.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import type { Story } from "./stories.ts";
-import { CONTEXT } from "./uploads.ts";
-import { changes, type Fault, sweepStory } from "./sweep.ts";
+import { runAll } from "./uploads.ts";
+import { changes, type Fault, type SweepOptions, sweepStory } from "./sweep.ts";
 
 export type Planted = {
   readonly story: string;
@@ -37,12 +35,13 @@ type Bug = { readonly name: string; readonly at: number; readonly fault: Fault }
 export function findBugs(
   stories: readonly Story[],
   tell: (planted: Planted) => void = () => undefined,
+  drawn: Pick<SweepOptions, "draws"> = {},
 ): ReadonlyMap<string, string | null> {
   const all = new Map<string, string | null>();
   for (const story of stories) {
     for (const { name, at, fault } of bugsOf(stepsOf(story))) {
       if (all.get(name) != null) continue;
-      const [found = null] = sweepStory(story, "weak", { fault, from: at }).wrong;
+      const [found = null] = sweepStory(story, "weak", { ...drawn, fault, from: at }).wrong;
       tell({ story: story.name, bug: name, found });
       all.set(name, found === null ? null : `${story.name}, ${found}`);
     }
@@ -124,24 +123,24 @@ function late(calls: readonly number[], until: number): Fault {
 function stepsOf(story: Story): readonly Step[] {
   const { disk, requests } = story.begin("weak");
   const steps: Step[] = [];
-  const asked = requests();
-  let next = asked.next();
-  while (next.done !== true) {
-    const request = next.value.kind;
-    const places = new Map<FsValue, string>();
-    const changed = new Map<string, string>();
-    const fs = {
-      perform(call: FsCall): FsValue {
-        if (changes(call)) steps.push({ request, ...describe(call, places, changed) });
-        const value = disk.perform(call);
-        if (call.call === "root") places.set(value, call.root);
-        if (OPENS.has(call.call) && "dir" in call && "name" in call)
-          places.set(value, `${places.get(call.dir) ?? ""}/${plain(call.name)}`);
-        return value;
-      },
-    };
-    next = asked.next(runProgram(fs, programOf(next.value, CONTEXT)));
-  }
+  const places = new Map<FsValue, string>();
+  const changed = new Map<string, string>();
+  let request = "";
+  const fs = {
+    perform(call: FsCall): FsValue {
+      if (changes(call)) steps.push({ request, ...describe(call, places, changed) });
+      const value = disk.perform(call);
+      if (call.call === "root") places.set(value, call.root);
+      if (OPENS.has(call.call) && "dir" in call && "name" in call)
+        places.set(value, `${places.get(call.dir) ?? ""}/${plain(call.name)}`);
+      return value;
+    },
+  };
+  runAll(fs, requests(), ({ kind }) => {
+    request = kind;
+    places.clear();
+    changed.clear();
+  });
   return steps;
 }
 const OPENS: ReadonlySet<FsCall["call"]> = new Set([

@@ -38,7 +38,7 @@ export function insideOf(path: string): string {
 
 /** Before anything runs. */
 export function judgeLeft(disk: SimDisk, plot: Plot, { done }: Answered): string | null {
-  const allowed = done ? [plot.after] : [plot.before, plot.after];
+  const allowed = done ? [plot.after] : [plot.before ?? plot.foreign, plot.after];
   if (!allowed.some((each) => shows(disk, PATH, each))) return "at the path is a mixture, or nothing";
   if (done && isUnfinished(disk, plot)) return "what was answered needs a start to be so";
   if (disk.tree(DB).has("clean") && recordsOf(disk) !== plot.marked)
@@ -84,13 +84,14 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
   if (plot.ranUntil !== ranUntil) return "when the last run ended is lost";
   const told = [...(plot.isDamaged && !answered.started ? [] : problems), ...unread.map(({ what }) => what)];
   if (told.length > 0) return `the start has problems: ${told.join("; ")}`;
+  if (disk.openHandles() !== 1) return "the start leaves other handles open than that of its lock";
   const own = found.find(({ path }) => path === PATH);
   const wrong =
     after === null ? judgeRemoval(own, before, answered) : judgeUpload(own, plot, after, answered);
   if (wrong !== null) return wrong;
   const committed =
     [before, after].find((each) => each !== null && each.index.image === own?.committed?.image) ?? null;
-  if (!shows(disk, PATH, committed)) return "its state says another image than there is";
+  if (!shows(disk, PATH, committed ?? plot.foreign)) return "its state says another image than there is";
   if (beside !== null) {
     const state = found.find(({ path }) => path === BESIDE);
     if (state?.committed?.image !== beside.index.image || !shows(disk, BESIDE, beside))
@@ -103,6 +104,11 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
   }
   const kept = first.kept.map(({ stage }) => `group/.tmp.app.${stage}`);
   if (!kept.every((tree) => shows(disk, `/key/${tree}`, plot.kept))) return "a kept version is not whole";
+  if (plot.foreign !== null && committed !== null) {
+    const aside = disk.names(IMAGES, "group").find((name) => name.startsWith(".tmp.foreign."));
+    if (!shows(disk, `/key/group/${aside}`, plot.foreign)) return "the tree that had no state is lost";
+    kept.push(`group/${aside}`);
+  }
   const left = leftOver(disk, own, kept);
   if (left !== null) return `left over: ${left}`;
   const seen = printed(disk);
@@ -111,16 +117,21 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
   const same = { ...first, wasClean: false, problems: [] };
   if (JSON.stringify(again) !== JSON.stringify(same)) return "a second start says something else";
   if (printed(disk) !== seen) return "a second start changes something";
+  return keepPromise(disk, own);
+}
+
+/** Ends the upload that a start has found promised, if there is one. */
+export function keepPromise(disk: SimDisk, own: FoundImage | undefined): string | null {
   const promised = own?.promised;
   const sealed = SEALED.find(({ index }) => index.image === promised?.state.image);
   if (promised == null || sealed === undefined || isOlder(promised.state, own?.committed)) return null;
   const { stage, mode } = promised;
   const timestamp = promised.state.signatures[0]?.timestamp ?? 0;
   runAll(disk, upload({ path: PATH, sealed, stage, mode, timestamp, sources: [] }));
-  return shows(disk, PATH, sealed) ? null : "what was promised does not come";
+  return shows(disk, PATH, sealed) ? null : "the promised image does not come";
 }
 
-function started(disk: SimDisk, tag: string): LastRun & Inventory {
+export function started(disk: SimDisk, tag: string): LastRun & Inventory {
   const [recover, adopt] = startOf(tag);
   const last = valueOf("recovered", perform(disk, recover));
   const { found, kept, problems, unread, complete } = valueOf("adopted", perform(disk, adopt));
@@ -155,6 +166,7 @@ function judgeUpload(
     return "the state before is lost";
   const floor = own?.published?.image ?? null;
   if (done && floor !== image) return "a commit without its floor";
+  if (floor === image && committed !== image && coming !== image) return "a floor above the image that stays";
   if (before !== null && floor !== image && floor !== before.index.image) return "the floor before is lost";
   return null;
 }
@@ -166,7 +178,7 @@ function judgeRemoval(own: FoundImage | undefined, before: Sealed | null, { done
 }
 
 /** Null: nothing. */
-function shows(disk: SimDisk, path: string, sealed: Sealed | null): boolean {
+export function shows(disk: SimDisk, path: string, sealed: Sealed | null): boolean {
   const subtree = disk.subtree(IMAGES, insideOf(path));
   return subtree === null || sealed === null ? subtree === sealed : isTree(subtree, sealed);
 }
@@ -180,6 +192,7 @@ type Entry = ReturnType<SimDisk["tree"]> extends ReadonlyMap<string, infer T> ? 
 
 function isEqual(entry: Entry, wanted: ReturnType<Content["get"]>): boolean {
   if (entry.kind === "directory") return wanted?.kind === "directory";
+  if (entry.kind === "link") return wanted?.kind === "link" && wanted.target === entry.target;
   if (entry.kind !== "file" || wanted?.kind !== "file") return false;
   const executable = (entry.mode & 0o111) !== 0;
   return executable === wanted.executable && equalBytes(entry.bytes, wanted.bytes);
@@ -199,7 +212,7 @@ function leftOver(disk: SimDisk, own: FoundImage | undefined, kept: readonly str
 function printed(disk: SimDisk): string {
   const lines = [IMAGES, DB].flatMap((root) =>
     [...disk.tree(root)].map(([path, entry]) =>
-      entry.kind === "file" ? `${path} ${entry.mode} ${entry.bytes.join()}` : `${path} ${entry.kind}`,
+      entry.kind === "file" ? `${path} ${entry.mode} ${byteString(entry.bytes)}` : `${path} ${entry.kind}`,
     ),
   );
   return lines.join("\n");

@@ -5,20 +5,20 @@
  */
 import type { UnixMs } from "../../kernel/ids.ts";
 import type { Descent, Heritage, Present, Spare } from "../../kernel/storage/descent.ts";
-import { programOf } from "../../kernel/storage/program.ts";
-import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
+import type { FsCall } from "../../kernel/storage/call.ts";
+import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { NO_TRANSFER } from "../../kernel/storage/transfer.ts";
 import { byteString } from "../../kernel/text.ts";
+import { type ContentEntry, plantTree } from "../disk/content.ts";
 import { putLitter } from "../disk/foreign.ts";
 import type { CrashModel, SimDisk } from "../disk/disk.ts";
 import {
   DB,
   IMAGES,
   HOME,
-  CONTEXT,
   PATH,
   BESIDE,
+  type Requests,
   type Sealed,
   newDisk,
   perform,
@@ -29,6 +29,8 @@ import {
   OTHER,
   CROWD,
   EQUAL,
+  VARIED,
+  VARIED_NEW,
   A,
   B,
   C,
@@ -62,6 +64,8 @@ export type Plot = {
   readonly copied: Sealed | null;
   /** A version that was kept: a start that finds its record finds all of it. */
   readonly kept: Sealed | null;
+  /** A tree at the path that has no state: it is never lost, and in the end it is kept beside the image. */
+  readonly foreign: Sealed | null;
 };
 
 export type Story = {
@@ -72,7 +76,7 @@ export type Story = {
   begin(how: CrashModel): {
     readonly disk: SimDisk;
     readonly plot: Plot;
-    readonly requests: () => Generator<DiskRequest, void, DiskResult>;
+    readonly requests: () => Requests;
   };
 };
 
@@ -89,26 +93,24 @@ const NEXT: Upload = {
   ],
 };
 
-/** All of it durable, as after a long while. */
-function diskWith(how: CrashModel, ...uploads: readonly Upload[]): SimDisk {
-  const disk = newDisk(how);
+/** All of it becomes durable, as after a long while. */
+function settle(disk: SimDisk, ...uploads: readonly Upload[]): void {
   for (const each of uploads) runAll(disk, upload(each));
   disk.restore(disk.snapshot());
-  return disk;
 }
 
-function* replace(): Generator<DiskRequest, void, DiskResult> {
-  yield* upload(NEXT);
+function* replace(more: Partial<Upload> = {}): Requests {
+  yield* upload({ ...NEXT, ...more });
   yield { kind: "delete_old", place: placeOf(PATH), stage: NEXT.stage };
 }
 
-function* removal(): Generator<DiskRequest, void, DiskResult> {
+function* removal(): Requests {
   const floor = { timestamp: TIMESTAMPS.append, image: OLD.index.image };
   yield { kind: "remove", place: placeOf(PATH), floor, stage: "r1" };
   yield { kind: "delete_old", place: placeOf(PATH), stage: "r1" };
 }
 
-function* collection(): Generator<DiskRequest, void, DiskResult> {
+function* collection(): Requests {
   const { image } = NEW.index;
   yield { kind: "list_index_folders" };
   yield { kind: "list_indexes", folder: image.slice(0, 2) };
@@ -121,12 +123,12 @@ function* collection(): Generator<DiskRequest, void, DiskResult> {
 function stopped(disk: SimDisk): Pick<Plot, "ranUntil" | "marked"> {
   perform(disk, { kind: "save_time", time: STOPPED_AT, listed: [] });
   perform(disk, { kind: "mark_clean" });
-  disk.restore(disk.snapshot());
+  settle(disk);
   return { ranUntil: STOPPED_AT, marked: recordsOf(disk) };
 }
 
 /** The end of an upload of so many files that they are synced at once: all but the last one is durable. */
-function* endOf(disk: SimDisk, asked: Upload): Generator<DiskRequest, void, DiskResult> {
+function* endOf(disk: SimDisk, asked: Upload): Requests {
   const requests = upload(asked);
   let next = requests.next();
   for (let written = 0; next.done !== true; ) {
@@ -134,16 +136,16 @@ function* endOf(disk: SimDisk, asked: Upload): Generator<DiskRequest, void, Disk
     if (written === asked.sealed.index.blockCount) break;
     next = requests.next(perform(disk, next.value));
   }
-  disk.restore(disk.snapshot());
+  settle(disk);
   while (next.done !== true) next = requests.next(yield next.value);
 }
 
 /** Something newer was promised, and is taken back; or the image that is here is signed anew, later than that. */
-function* giveUp(): Generator<DiskRequest, void, DiskResult> {
+function* giveUp(): Requests {
   yield { kind: "abort", place: placeOf(PATH), stage: NEXT.stage };
 }
 
-function* signAgain(): Generator<DiskRequest, void, DiskResult> {
+function* signAgain(): Requests {
   const signatures = [{ timestamp: SIGNED_AGAIN, bytes: new Uint8Array(64).fill(2) }];
   const state = { image: OLD.index.image, signatures };
   yield { kind: "put_state", place: placeOf(PATH), state, supersedes: NEXT.stage };
@@ -151,7 +153,7 @@ function* signAgain(): Generator<DiskRequest, void, DiskResult> {
 const SIGNED_AGAIN = 9;
 
 /** A client brings an image home. */
-function* bringHome(): Generator<DiskRequest, void, DiskResult> {
+function* bringHome(): Requests {
   const { index } = OLD;
   const copy = { root: HOME, name: "app", stage: "c1" };
   for (let block = 0; block < index.blockCount; block++) {
@@ -160,37 +162,41 @@ function* bringHome(): Generator<DiskRequest, void, DiskResult> {
   yield { kind: "finish_copy", ...copy, index };
 }
 
-function* start(): Generator<DiskRequest, void, DiskResult> {
+function* start(): Requests {
   yield* startOf();
 }
 
-/** A process that was killed in a story, in the middle of a request: no page is lost, and nothing more is synced. */
-function killed(
+/**
+ * Kills the process before a call of a story: no page is lost, and nothing more is synced.
+ * @param isTime  `renames`: those of this request so far
+ * @returns the requests that were begun; null when the story ends before that call
+ */
+export function killed(
   disk: SimDisk,
-  requests: Generator<DiskRequest, void, DiskResult>,
-  isTime: (request: DiskRequest["kind"], renames: number) => boolean,
-): void {
+  requests: Requests,
+  isTime: (request: DiskRequest["kind"] | undefined, renames: number, call: FsCall) => boolean,
+): readonly DiskRequest["kind"][] | null {
   class Killed extends Error {}
+  const begun: DiskRequest["kind"][] = [];
   let renames = 0;
-  let kind: DiskRequest["kind"] = "recover";
   const fs = {
-    perform(call: Parameters<SimDisk["perform"]>[0]) {
-      if (isTime(kind, renames)) throw new Killed();
+    perform(call: FsCall) {
+      if (isTime(begun.at(-1), renames, call)) throw new Killed();
       if (call.call === "rename") renames += 1;
       return disk.perform(call);
     },
   };
   try {
-    let next = requests.next();
-    while (next.done !== true) {
-      kind = next.value.kind;
+    runAll(fs, requests, ({ kind }) => {
+      begun.push(kind);
       renames = 0;
-      next = requests.next(runProgram(fs, programOf(next.value, CONTEXT)));
-    }
+    });
+    return null;
   } catch (failure) {
     if (!(failure instanceof Killed)) throw failure;
+    disk.kill();
+    return begun;
   }
-  disk.kill();
 }
 
 /** States, promises and floors. */
@@ -201,7 +207,13 @@ export function recordsOf(disk: SimDisk): string {
     .join("\n");
 }
 
-const AT_REST = {
+const STOPPED_AT = 1_700_000_000_000 as UnixMs;
+
+/** An image beside another one, and nothing happens to either. */
+const AT_REST: Plot = {
+  beside: OTHER,
+  before: OLD,
+  after: OLD,
   promised: false,
   displaced: null,
   ranUntil: null,
@@ -210,79 +222,83 @@ const AT_REST = {
   signed: 0,
   copied: null,
   kept: null,
-} as const;
-const STOPPED_AT = 1_700_000_000_000 as UnixMs;
+  foreign: null,
+};
 
-/** An image, and a newer one that is promised. */
-function promisedDisk(how: CrashModel): SimDisk {
-  const disk = diskWith(how, SIDE, FIRST);
+/** The requests of a story, and where its plot is not `AT_REST`. */
+type Told = Partial<Plot> & { readonly requests: () => Requests };
+
+/** @param uploads  on the disk before `tell` gets it */
+function story(
+  name: string,
+  tell: (disk: SimDisk) => Told,
+  uploads: readonly Upload[] = [SIDE, FIRST],
+): Story {
+  return {
+    name,
+    begin(how) {
+      const disk = newDisk(how);
+      settle(disk, ...uploads);
+      const { requests, ...plot } = tell(disk);
+      return { disk, plot: { ...AT_REST, ...plot }, requests };
+    },
+  };
+}
+
+const large = (each: Story): Story => ({ ...each, isLarge: true });
+
+/** A newer image is promised. */
+function promiseNext(disk: SimDisk): void {
   killed(disk, upload(NEXT), (kind) => kind === "commit");
-  disk.restore(disk.snapshot());
-  return disk;
+  settle(disk);
 }
 
-function halfCommitted(how: CrashModel): { readonly disk: SimDisk; readonly plot: Plot } {
-  const disk = diskWith(how, SIDE, FIRST);
+function halfCommitted(disk: SimDisk): Told {
   killed(disk, upload(NEXT), (kind, renames) => kind === "commit" && renames === 1);
-  return { disk, plot: { ...AT_REST, promised: true, beside: OTHER, before: OLD, after: NEW } };
+  return { promised: true, after: NEW, requests: start };
 }
 
-function halfRemoved(how: CrashModel): { readonly disk: SimDisk; readonly plot: Plot } {
-  const disk = diskWith(how, SIDE, FIRST);
+function halfRemoved(disk: SimDisk): Told {
   killed(disk, removal(), (kind, renames) => kind === "remove" && renames === 2);
-  return { disk, plot: { ...AT_REST, beside: OTHER, before: OLD, after: null } };
+  return { after: null, requests: start };
 }
 
-/** B has replaced A, whose tree is to be the spare. */
-function withSpare(how: CrashModel): {
-  readonly disk: SimDisk;
-  readonly present: Present;
-  readonly spare: Spare;
-} {
-  const descents: Descent[] = [];
-  const descended = (descent: Descent): void => void descents.push(descent);
-  const presentOf = ({ index }: Sealed): Present => ({
-    image: index.image,
-    ages: descents.at(-1)?.ages ?? new Uint8Array(0),
-  });
-  const disk = diskWith(how, { ...FIRST, sealed: A, descended });
-  const heritage = { present: presentOf(A), spare: null };
-  runAll(
-    disk,
-    upload({ ...NEXT, sealed: B, sources: [{ path: PATH, image: A.index.image }], heritage, descended }),
-  );
-  disk.restore(disk.snapshot());
-  const spare = { stage: NEXT.stage, behind: 1, stamps: descents[0]?.stamps ?? new Float64Array(0) };
-  return { disk, present: presentOf(B), spare };
+/** A story that begins when B has replaced A, whose tree is to be the spare. */
+function spareStory(name: string, tell: (disk: SimDisk, present: Present, spare: Spare) => Told): Story {
+  const withSpare = (disk: SimDisk): Told => {
+    const descents: Descent[] = [];
+    const descended = (descent: Descent): void => void descents.push(descent);
+    const presentOf = ({ index }: Sealed): Present => ({
+      image: index.image,
+      ages: descents.at(-1)?.ages ?? new Uint8Array(0),
+    });
+    settle(disk, { ...FIRST, sealed: A, descended });
+    const heritage = { present: presentOf(A), spare: null };
+    settle(disk, {
+      ...NEXT,
+      sealed: B,
+      sources: [{ path: PATH, image: A.index.image }],
+      heritage,
+      descended,
+    });
+    const spare = { stage: NEXT.stage, behind: 1, stamps: descents[0]?.stamps ?? new Float64Array(0) };
+    return { beside: null, before: B, ...tell(disk, presentOf(B), spare) };
+  };
+  return large(story(name, withSpare, []));
 }
 
 function keepA(disk: SimDisk): void {
-  const state = {
-    image: A.index.image,
-    signatures: [{ timestamp: TIMESTAMPS.append, bytes: new Uint8Array(64) }],
-  };
-  valueOf(
-    "done",
-    perform(disk, {
-      kind: "keep_version",
-      place: placeOf(PATH),
-      state,
-      stage: NEXT.stage,
-      isTakenBack: false,
-    }),
-  );
-  disk.restore(disk.snapshot());
+  const signatures = [{ timestamp: TIMESTAMPS.append, bytes: new Uint8Array(64) }];
+  const version = { place: placeOf(PATH), state: { image: A.index.image, signatures }, stage: NEXT.stage };
+  valueOf("done", perform(disk, { kind: "keep_version", ...version, isTakenBack: false }));
+  settle(disk);
 }
 
-function* trimming(present: Present, spare: Spare): Generator<DiskRequest, void, DiskResult> {
+function* trimming(present: Present, spare: Spare): Requests {
   yield { kind: "trim_spare", place: placeOf(PATH), spare, present };
 }
 
-function* ofSpare(
-  sealed: Sealed,
-  heritage: Heritage,
-  more: Pick<Upload, "kept"> = {},
-): Generator<DiskRequest, void, DiskResult> {
+function* ofSpare(sealed: Sealed, heritage: Heritage, more: Pick<Upload, "kept"> = {}): Requests {
   const sources = [{ path: PATH, image: B.index.image }];
   yield* upload({
     ...NEXT,
@@ -297,214 +313,129 @@ function* ofSpare(
   yield { kind: "delete_old", place: placeOf(PATH), stage: NEXT.stage };
 }
 
-const SPARE_STORIES: readonly Story[] = [
-  {
-    name: "kept version trimmed",
-    isLarge: true,
-    begin(how) {
-      const { disk, present, spare } = withSpare(how);
-      keepA(disk);
-      const plot = { ...AT_REST, kept: A, beside: null, before: B, after: B };
-      return { disk, plot, requests: () => trimming(present, spare) };
-    },
-  },
-  {
-    name: "made of a spare",
-    isLarge: true,
-    begin(how) {
-      const { disk, present, spare } = withSpare(how);
-      const trim = { kind: "trim_spare", place: placeOf(PATH), spare, present } as const;
-      const { stamps } = valueOf("trimmed", perform(disk, trim));
-      disk.restore(disk.snapshot());
-      const plot = { ...AT_REST, beside: null, before: B, after: C };
-      return { disk, plot, requests: () => ofSpare(C, { present, spare: { ...spare, stamps } }) };
-    },
-  },
-  {
-    // A program has added a name in the unchanged folder of the old tree, and the changed file is damaged there.
-    name: "made of a spoilt spare",
-    isLarge: true,
-    begin(how) {
-      const { disk, present, spare } = withSpare(how);
-      putLitter(disk, IMAGES, DB, 1);
-      disk.damage(IMAGES, 0, () => 0, "rot", `group/.tmp.app.${spare.stage}/new/file`);
-      disk.restore(disk.snapshot());
-      const plot = { ...AT_REST, beside: null, before: B, after: C };
-      return { disk, plot, requests: () => ofSpare(C, { present, spare }) };
-    },
-  },
-  {
-    name: "rollback",
-    isLarge: true,
-    begin(how) {
-      const { disk, present } = withSpare(how);
-      keepA(disk);
-      const plot = { ...AT_REST, kept: A, beside: null, before: B, after: A };
-      return { disk, plot, requests: () => ofSpare(A, { present, spare: null }, { kept: NEXT.stage }) };
-    },
-  },
-  {
-    // The tree has not been trimmed, and its record is still there.
-    name: "from A to B to A",
-    isLarge: true,
-    begin(how) {
-      const { disk, present, spare } = withSpare(how);
-      keepA(disk);
-      const plot = { ...AT_REST, kept: A, beside: null, before: B, after: A };
-      return { disk, plot, requests: () => ofSpare(A, { present, spare }) };
-    },
-  },
-];
-
 export const STORIES: readonly Story[] = [
-  {
-    name: "upload",
-    begin: (how) => ({
-      disk: newDisk(how),
-      plot: { ...AT_REST, beside: null, before: null, after: OLD },
-      requests: () => upload(FIRST),
-    }),
-  },
-  {
-    name: "append",
-    begin: (how) => ({
-      disk: diskWith(how, SIDE),
-      plot: { ...AT_REST, beside: OTHER, before: null, after: OLD },
+  story("upload", () => ({ beside: null, before: null, requests: () => upload(FIRST) }), []),
+  story(
+    "append",
+    () => ({
+      before: null,
       requests: () => upload({ ...FIRST, sources: [{ path: BESIDE, image: OTHER.index.image }] }),
     }),
-  },
-  {
-    name: "replace",
-    begin: (how) => ({
-      disk: diskWith(how, SIDE, FIRST),
-      plot: { ...AT_REST, beside: OTHER, before: OLD, after: NEW },
-      requests: replace,
-    }),
-  },
-  {
-    name: "equal files",
-    begin: (how) => ({
-      disk: diskWith(how, SIDE, FIRST),
-      plot: { ...AT_REST, beside: OTHER, before: OLD, after: EQUAL },
-      requests: () => upload({ ...NEXT, sealed: EQUAL }),
-    }),
-  },
-  {
-    name: "removal",
-    begin: (how) => ({
-      disk: diskWith(how, SIDE, FIRST),
-      plot: { ...AT_REST, beside: OTHER, before: OLD, after: null },
-      requests: removal,
-    }),
-  },
-  {
-    name: "collection",
-    begin(how) {
-      const disk = diskWith(how, SIDE, FIRST);
-      perform(disk, { kind: "store_index", image: NEW.index.image, text: NEW.text });
-      disk.restore(disk.snapshot());
-      return { disk, plot: { ...AT_REST, beside: OTHER, before: OLD, after: NEW }, requests: collection };
-    },
-  },
-  {
-    name: "many files",
-    isLarge: true,
-    begin(how) {
-      const disk = diskWith(how, SIDE, FIRST);
-      const requests = (): ReturnType<typeof upload> => upload({ ...NEXT, sealed: MANY });
-      return { disk, plot: { ...AT_REST, beside: OTHER, before: OLD, after: MANY }, requests };
-    },
-  },
-  {
-    name: "synced at once",
-    begin(how) {
-      const disk = diskWith(how, SIDE, FIRST);
-      const plot = { ...AT_REST, promised: true, beside: OTHER, before: OLD, after: CROWD };
-      return { disk, plot, requests: () => endOf(disk, { ...NEXT, sealed: CROWD }) };
-    },
-  },
-  {
-    name: "promise taken back",
-    begin: (how) => ({
-      disk: promisedDisk(how),
-      plot: { ...AT_REST, beside: OTHER, before: OLD, after: OLD },
-      requests: giveUp,
-    }),
-  },
-  {
-    name: "another promise",
-    begin(how) {
-      const disk = diskWith(how, SIDE, FIRST);
-      killed(disk, upload({ ...NEXT, sealed: MANY, stage: "s3" }), (kind) => kind === "store_index");
-      disk.restore(disk.snapshot());
-      const plot = { ...AT_REST, displaced: MANY, beside: OTHER, before: OLD, after: NEW };
-      return { disk, plot, requests: () => upload(NEXT) };
-    },
-  },
-  {
-    name: "signed again",
-    begin: (how) => ({
-      disk: promisedDisk(how),
-      plot: { ...AT_REST, signed: SIGNED_AGAIN, beside: OTHER, before: OLD, after: OLD },
-      requests: signAgain,
-    }),
-  },
-  {
-    name: "copy of a client",
-    begin(how) {
-      const plot = { ...AT_REST, beside: OTHER, before: OLD, after: OLD, copied: OLD };
-      return { disk: diskWith(how, SIDE, FIRST), plot, requests: bringHome };
-    },
-  },
-  {
-    name: "start with a damaged file",
-    begin(how) {
-      const disk = diskWith(how, SIDE, FIRST);
-      perform(disk, { kind: "save_transfer", transfer: NO_TRANSFER });
-      disk.damage(DB, 0, () => 0, "rot", "transfer");
-      disk.restore(disk.snapshot());
-      return {
-        disk,
-        plot: { ...AT_REST, isDamaged: true, beside: OTHER, before: OLD, after: OLD },
-        requests: start,
-      };
-    },
-  },
-  {
-    name: "start after a stop",
-    begin(how) {
-      const disk = diskWith(how, SIDE, FIRST);
-      const plot = { ...AT_REST, ...stopped(disk), beside: OTHER, before: OLD, after: OLD };
-      return { disk, plot, requests: start };
-    },
-  },
-  {
-    name: "start in a promise",
-    begin(how) {
-      const disk = diskWith(how, SIDE, FIRST);
-      killed(disk, upload(NEXT), (kind, renames) => kind === "put_promise" && renames === 1);
-      return { disk, plot: { ...AT_REST, beside: OTHER, before: OLD, after: NEW }, requests: start };
-    },
-  },
-  {
-    name: "start in a download",
-    begin(how) {
-      const disk = diskWith(how, SIDE, FIRST);
-      killed(disk, upload(NEXT), (kind) => kind === "commit");
-      const plot = { ...AT_REST, promised: true, beside: OTHER, before: OLD, after: NEW };
-      return { disk, plot, requests: start };
-    },
-  },
-  ...["in", "after a stop in"].flatMap((when) => {
-    // A disk that fails leaves a commit or a removal half done, and then the server may be stopped in order.
-    const end = when === "in" ? () => ({}) : stopped;
-    return [halfCommitted, halfRemoved].map((half) => ({
-      name: `start ${when} ${half === halfCommitted ? "a commit" : "a removal"}`,
-      begin(how: CrashModel) {
-        const { disk, plot } = half(how);
-        return { disk, plot: { ...plot, ...end(disk) }, requests: start };
-      },
-    }));
+    [SIDE],
+  ),
+  story("replace", () => ({ after: NEW, requests: replace })),
+  story("equal files", () => ({ after: EQUAL, requests: () => upload({ ...NEXT, sealed: EQUAL }) })),
+  story("removal", () => ({ after: null, requests: removal })),
+  story("collection", (disk) => {
+    perform(disk, { kind: "store_index", image: NEW.index.image, text: NEW.text });
+    settle(disk);
+    return { after: NEW, requests: collection };
   }),
-  ...SPARE_STORIES,
+  large(story("many files", () => ({ after: MANY, requests: () => upload({ ...NEXT, sealed: MANY }) }))),
+  story("synced at once", (disk) => ({
+    promised: true,
+    after: CROWD,
+    requests: () => endOf(disk, { ...NEXT, sealed: CROWD }),
+  })),
+  story("promise taken back", (disk) => {
+    promiseNext(disk);
+    return { requests: giveUp };
+  }),
+  story("another promise", (disk) => {
+    killed(disk, upload({ ...NEXT, sealed: MANY, stage: "s3" }), (kind) => kind === "store_index");
+    settle(disk);
+    return { displaced: MANY, after: NEW, requests: () => upload(NEXT) };
+  }),
+  story("signed again", (disk) => {
+    promiseNext(disk);
+    return { signed: SIGNED_AGAIN, requests: signAgain };
+  }),
+  story("copy of a client", () => ({ copied: OLD, requests: bringHome })),
+  story("start with a damaged file", (disk) => {
+    perform(disk, { kind: "save_transfer", transfer: NO_TRANSFER });
+    disk.damage(DB, 0, () => 0, "rot", "transfer");
+    settle(disk);
+    return { isDamaged: true, requests: start };
+  }),
+  story("start after a stop", (disk) => ({ ...stopped(disk), requests: start })),
+  story("start in a promise", (disk) => {
+    killed(disk, upload(NEXT), (kind, renames) => kind === "put_promise" && renames === 1);
+    return { after: NEW, requests: start };
+  }),
+  story("start in a download", (disk) => {
+    killed(disk, upload(NEXT), (kind) => kind === "commit");
+    return { promised: true, after: NEW, requests: start };
+  }),
+  story("start in a commit", halfCommitted),
+  story("start in a removal", halfRemoved),
+  // A disk that fails leaves a commit or a removal half done, and then the server may be stopped in order.
+  story("start after a stop in a commit", (disk) => ({ ...halfCommitted(disk), ...stopped(disk) })),
+  story("start after a stop in a removal", (disk) => ({ ...halfRemoved(disk), ...stopped(disk) })),
+  spareStory("kept version trimmed", (disk, present, spare) => {
+    keepA(disk);
+    return { kept: A, after: B, requests: () => trimming(present, spare) };
+  }),
+  spareStory("made of a spare", (disk, present, spare) => {
+    const trim = { kind: "trim_spare", place: placeOf(PATH), spare, present } as const;
+    const { stamps } = valueOf("trimmed", perform(disk, trim));
+    settle(disk);
+    return { after: C, requests: () => ofSpare(C, { present, spare: { ...spare, stamps } }) };
+  }),
+  // A program has added a name in the unchanged folder of the old tree, and the changed file is damaged there.
+  spareStory("made of a spoilt spare", (disk, present, spare) => {
+    putLitter(disk, IMAGES, DB, 1);
+    disk.damage(IMAGES, 0, () => 0, "rot", `group/.tmp.app.${spare.stage}/new/file`);
+    settle(disk);
+    return { after: C, requests: () => ofSpare(C, { present, spare }) };
+  }),
+  spareStory("rollback", (disk, present) => {
+    keepA(disk);
+    return { kept: A, after: A, requests: () => ofSpare(A, { present, spare: null }, { kept: NEXT.stage }) };
+  }),
+  // The tree has not been trimmed, and its record is still there.
+  spareStory("from A to B to A", (disk, present, spare) => {
+    keepA(disk);
+    return { kept: A, after: A, requests: () => ofSpare(A, { present, spare }) };
+  }),
+  ...[
+    story(
+      "varied upload",
+      () => ({
+        beside: null,
+        before: null,
+        after: VARIED_NEW,
+        requests: () => upload({ ...FIRST, sealed: VARIED_NEW }),
+      }),
+      [],
+    ),
+    story(
+      "varied replace",
+      (disk) => {
+        settle(disk, { ...FIRST, sealed: VARIED });
+        const sources = [{ path: PATH, image: VARIED.index.image }];
+        return {
+          beside: null,
+          before: VARIED,
+          after: VARIED_NEW,
+          requests: () => replace({ sealed: VARIED_NEW, sources }),
+        };
+      },
+      [],
+    ),
+    story(
+      "foreign tree",
+      (disk) => {
+        const theirs = [...VARIED.content].map(([name, entry]) => [`group/app/${name}`, entry] as const);
+        const folders = ["group", "group/app"].map((name) => [name, { kind: "directory" }] as const);
+        plantTree(disk, IMAGES, new Map<string, ContentEntry>([...folders, ...theirs]));
+        return {
+          beside: null,
+          before: null,
+          foreign: VARIED,
+          requests: () => replace({ sealed: OLD, sources: [] }),
+        };
+      },
+      [],
+    ),
+  ].map(large),
 ];

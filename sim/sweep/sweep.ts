@@ -3,14 +3,12 @@
  * that a cut may leave is judged, once for each state that differs. Of these the starts are cut in the same way.
  */
 import type { FileSystem, FsCall, FsValue } from "../../kernel/storage/call.ts";
-import { programOf } from "../../kernel/storage/program.ts";
 import type { DiskRequest, FoundImage } from "../../kernel/storage/request.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../disk/disk.ts";
 import { everyCut, EXHAUSTIVE_MAX, keyOf } from "./cuts.ts";
-import { type Answered, judgeLeft, judgeStarts } from "./judge.ts";
-import type { Plot, Story } from "./stories.ts";
-import { CONTEXT, newDisk, PATH, startOf, valueOf } from "./uploads.ts";
+import { type Answered, judgeLeft, judgeStarts, keepPromise, shows, started } from "./judge.ts";
+import { killed, type Plot, type Story } from "./stories.ts";
+import { newDisk, PATH, perform, startOf, valueOf } from "./uploads.ts";
 
 export type Swept = {
   readonly story: string;
@@ -21,6 +19,8 @@ export type Swept = {
   /** What a cut may leave, all together, and those that differ in what is there or was promised. */
   readonly subsets: number;
   readonly states: number;
+  /** States that show the result before it was answered: the start has to end the work. */
+  readonly unanswered: number;
   /** The same of cuts in the starts after a cut. */
   readonly again: { readonly points: number; readonly subsets: number; readonly states: number };
   /** The first states that are not as they must be. */
@@ -32,6 +32,8 @@ export type SweepOptions = {
   readonly fault?: Fault;
   /** Changes before this one are not cut at. */
   readonly from?: number;
+  /** Not all that a cut may leave is judged at each point, but so many by chance. */
+  readonly draws?: number;
 };
 
 export type Fault = (disk: FileSystem) => FileSystem;
@@ -54,6 +56,7 @@ const CHANGES: ReadonlySet<FsCall["call"]> = new Set([
 const WRONG_MAX = 5;
 /** Of states that were drawn by chance, one in so many is started and cut again. */
 const AGAIN_EACH = 64;
+const AGAIN_EACH_OF_FEW = 8;
 
 /** Of what a story is about: with the answer to one of these it is done. */
 const LAST_STEPS: ReadonlySet<DiskRequest["kind"]> = new Set([
@@ -70,12 +73,16 @@ export function changes({ call }: FsCall): boolean {
   return CHANGES.has(call);
 }
 
-export function sweepStory(story: Story, how: CrashModel, { fault, from = 0 }: SweepOptions = {}): Swept {
+export function sweepStory(
+  story: Story,
+  how: CrashModel,
+  { fault, from = 0, draws }: SweepOptions = {},
+): Swept {
   const { disk, plot, requests } = story.begin(how);
   const seen = new Set<string>();
   const seenAgain = new Set<string>();
   const wrong: string[] = [];
-  const count = { points: 0, covered: 0, subsets: 0, states: 0 };
+  const count = { points: 0, covered: 0, subsets: 0, states: 0, unanswered: 0 };
   const again = { points: 0, subsets: 0, states: 0 };
   let answered: Answered = { promised: plot.promised, done: false, started: false };
   let where = "the beginning";
@@ -91,35 +98,34 @@ export function sweepStory(story: Story, how: CrashModel, { fault, from = 0 }: S
     if (seen.has(key)) return;
     seen.add(key);
     count.states += 1;
-    const left = newDisk(how);
-    left.restore(image);
+    const left = diskOf(image, how);
+    if (!answered.done && shows(left, PATH, plot.after)) count.unanswered += 1;
     fail(judged(left, plot, answered));
-    const isDrawn = disk.unsynced() > EXHAUSTIVE_MAX;
-    if (fault === undefined && (!isDrawn || count.states % AGAIN_EACH === 0)) cutAgain(image);
+    if (fault !== undefined) return;
+    const each = draws !== undefined ? AGAIN_EACH_OF_FEW : disk.unsynced() > EXHAUSTIVE_MAX ? AGAIN_EACH : 1;
+    if (count.states % each === 0) cutAgain(image);
   }
 
   function cutAgain(image: DiskImage): void {
-    const left = newDisk(how);
-    left.restore(image);
-    const fs = cutting(left, () => {
+    const left = diskOf(image, how);
+    const fs = cutting(left, (_, after) => {
       again.points += 1;
-      for (const each of everyCut(left, how, `again ${again.points}`)) {
+      if (!after) return; // the disk is as it was after the change before
+      for (const each of everyCut(left, how, `again ${again.points}`, draws)) {
         again.subsets += 1;
         const key = keyWith(each, answered);
         if (seen.has(key) || seenAgain.has(key)) continue;
         seenAgain.add(key);
         again.states += 1;
-        const twice = newDisk(how);
-        twice.restore(each);
-        const what = judged(twice, plot, answered);
+        const what = judged(diskOf(each, how), plot, answered);
         fail(what === null ? null : `and cut again in the start: ${what}`);
       }
     });
-    for (const request of startOf()) runProgram(fs, programOf(request, CONTEXT));
+    for (const request of startOf()) perform(fs, request);
   }
 
   function cutHere(): void {
-    for (const image of everyCut(disk, how, `${story.name} ${how} ${count.points}`)) {
+    for (const image of everyCut(disk, how, `${story.name} ${how} ${count.points}`, draws)) {
       count.subsets += 1;
       judge(image, keyWith(image, answered));
     }
@@ -139,7 +145,7 @@ export function sweepStory(story: Story, how: CrashModel, { fault, from = 0 }: S
     let next = asked.next();
     while (next.done !== true) {
       const { kind } = next.value;
-      const result = runProgram(fs, programOf(next.value, CONTEXT));
+      const result = perform(fs, next.value);
       if (!result.ok) fail(`${kind} fails: ${result.code} ${result.detail}`);
       if (kind === "put_promise") answered = { ...answered, promised: true };
       if (LAST_STEPS.has(kind)) answered = { ...answered, done: true };
@@ -154,6 +160,34 @@ export function sweepStory(story: Story, how: CrashModel, { fault, from = 0 }: S
     wrong.push(`${where}: the story ends: ${failure.message}`);
   }
   return { story: story.name, how, ...count, again, wrong };
+}
+
+/**
+ * The process of an upload is killed before each change. The next one starts and ends what it finds promised, and then the
+ * power is cut: that can still take what the first process has not synced.
+ */
+export function sweepKills(story: Story, how: CrashModel): Pick<Swept, "points" | "wrong"> {
+  const wrong: string[] = [];
+  for (let points = 0; ; points++) {
+    const { disk, plot, requests } = story.begin(how);
+    let changed = 0;
+    const begun = killed(disk, requests(), (_kind, _renames, call) => changes(call) && changed++ === points);
+    if (begun === null) return { points, wrong };
+    const own = started(disk, "t0").found.find(({ path }) => path === PATH);
+    const broken = keepPromise(disk, own);
+    const isFound = own?.promised != null || own?.committed?.image === plot.after?.index.image;
+    const done = isFound || begun.slice(0, -1).includes("put_promise");
+    for (const image of everyCut(disk, how, `kill ${points}`, 1)) {
+      const what = broken ?? judged(diskOf(image, how), plot, { promised: done, done, started: true });
+      if (what !== null) wrong.push(`killed before change ${points + 1}: ${what}`);
+    }
+  }
+}
+
+function diskOf(image: DiskImage, how: CrashModel): SimDisk {
+  const disk = newDisk(how);
+  disk.restore(image);
+  return disk;
 }
 
 /** What a start has found it tells clients and peers: from then on it is as good as promised, or done. */
@@ -177,8 +211,8 @@ function judged(disk: SimDisk, plot: Plot, answered: Answered): string | null {
   }
 }
 
-function keyWith(image: DiskImage, { promised, done, started }: Answered): string {
-  return `${keyOf(image)} ${promised ? "promised" : ""} ${done ? "done" : ""} ${started ? "started" : ""}`;
+function keyWith(image: DiskImage, { promised, done, started: isUp }: Answered): string {
+  return `${keyOf(image)} ${promised ? "promised" : ""} ${done ? "done" : ""} ${isUp ? "started" : ""}`;
 }
 
 /** Calls `cut` before and after each call that changes something. */

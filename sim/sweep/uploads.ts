@@ -2,7 +2,7 @@
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
-import type { RootName } from "../../kernel/storage/call.ts";
+import type { FileSystem, RootName } from "../../kernel/storage/call.ts";
 import { type Descent, type Heritage, NOTHING_INHERITED } from "../../kernel/storage/descent.ts";
 import { programOf, type StorageContext } from "../../kernel/storage/program.ts";
 import type { DiskRequest, DiskResult, DiskValue, Place, Mode } from "../../kernel/storage/request.ts";
@@ -22,6 +22,7 @@ export const CONTEXT: StorageContext = { db: DB };
 export const PATH = "/key/group/app" as VPath;
 export const BESIDE = "/key/group/beside" as VPath;
 
+export type Requests = Generator<DiskRequest, void, DiskResult>;
 export type Sealed = { readonly content: Content; readonly index: PackedIndex; readonly text: Uint8Array };
 
 const crypto = createCrypto(); // memoises digests of what is the same on thousands of disks
@@ -32,7 +33,7 @@ export function newDisk(how: CrashModel): SimDisk {
   return disk;
 }
 
-export function perform(disk: SimDisk, request: DiskRequest): DiskResult {
+export function perform(disk: FileSystem, request: DiskRequest): DiskResult {
   return runProgram(disk, programOf(request, CONTEXT));
 }
 
@@ -45,12 +46,18 @@ export function valueOf<K extends DiskValue["kind"]>(
   return result.value as Extract<DiskValue, { kind: K }>;
 }
 
-function treeOf(entries: Readonly<Record<string, string>>): Content {
+/** A text with `#!` in front is a program, one with `-> ` a link; a name that ends with a slash is an empty folder. */
+function treeOf(entries: Readonly<Record<string, string>>): Map<string, ContentEntry> {
   const content = new Map<string, ContentEntry>();
   for (const [name, text] of Object.entries(entries)) {
-    if (name.includes("/")) content.set(name.slice(0, name.indexOf("/")), { kind: "directory" });
-    const executable = text.startsWith("#!");
-    content.set(name, { kind: "file", bytes: bytesOf(text as ByteString), executable });
+    for (const { index } of name.matchAll(/\//g)) content.set(name.slice(0, index), { kind: "directory" });
+    if (text.startsWith("-> ")) content.set(name, { kind: "link", target: text.slice(3) as ByteString });
+    else if (!name.endsWith("/"))
+      content.set(name, {
+        kind: "file",
+        bytes: bytesOf(text as ByteString),
+        executable: text.startsWith("#!"),
+      });
   }
   return content;
 }
@@ -81,8 +88,20 @@ export const EQUAL = seal(treeOf({ one: "same ".repeat(60), three: "#!equal", tw
 export const [A, B, C] = ["a", "bb", "ccc"].map((text) =>
   seal(treeOf({ "moved/whole": "whole", "new/file": text, "new/same": "same" })),
 ) as [Sealed, Sealed, Sealed];
+/** Two versions of an image with every kind of entry. */
+const SHARED = { same: "same ".repeat(250), tool: "#!tool", none: "" };
+export const VARIED = seal(treeOf({ ...SHARED, changes: "before", gone: "gone", "in/link": "-> ../same" }));
+export const VARIED_NEW = seal(
+  treeOf({
+    ...SHARED,
+    changes: "after ".repeat(200),
+    new: "#!new ".repeat(200),
+    "in/link": "-> ../changes",
+    "in/side/empty/": "",
+  }).set("none", { kind: "file", bytes: new Uint8Array(0), executable: true }),
+);
 /** All that the stories speak of. */
-export const SEALED: readonly Sealed[] = [OLD, NEW, MANY, CROWD, OTHER, EQUAL, A, B, C];
+export const SEALED: readonly Sealed[] = [OLD, NEW, MANY, CROWD, OTHER, EQUAL, A, B, C, VARIED, VARIED_NEW];
 
 export const placeOf = (path: VPath): Place => ({ path, root: IMAGES });
 
@@ -114,7 +133,7 @@ export function* upload({
   heritage,
   kept,
   descended,
-}: Upload): Generator<DiskRequest, void, DiskResult> {
+}: Upload): Requests {
   const { index, text } = sealed;
   const { image } = index;
   const place = placeOf(path);
@@ -177,9 +196,11 @@ export function blockOf(
   return { file, offset, hash: hashOfBlock(index, block), bytes };
 }
 
-export function runAll(disk: SimDisk, requests: Generator<DiskRequest, void, DiskResult>): void {
+/** @param begins  told of each request before it runs */
+export function runAll(disk: FileSystem, requests: Requests, begins?: (request: DiskRequest) => void): void {
   let next = requests.next();
   while (next.done !== true) {
+    begins?.(next.value);
     const result = perform(disk, next.value);
     if (!result.ok) throw new Error(`${next.value.kind}: ${result.code} ${result.detail}`);
     next = requests.next(result);

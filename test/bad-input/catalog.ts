@@ -121,7 +121,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ],
   ["BI19", SYSTEM_NAMES, "BI19 BF10 two names that are one to a file system: refused there and told"],
   ["BF10", SYSTEM_NAMES, "BF10 a name that is too long for a file system: refused there and told"],
-  ["BF11", "test/storage/power-cut.test.ts", "cut before every call"],
+  ["BF11", "test/sim/sweep.test.ts", "survives some cuts"],
   ["BF11", "test/sim/scripts/disk-refuses-once.sim", "disk"],
   ["BE1", OPTIONS, "the machine id file %j ends the start, unless it is overridden"],
   [

@@ -7,9 +7,12 @@ import { everyCut, keyOf } from "../../sim/sweep/cuts.ts";
 import { findBugs } from "../../sim/sweep/faults.ts";
 import { STORIES, type Story } from "../../sim/sweep/stories.ts";
 import { IMAGES, newDisk } from "../../sim/sweep/uploads.ts";
-import { sweepStory } from "../../sim/sweep/sweep.ts";
+import { sweepKills, sweepStory } from "../../sim/sweep/sweep.ts";
 
 const bytes = (text: string): Uint8Array => bytesOf(text as ByteString);
+
+/** Stories of images with links, empty files and folders. */
+const VARIED = ["varied upload", "varied replace"];
 
 function storyOf(name: string): Story {
   const found = STORIES.find((story) => story.name === name);
@@ -66,21 +69,36 @@ describe("what a cut may leave", () => {
   });
 });
 
-describe("every point of", () => {
+describe.each(["weak", "ordered"] as const)("with %s directories every point of", (how) => {
   test.each(["upload", "removal"])(
     "%s is cut at, and cut again in the start, and nothing is wrong",
-    { timeout: 120_000 },
     (name) => {
-      for (const how of ["weak", "ordered"] as const) {
-        const { points, covered, subsets, states, again, wrong } = sweepStory(storyOf(name), how);
-        expect(wrong).toEqual([]);
-        expect(covered).toBe(points);
-        expect(points).toBeGreaterThan(30);
-        expect(subsets).toBeGreaterThan(states);
-        expect(again.points).toBeGreaterThan(100);
-      }
+      const { points, covered, subsets, states, again, unanswered, wrong } = sweepStory(storyOf(name), how);
+      expect(wrong).toEqual([]);
+      expect(covered).toBe(points);
+      expect(points).toBeGreaterThan(30);
+      expect(subsets).toBeGreaterThan(states);
+      expect(again.points).toBeGreaterThan(100);
+      expect(unanswered).toBeGreaterThan(3);
     },
   );
+
+  test.each(["append", "replace", ...VARIED, "foreign tree"])(
+    "%s survives some cuts, also in the start",
+    (name) => {
+      const { points, covered, again, unanswered, wrong } = sweepStory(storyOf(name), how, { draws: 2 });
+      expect(wrong).toEqual([]);
+      expect(covered).toBe(points);
+      expect(again.states).toBeGreaterThan(0);
+      expect(unanswered).toBeGreaterThan(3);
+    },
+  );
+});
+
+test.each(VARIED)("%s survives a kill before each change, a start, and a power cut after its end", (name) => {
+  const { points, wrong } = sweepKills(storyOf(name), "weak");
+  expect(wrong).toEqual([]);
+  expect(points).toBeGreaterThan(40);
 });
 
 // With a fault, also one that changes nothing, starts are not cut again.
@@ -95,7 +113,9 @@ test("a version that is made of a spare survives each cut", { timeout: 120_000 }
 test("each sync left out, and each two steps of an order swapped, is found in some story", {
   timeout: 240_000,
 }, () => {
-  const found = findBugs(STORIES.filter(({ isLarge }) => isLarge !== true));
-  expect([...found].filter(([, by]) => by === null)).toEqual([]);
-  expect(found.size).toBeGreaterThan(60);
+  const stories = STORIES.filter(({ name, isLarge }) => isLarge !== true || VARIED.includes(name));
+  const found = findBugs(stories, undefined, { draws: 10 });
+  const missed = [...found].filter(([, by]) => by === null).map(([bug]) => bug);
+  expect(missed).toEqual(["without sync of /images/group/.tmp.app/in/side/empty"]); // an empty folder has nothing to lose
+  expect(found.size).toBeGreaterThan(70);
 });

@@ -18,6 +18,7 @@ test("a character and its forms are alike, of canonical forms all of them", () =
   let tried = 0;
   for (const each of characters) {
     const text = `a${each}b`;
+    if (text.normalize("NFKD") === text && text.normalize("NFC") === text) continue; // it has one form
     for (const form of [...CANONICAL, ...COMPATIBLE]) {
       const other = text.normalize(form);
       const isSign = form.startsWith("NFK") && ASCII_SIGN.test(other);

@@ -1,20 +1,19 @@
 /** An image that comes back to its path is linked from the kept version. */
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import {
   below,
   done,
-  type Garden,
+  freshWorld,
   grown,
   PATH,
   placeAt,
   plant,
-  seal,
+  prepareOf,
+  put,
   type Sealed,
   stateOf,
-  upload,
-  type World,
   worlds,
 } from "./world.ts";
 
@@ -23,28 +22,11 @@ const SECOND = { "sub/a": "second", "sub/b": "same", c: "second too" };
 const OTHER = "/key/group/other" as VPath;
 
 describe.each(worlds)("$world", ({ make }) => {
-  let world: World;
-  beforeEach(async () => {
-    world = await make();
-  });
-  afterEach(() => {
-    world.end();
-  });
+  const world = freshWorld(make);
 
-  function put(
-    garden: Garden,
-    stage: string,
-    timestamp: number,
-    path = PATH,
-    sources: Sealed[] = [],
-  ): Sealed {
-    plant(world, world.roots.source, garden);
-    const sealed = seal(world);
-    const from = sources.map(({ index }) => ({ path: PATH, image: index.image }));
-    const mode = timestamp === 7 ? "append" : "replace";
-    upload(world, { place: placeAt(world, path), sealed, stage, mode, timestamp, sources: from });
-    return sealed;
-  }
+  const sourcesOf = ({ index }: Sealed) => [{ path: PATH, image: index.image }];
+  const replace = (first: Sealed) =>
+    put(world, SECOND, { stage: "s2", mode: "replace", sources: sourcesOf(first) });
 
   /** The first version comes back, from the tree that it left behind as `s2`. Returns how many blocks were missing. */
   function comeBack({ index }: Sealed): number {
@@ -52,7 +34,7 @@ describe.each(worlds)("$world", ({ make }) => {
     const { image } = index;
     const ask = (request: DiskRequest) => done(world, "done", request);
     ask({ kind: "put_promise", place, stage: "s3", mode: "replace", state: stateOf(image, 9) });
-    const request = { kind: "prepare_stage", place, image, stage: "s3", sources: [], afresh: false } as const;
+    const request = prepareOf(place, image, "s3");
     const { stored } = done(world, "stage", { ...request, kept: "s2" });
     let missing = index.blockCount;
     for (const byte of stored) for (let bits = byte; bits > 0; bits >>= 1) missing -= bits & 1;
@@ -68,8 +50,8 @@ describe.each(worlds)("$world", ({ make }) => {
   const inodeOf = (name: string, file: string) => inodes(name).get(file)?.split(" ")[0];
 
   test("all of its files are those of the kept tree, and no block is missing", () => {
-    const first = put(FIRST, "s1", 7);
-    put(SECOND, "s2", 8, PATH, [first]);
+    const first = put(world, FIRST);
+    replace(first);
     expect(comeBack(first)).toBe(0);
     expect(tree("app")).toEqual(grown(FIRST));
     expect(tree(".tmp.app.s3")).toEqual(grown(SECOND));
@@ -78,9 +60,9 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("a file that another image has is copied, since its time changes", () => {
-    const first = put(FIRST, "s1", 7);
-    put({ c: "first too" }, "o1", 7, OTHER, [first]);
-    put(SECOND, "s2", 8, PATH, [first]);
+    const first = put(world, FIRST);
+    put(world, { c: "first too" }, { place: placeAt(world, OTHER), stage: "o1", sources: sourcesOf(first) });
+    replace(first);
     const other = inodes("other").get("c")?.split(" ")[0];
     expect(other).toBe(inodeOf(".tmp.app.s2", "c"));
     expect(comeBack(first)).toBe(0);
@@ -90,8 +72,8 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("what a kept tree lacks is missing, and has to be fetched", () => {
-    const first = put(FIRST, "s1", 7);
-    put(SECOND, "s2", 8, PATH, [first]);
+    const first = put(world, FIRST);
+    replace(first);
     plant(world, world.roots.images, { a: "firs" }, ["group", ".tmp.app.s2", "sub"]);
     expect(comeBack(first)).toBe(2);
   });

@@ -2,7 +2,7 @@
 import { copyFileSync } from "node:fs";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
-import { placeAt, plant, realWorld, started, run, seal, upload, type World } from "./world.ts";
+import { placeAt, put, realWorld, restarted, run, started, type World } from "./world.ts";
 
 const [A, B] = ["/key/group/a", "/key/group/b"] as VPath[] as [VPath, VPath];
 
@@ -10,8 +10,7 @@ let world: World;
 beforeEach(async () => {
   world = await realWorld();
   for (const path of [A, B]) {
-    plant(world, world.roots.source, { file: path });
-    upload(world, { place: placeAt(world, path), sealed: seal(world), stage: "s1", mode: "append" });
+    put(world, { file: path }, { place: placeAt(world, path) });
   }
   world.restart();
 });
@@ -42,6 +41,5 @@ test("new signatures of an image are written for its path too", () => {
   if (state === undefined || state === null) throw new Error("an image is found");
   expect(run(world, { kind: "put_state", place: placeAt(world, A), state, supersedes: null }).ok).toBe(true);
   copy("a.state", "b.state");
-  world.restart();
-  expect(started(world, "r2").problems).toHaveLength(1);
+  expect(restarted(world, "r2").problems).toHaveLength(1);
 });

@@ -1,6 +1,6 @@
 /** A stage copies no more of older files than the disk has room for. */
 import { expect, test } from "vitest";
-import { done, PATH, placeAt, plant, seal, simWorld, upload } from "./world.ts";
+import { done, PATH, placeAt, sealedOf, simWorld, upload } from "./world.ts";
 
 const BLOCK = 32_768;
 const BEGINNING = "a".repeat(BLOCK) + "b".repeat(BLOCK);
@@ -11,11 +11,9 @@ test.each([
 ])("with room for %i bytes %i are copied; links need none", (copyBytesMax, reusedBytes) => {
   const world = simWorld("weak");
   const place = placeAt(world);
-  plant(world, world.roots.source, { changed: `${BEGINNING}1`, same: "same" });
-  const before = seal(world);
-  upload(world, { place, sealed: before, stage: "s1", mode: "append", timestamp: 7, sources: [] });
-  plant(world, world.roots.source, { changed: `${BEGINNING}2`, same: "same" });
-  const { index, text } = seal(world);
+  const before = sealedOf(world, { changed: `${BEGINNING}1`, same: "same" });
+  upload(world, { place, sealed: before, timestamp: 7, sources: [] });
+  const { index, text } = sealedOf(world, { changed: `${BEGINNING}2`, same: "same" });
   const { image } = index;
   done(world, "index", { kind: "store_index", image, text });
   const sources = [{ path: PATH, image: before.index.image }];

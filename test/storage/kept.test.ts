@@ -1,22 +1,20 @@
 /** Replaced versions that stay: their records, and what a start makes of them. */
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import {
   below,
   codeOf,
   done,
-  type Garden,
+  freshWorld,
   grown,
   PATH,
   placeAt,
   plant,
-  started,
+  put,
+  restarted,
   run,
-  seal,
   type Sealed,
   stateOf,
-  upload,
-  type World,
   worlds,
 } from "./world.ts";
 
@@ -28,36 +26,18 @@ const SIGNED_BEFORE = { timestamp: 5, signatures: [new Uint8Array(64).fill(3)] }
 const LONG = `/key/group/${"n".repeat(245)}` as VPath;
 
 describe.each(worlds)("$world", ({ make }) => {
-  let world: World;
-  beforeEach(async () => {
-    world = await make();
-  });
-  afterEach(() => {
-    world.end();
-  });
-
-  function put(path: VPath, garden: Garden, stage: string, timestamp: number): Sealed {
-    plant(world, world.roots.source, garden);
-    const sealed = seal(world);
-    const mode = stage === "s1" ? "append" : "replace";
-    upload(world, { place: placeAt(world, path), sealed, stage, mode, timestamp });
-    return sealed;
-  }
+  const world = freshWorld(make);
 
   /** Two versions, of which the first stays. */
   function replaced(path: VPath, isTakenBack = false): Sealed {
-    const first = put(path, FIRST, "s1", 7);
-    put(path, SECOND, "s2", 8);
-    const state = { ...stateOf(first.index.image, 7), first: SIGNED_BEFORE };
     const place = placeAt(world, path);
+    const first = put(world, FIRST, { place });
+    put(world, SECOND, { place, stage: "s2", mode: "replace" });
+    const state = { ...stateOf(first.index.image, 7), first: SIGNED_BEFORE };
     done(world, "done", { kind: "keep_version", place, state, stage: "s2", isTakenBack });
     return first;
   }
 
-  const start = () => {
-    world.restart();
-    return started(world);
-  };
   const treeOf = (name: string) => below(below(world.tree(world.roots.images), "group"), name);
   const records = () => [...below(world.tree(world.roots.db), "history/key").keys()];
 
@@ -70,7 +50,7 @@ describe.each(worlds)("$world", ({ make }) => {
     (path, isTakenBack) => {
       const { image } = replaced(path, isTakenBack).index;
       for (let times = 0; times < 2; times++) {
-        const { kept, problems } = start();
+        const { kept, problems } = restarted(world);
         expect(problems).toEqual([]);
         const state = { ...stateOf(image, 7), first: SIGNED_BEFORE };
         expect(kept).toEqual([{ path, state, stage: "s2", isTakenBack }]);
@@ -85,7 +65,7 @@ describe.each(worlds)("$world", ({ make }) => {
   test("without a record a start deletes the tree", () => {
     replaced(PATH);
     plant(world, world.roots.db, {}, ["history"]);
-    expect(start().kept).toEqual([]);
+    expect(restarted(world).kept).toEqual([]);
     expect(treeOf(".tmp.app.s2").size).toBe(0);
     expect(treeOf("app")).toEqual(grown(SECOND));
   });
@@ -94,10 +74,10 @@ describe.each(worlds)("$world", ({ make }) => {
     replaced(PATH);
     const before = below(world.tree(world.roots.images), "group/app");
     plant(world, world.roots.images, {});
-    expect(start().kept).toEqual([]);
+    expect(restarted(world).kept).toEqual([]);
     expect(records()).toHaveLength(1);
     plant(world, world.roots.images, { "group/app/b": "same" });
-    expect(start().kept).toEqual([]);
+    expect(restarted(world).kept).toEqual([]);
     expect(records()).toEqual([]);
     expect(before.size).toBeGreaterThan(0);
   });
@@ -106,7 +86,7 @@ describe.each(worlds)("$world", ({ make }) => {
     replaced(PATH);
     const [name = ""] = records();
     plant(world, world.roots.db, { [name]: "damaged" }, ["history", "key"]);
-    const { kept, problems } = start();
+    const { kept, problems } = restarted(world);
     expect([kept, problems, records()]).toEqual([[], [], []]);
     expect(treeOf(".tmp.app.s2").size).toBe(0);
   });
@@ -115,7 +95,7 @@ describe.each(worlds)("$world", ({ make }) => {
     replaced(PATH);
     done(world, "done", { kind: "forget_version", place: placeAt(world), stage: "s2" });
     expect(treeOf(".tmp.app.s2")).toEqual(grown(FIRST));
-    expect(start().kept).toEqual([]);
+    expect(restarted(world).kept).toEqual([]);
     expect(treeOf(".tmp.app.s2").size).toBe(0);
   });
 
@@ -128,7 +108,7 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("a version whose tree is gone is not kept", () => {
-    const { image } = put(PATH, FIRST, "s1", 7).index;
+    const { image } = put(world, FIRST).index;
     const state = stateOf(image, 7);
     const request = { kind: "keep_version", place: placeAt(world), state, stage: "s9", isTakenBack: false };
     expect(codeOf(run(world, request as never))).toBe("stage_incomplete");

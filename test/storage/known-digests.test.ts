@@ -2,14 +2,13 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { ImageId, MonoMs, UnixMs, VPath } from "../../kernel/ids.ts";
-import type { FileName, FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FileName, Handle, StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import type { Shelf } from "../../kernel/storage/known-digests.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { createUploader, step, UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
-import { done, type Garden, plant, run, type World, worlds } from "./world.ts";
+import { done, freshWorld, type Garden, inFolder, plant, run, watched, worlds } from "./world.ts";
 
 const FILES = 300;
 const GARDEN: Garden = Object.fromEntries(
@@ -22,35 +21,25 @@ beforeAll(() => vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 })
 afterAll(() => vi.useRealTimers());
 
 describe.each(worlds)("$world: known digests", ({ make }) => {
-  let world: World;
+  const world = freshWorld(make);
   let shelf: Shelf;
   /** Folders that the last scan has listed, with that of the shelf. */
   let listed = 0;
-  beforeEach(async () => {
-    world = await make();
+  beforeEach(() => {
     plant(world, world.roots.source, GARDEN);
     shelf = { folder: world.roots.db, file: "one.digests" as FileName };
   });
-  afterEach(() => {
-    expect(world.openHandles()).toBe(0);
-    world.end();
-  });
+  afterEach(() => expect(world.openHandles()).toBe(0));
 
   /** A client scans the source, up to its image; how many files were digested. */
   function scan(on: Shelf | null = shelf): { readonly image: ImageId; readonly digested: number } {
     let digested = 0;
     listed = 0;
-    const counted: World = {
-      ...world,
-      fs: {
-        perform(call: FsCall) {
-          if (call.call === "digest_names") digested += call.names.length;
-          if (call.call === "list") listed += 1;
-          if (call.call === "digest_blocks") digested += 1;
-          return world.fs.perform(call);
-        },
-      },
-    };
+    const counted = watched(world, (call) => {
+      if (call.call === "digest_names") digested += call.names.length;
+      if (call.call === "list") listed += 1;
+      if (call.call === "digest_blocks") digested += 1;
+    });
     const job = {
       source: world.roots.source,
       path: "/site/x" as VPath,
@@ -73,54 +62,31 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     return { image: index.image, digested };
   }
 
-  function inFolder(use: (dir: Parameters<typeof calls.list>[0]) => ReturnType<typeof calls.unlink>): void {
-    runProgram(
-      world.fs,
-      (function* () {
-        yield* use(yield* calls.root(shelf.folder));
-      })(),
-    );
-  }
+  const onShelf = (use: (dir: Handle) => StorageProgram<void>) => inFolder(world, shelf.folder, "", use);
+  const inSource = (path: string, use: (dir: Handle) => StorageProgram<void>) =>
+    inFolder(world, world.roots.source, path, use);
   const names = () => [...world.tree(shelf.folder).keys()];
 
   test("only what was changed since is digested again, and the image is the same as without", () => {
     expect(scan().digested).toBe(FILES);
     expect(scan().digested).toBe(0);
-    const changed = { ...GARDEN, "1/100": "other", "1/new": "new", large: "l".repeat(2 ** 21) };
-    runProgram(
-      world.fs,
-      (function* () {
-        const top = yield* calls.root(world.roots.source);
-        yield* calls.usingPath(top, ["1" as FileName], function* (dir) {
-          for (const [name, text] of [
-            ["100", "other"],
-            ["new", "new"],
-          ] as const) {
-            yield* calls.unless("missing", calls.unlink(dir, name as FileName));
-            yield* calls.using(calls.createFile(dir, name as FileName), (file) =>
-              calls.write(file, 0, Buffer.from(text)),
-            );
-          }
-        });
-        yield* calls.using(calls.createFile(top, "large" as FileName), (file) =>
-          calls.write(file, 0, Buffer.from(changed.large)),
+    for (const [folder, name, text] of [
+      ["1", "100", "other"],
+      ["1", "new", "new"],
+      ["", "large", "l".repeat(2 ** 21)],
+    ] as const)
+      inSource(folder, function* (dir) {
+        yield* calls.unless("missing", calls.unlink(dir, name as FileName));
+        yield* calls.using(calls.createFile(dir, name as FileName), (file) =>
+          calls.write(file, 0, Buffer.from(text)),
         );
-      })(),
-    );
+      });
     const again = scan();
     expect(again.digested).toBe(3);
     expect(scan(null)).toEqual({ image: again.image, digested: FILES + 2 });
     expect(scan()).toEqual({ image: again.image, digested: 0 });
   });
 
-  function inSource(use: (top: Handle) => StorageProgram<void>): void {
-    runProgram(
-      world.fs,
-      (function* () {
-        yield* use(yield* calls.root(world.roots.source));
-      })(),
-    );
-  }
   /** What a walk finds, beside digests. */
   function walked(on: Shelf | null): unknown {
     const root = world.roots.source;
@@ -132,16 +98,14 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     return { ...names, tree: { ...tree, hashes: null } };
   }
   const name = (text: string) => text as FileName;
-  const below = (top: Handle, folder: string, use: (dir: Handle) => StorageProgram<void>) =>
-    calls.usingPath(top, [name(folder)], use);
 
   test("a folder is listed only if its names have changed, and a renamed one is not digested again", () => {
     scan();
     expect([scan().digested, listed]).toEqual([0, 0]);
-    inSource((top) => below(top, "1", (dir) => calls.unlink(dir, name("100"))));
+    inSource("1", (dir) => calls.unlink(dir, name("100")));
     expect([scan().digested, listed]).toEqual([0, 2]);
     expect([scan().digested, listed]).toEqual([0, 0]);
-    inSource((top) => calls.rename(top, name("2"), top, name("0.moved"), "keep"));
+    inSource("", (top) => calls.rename(top, name("2"), top, name("0.moved"), "keep"));
     const { image, digested } = scan();
     expect([digested, listed]).toEqual([0, 3]);
     expect(scan(null).image).toBe(image);
@@ -166,7 +130,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     ];
     scan();
     for (const change of changes) {
-      inSource((top) => below(top, "1", change));
+      inSource("1", change);
       const fresh = walked(null);
       expect(walked(shelf)).toEqual(fresh);
       expect(scan().image).toBe(scan(null).image);
@@ -179,7 +143,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     const { image } = scan();
     const length = (world.tree(shelf.folder).get(shelf.file) ?? "").length - "600 ".length;
     for (const at of [0, 4, 17, 21, 30, 200, length - 1]) {
-      inFolder(function* (dir) {
+      onShelf(function* (dir) {
         const file = yield* calls.openForWrite(dir, shelf.file);
         const [byte = 0] = yield* calls.read(file, at, 1);
         yield* calls.write(file, at, Uint8Array.of(byte ^ 1));
@@ -188,13 +152,13 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
       expect(scan()).toEqual({ image, digested: FILES });
       expect(scan().digested).toBe(0);
     }
-    inFolder((dir) => calls.using(calls.openForWrite(dir, shelf.file), (file) => calls.truncate(file, 100)));
+    onShelf((dir) => calls.using(calls.openForWrite(dir, shelf.file), (file) => calls.truncate(file, 100)));
     expect(scan()).toEqual({ image, digested: FILES });
   });
 
   test("digests that others could have written do not count; a folder that is not there is no trouble", () => {
     const { image } = scan();
-    inFolder((dir) => calls.using(calls.openFile(dir, shelf.file), (file) => calls.setMode(file, 0o622)));
+    onShelf((dir) => calls.using(calls.openFile(dir, shelf.file), (file) => calls.setMode(file, 0o622)));
     expect(scan()).toEqual({ image, digested: FILES });
     expect(world.tree(shelf.folder).get(shelf.file)?.slice(0, 4)).toBe("600 ");
     const nowhere = { ...shelf, folder: `${shelf.folder}/none` as Shelf["folder"] };
@@ -203,7 +167,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
   });
 
   test("of many sources the digests that were written first go, and no other file", () => {
-    inFolder((dir) => calls.makeDirectory(dir, "other" as FileName));
+    onShelf((dir) => calls.makeDirectory(dir, "other" as FileName));
     for (let at = 0; at < 40; at++) scan({ ...shelf, file: `${at}.digests` as FileName });
     expect(names().filter((name) => name.endsWith(".digests"))).toHaveLength(32);
     expect(names()).toContain("39.digests");

@@ -1,84 +1,67 @@
 /** What the server that ran before has left of itself: the mark of its end, and what its clock showed. */
 import { describe, expect, test } from "vitest";
 import type { UnixMs } from "../../kernel/ids.ts";
-import { type FileSystem, FsFailure } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
-import { belowOf, fileName, started, run, simWorld, type World, worlds } from "./world.ts";
+import {
+  belowOf,
+  failing,
+  fileName,
+  freshWorld,
+  inFolder,
+  isCall,
+  restarted,
+  run,
+  simWorld,
+  type World,
+  worlds,
+} from "./world.ts";
 
 const TIME = 1_800_000_000_123 as UnixMs;
 
 function start(world: World, tag = "r1") {
-  world.restart();
-  const { wasClean, ranUntil, problems, complete } = started(world, tag);
+  const { wasClean, ranUntil, problems, complete } = restarted(world, tag);
   return { wasClean, ranUntil, problems, complete };
 }
 
-function hand(world: World, name: string, change: (bytes: Uint8Array) => void): void {
-  runProgram(
-    world.fs,
-    (function* () {
-      const top = yield* calls.root(world.roots.db);
-      const bytes = yield* calls.using(calls.openFile(top, fileName(name)), (file) =>
-        calls.read(file, 0, 1_000),
-      );
-      change(bytes);
-      yield* calls.durableReplace(top, fileName(name), bytes, "hand");
-    })(),
-  );
-}
-
-const failing = (world: World, call: string, name: string): World => {
-  const fs: FileSystem = {
-    perform(each) {
-      if (each.call === call && "name" in each && each.name === name) throw new FsFailure("io", call, "EIO");
-      return world.fs.perform(each);
-    },
-  };
-  return { ...world, fs };
-};
-
 describe.each(worlds)("in $world", ({ make }) => {
-  test("an end is marked once, and says nothing of the run after it", async () => {
-    const world = await make();
+  const world = freshWorld(make);
+
+  test("an end is marked once, and says nothing of the run after it", () => {
     expect(start(world)).toMatchObject({ wasClean: false, ranUntil: null });
     expect(run(world, { kind: "save_time", time: TIME, listed: [] }).ok).toBe(true);
     expect(run(world, { kind: "mark_clean" }).ok).toBe(true);
     expect(start(world)).toEqual({ wasClean: true, ranUntil: TIME, problems: [], complete: true });
     expect(start(world)).toMatchObject({ wasClean: false, ranUntil: TIME });
-    world.end();
   });
 
-  test("a time that is damaged says nothing, is kept aside, and is told", async () => {
-    const world = await make();
+  test("a time that is damaged says nothing, is kept aside, and is told", () => {
     run(world, { kind: "save_time", time: TIME, listed: [] });
-    hand(world, "time", (bytes) => {
+    inFolder(world, world.roots.db, "", function* (top) {
+      const bytes = yield* calls.using(calls.openFile(top, fileName("time")), (file) =>
+        calls.read(file, 0, 1_000),
+      );
       bytes[10]! ^= 1;
+      yield* calls.durableReplace(top, fileName("time"), bytes, "hand");
     });
     const { ranUntil, problems } = start(world);
     expect(ranUntil).toBe("unknown");
     expect(problems).toEqual([expect.stringMatching(/^when this server last ran is unreadable: kept as /)]);
     expect(start(world, "r2")).toMatchObject({ ranUntil: null, problems: [] });
-    world.end();
   });
 
-  test("a time that the disk does not let us read is no first start", async () => {
-    const world = await make();
+  test("a time that the disk does not let us read is no first start", () => {
     run(world, { kind: "save_time", time: TIME, listed: [] });
-    const { ranUntil, problems } = start(failing(world, "open_file", "time"));
+    const { ranUntil, problems } = start(failing(world, isCall("open_file", "time")));
     expect(ranUntil).toBe("unknown");
     expect(problems).toContainEqual(expect.stringMatching(/^database: the disk has failed \(io: /));
     expect(start(world, "r2")).toMatchObject({ ranUntil: TIME, problems: [] });
-    world.end();
   });
 
-  test("a mark that cannot be taken away counts as none", async () => {
-    const world = await make();
+  test("a mark that cannot be taken away counts as none", () => {
     run(world, { kind: "mark_clean" });
-    const { wasClean, problems } = start(failing(world, "unlink", "clean"));
+    const { wasClean, problems } = start(failing(world, isCall("unlink", "clean")));
     expect(wasClean).toBe(false);
     expect(problems).toEqual([expect.stringMatching(/^database: the disk has failed \(io: /)]);
-    world.end();
   });
 });
 

@@ -1,26 +1,23 @@
 /** When the files of an image were changed, as a server tells it: what the disk says of each. */
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../kernel/index/builder.ts";
 import { BLOCK_BYTES, KIND_DIRECTORY, type PackedIndex } from "../../kernel/index/packed.ts";
 import { kindOf, pathOf } from "../../kernel/index/view.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import type { FileName, Handle, StorageProgram } from "../../kernel/storage/call.ts";
-import { partsOfPath } from "../../kernel/storage/names.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { TIMES_ENTRIES } from "../../kernel/wire/limits.ts";
 import {
   done,
   fileName,
+  freshWorld,
   type Garden,
+  inFolder,
   placeAt,
-  plant,
+  put,
   run,
-  seal,
-  type Sealed,
   simWorld,
-  upload,
   type World,
   worlds,
 } from "./world.ts";
@@ -37,10 +34,9 @@ const GARDEN: Garden = {
 };
 
 describe.each(worlds)("$world", ({ make }) => {
-  let world: World;
+  const world = freshWorld(make);
   let index: PackedIndex;
-  beforeEach(async () => {
-    world = await make();
+  beforeEach(() => {
     const sealed = put(world, GARDEN);
     ({ index } = sealed);
     const dates = [...index.kinds.keys()].filter(
@@ -54,7 +50,6 @@ describe.each(worlds)("$world", ({ make }) => {
           );
       });
   });
-  afterEach(() => world.end());
 
   const list = (from = 0): readonly number[] => timesIn(world, index.image, from);
 
@@ -110,13 +105,6 @@ test("an answer has a bound, and the next range begins behind it", () => {
   expect(timesIn(world, index.image, TIMES_ENTRIES)).toHaveLength(10);
 });
 
-function put(world: World, garden: Garden): Sealed {
-  plant(world, world.roots.source, garden);
-  const sealed = seal(world);
-  upload(world, { place: placeAt(world), sealed, stage: "s1", mode: "append" });
-  return sealed;
-}
-
 function requestFor(world: World, image: ImageId, from = 0) {
   return { kind: "list_times", place: placeAt(world), image, from } as const;
 }
@@ -129,18 +117,9 @@ function timesIn(world: World, image: ImageId, from: number): readonly number[] 
 
 /** @param path  in the image, or nothing for its own folder */
 function inImage<T>(world: World, path: string, use: (dir: Handle, name: FileName) => StorageProgram<T>): T {
-  return runProgram(world.fs, reached(world, path, use));
-}
-
-function* reached<T>(
-  world: World,
-  path: string,
-  use: (dir: Handle, name: FileName) => StorageProgram<T>,
-): StorageProgram<T> {
-  const parts = [fileName("group"), fileName("app"), ...partsOfPath(path as ByteString)];
-  const name = parts.pop() ?? fileName("none");
-  const top = yield* calls.imagesRoot(world.roots.images);
-  return yield* calls.usingPath(top, parts, (dir) => use(dir, name));
+  const parts = `group/app${path}`.split("/").filter((part) => part !== "");
+  const name = fileName(parts.pop() ?? "");
+  return inFolder(world, world.roots.images, parts.join("/"), (dir) => use(dir, name));
 }
 
 function modifiedAt(world: World, path: string): number {

@@ -1,20 +1,21 @@
 /** Images of names so long that nothing fits around them: 0.6.12 has taken them, and they are served like others. */
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import {
   below,
   done,
   fileName,
+  freshWorld,
   grown,
   placeAt,
   plant,
-  started,
+  put,
+  restarted,
   run,
-  seal,
   type Sealed,
+  sealedOf,
   stateOf,
   upload,
-  type World,
   worlds,
 } from "./world.ts";
 
@@ -24,17 +25,11 @@ const PATHS = NAMES.map((name) => `/key/group/${name}` as VPath);
 const GARDEN = { file: "1" };
 
 describe.each(worlds)("$world", ({ make }) => {
-  let world: World;
+  const world = freshWorld(make);
   let sealed: Sealed;
-  beforeEach(async () => {
-    world = await make();
-    plant(world, world.roots.source, GARDEN);
-    sealed = seal(world);
-    for (const path of PATHS)
-      upload(world, { place: placeAt(world, path), sealed, stage: "s1", mode: "append" });
-  });
-  afterEach(() => {
-    world.end();
+  beforeEach(() => {
+    sealed = sealedOf(world, GARDEN);
+    for (const path of PATHS) upload(world, { place: placeAt(world, path), sealed });
   });
 
   const images = () => below(world.tree(world.roots.images), "group");
@@ -42,8 +37,7 @@ describe.each(worlds)("$world", ({ make }) => {
   test("they are replaced, each by its own, and nothing is left beside them", () => {
     const gardens = NAMES.map((name) => ({ file: name }));
     for (const [at, path] of PATHS.entries()) {
-      plant(world, world.roots.source, gardens[at] ?? {});
-      upload(world, { place: placeAt(world, path), sealed: seal(world), stage: "s2", mode: "replace" });
+      put(world, gardens[at] ?? {}, { place: placeAt(world, path), stage: "s2", mode: "replace" });
     }
     for (const path of PATHS)
       done(world, "done", { kind: "delete_old", place: placeAt(world, path), stage: "s2" });
@@ -53,12 +47,10 @@ describe.each(worlds)("$world", ({ make }) => {
 
   test("a start finds them, and one that is gone is promised and fetched again", () => {
     plant(world, world.roots.images, {});
-    world.restart();
-    const { found, problems } = started(world);
+    const { found, problems } = restarted(world);
     expect(found).toMatchObject(PATHS.map((path) => ({ path, missing: true })));
     expect(problems).toEqual([]);
-    for (const path of PATHS)
-      upload(world, { place: placeAt(world, path), sealed, stage: "s2", mode: "append" });
+    for (const path of PATHS) upload(world, { place: placeAt(world, path), sealed, stage: "s2" });
     for (const name of NAMES) expect(below(images(), name)).toEqual(grown(GARDEN));
   });
 
@@ -69,8 +61,7 @@ describe.each(worlds)("$world", ({ make }) => {
       { [`${NAMES[0]}.state`]: "x" },
       ["signatures", "key", "group"].map(fileName),
     );
-    world.restart();
-    const { problems } = started(world);
+    const { problems } = restarted(world);
     expect(problems).toEqual([expect.stringContaining("cannot be read as a state; kept as .nnn")]);
   });
 

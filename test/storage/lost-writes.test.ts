@@ -10,21 +10,22 @@ import { runProgram } from "../../kernel/storage/run.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import {
   belowOf,
-  below as treeBelow,
   codeOf,
   fileName,
   type Garden,
   grown,
+  inFolder,
   placeAt,
-  plant,
-  started,
-  requestsOf,
+  restarted,
   run,
-  seal,
+  sealedOf,
   simWorld,
   type SimWorld,
+  started,
+  below as treeBelow,
   type Upload,
   upload,
+  upToCommit,
 } from "./world.ts";
 
 /** So few files are synced one by one, so many with their file system. */
@@ -36,17 +37,8 @@ const gardenOf = (files: number): Garden =>
 /** A world with an upload in it that has come as far as its commit. */
 function arrived(files: number): { world: SimWorld; asked: Upload; commit: DiskRequest } {
   const world = simWorld("weak");
-  plant(world, world.roots.source, gardenOf(files));
-  const asked: Upload = { place: placeAt(world), sealed: seal(world), stage: "s1", mode: "append" };
-  return { world, asked, commit: writeAll(world, asked) };
-}
-
-function writeAll(world: SimWorld, asked: Upload): DiskRequest {
-  const requests = requestsOf(world, asked);
-  let next = requests.next();
-  while (next.done !== true && next.value.kind !== "commit") next = requests.next(run(world, next.value));
-  if (next.done === true) throw new Error("no commit");
-  return next.value;
+  const asked = { sealed: sealedOf(world, gardenOf(files)) };
+  return { world, asked, commit: upToCommit(world, asked) };
 }
 
 /** What a power cut leaves at the path, after the start that comes after it. */
@@ -67,7 +59,7 @@ test.each(SIZES)("another program is told, and the image of %d files is not comm
 test.each(SIZES)("the commit of another image is told, and neither of %d files is committed", (files) => {
   const { world, asked, commit } = arrived(files);
   const place = placeAt(world, "/key/group/other" as VPath);
-  const other = writeAll(world, { ...asked, place, stage: "s2" });
+  const other = upToCommit(world, { ...asked, place, stage: "s2" });
   world.disk.loseWrites(false);
   expect([codeOf(run(world, other)), codeOf(run(world, commit))]).toEqual(["io", "io"]);
   upload(world, asked);
@@ -86,8 +78,7 @@ test.each(SIZES)(
     });
     expect(() => run(world, commit)).toThrow(discarding);
     world.disk.setFaultHook(null);
-    world.restart();
-    started(world);
+    restarted(world);
     expect(upload(world, asked).blocks).toBe(0); // nothing is fetched again
     expect(left(world)).toEqual(grown(gardenOf(files)));
   },
@@ -99,8 +90,7 @@ test.each(SIZES)("what an operator has copied to the path lasts when it counts: 
     runProgram(world.fs, copied(world, gardenOf(files)));
     if (ends === "a commit") expect(codeOf(run(world, commit))).toBe("fine");
     else {
-      world.restart();
-      const { found } = started(world);
+      const { found } = restarted(world);
       expect(found[0]?.committed).not.toBeNull();
     }
     expect(left(world), ends).toEqual(grown(gardenOf(files)));
@@ -147,8 +137,10 @@ test.each(["a restart", "another program's error"])("all is read again after %s"
   const { world, commit } = arrived(70);
   if (what === "a restart") world.restart();
   else {
-    runProgram(world.fs, synced(world));
-    runProgram(world.fs, other(world));
+    inFolder(world, world.roots.images, "", function* (top) {
+      yield* calls.syncFileSystem(top);
+      yield* calls.write(yield* calls.createFile(top, fileName("other")), 0, Uint8Array.of(1));
+    });
     world.disk.loseWrites(true);
   }
   expect(readsOf(world, commit)).toBe(70);
@@ -156,7 +148,11 @@ test.each(["a restart", "another program's error"])("all is read again after %s"
 
 test("a file that another program has written to is read again", () => {
   const { world, commit } = arrived(70);
-  runProgram(world.fs, edited(world, "file7", "text 8"));
+  inFolder(world, world.roots.images, "group/.tmp.app.s1/sub", (dir) =>
+    calls.using(calls.openForWrite(dir, fileName("file7")), (file) =>
+      calls.write(file, 0, Uint8Array.from(Buffer.from("text 8"))),
+    ),
+  );
   expect(codeOf(run(world, commit))).toBe("stage_incomplete");
 });
 
@@ -170,22 +166,4 @@ function readsOf(world: SimWorld, request: DiskRequest): number {
   expect(codeOf(run(world, request))).toBe("fine");
   world.disk.setFaultHook(null);
   return reads;
-}
-
-function* synced(world: SimWorld): StorageProgram<void> {
-  yield* calls.syncFileSystem(yield* calls.root(world.roots.images));
-}
-
-function* other(world: SimWorld): StorageProgram<void> {
-  const file = yield* calls.createFile(yield* calls.root(world.roots.images), fileName("other"));
-  yield* calls.write(file, 0, Uint8Array.of(1));
-}
-
-function* edited(world: SimWorld, name: string, text: string): StorageProgram<void> {
-  const folders = ["group", ".tmp.app.s1", "sub"].map(fileName);
-  yield* calls.usingPath(yield* calls.root(world.roots.images), folders, function* (dir) {
-    yield* calls.using(calls.openForWrite(dir, fileName(name)), (file) =>
-      calls.write(file, 0, Uint8Array.from(Buffer.from(text))),
-    );
-  });
 }

@@ -3,17 +3,18 @@ import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { type ByteString, equalBytes, fromHex } from "../../kernel/text.ts";
 import {
-  WALL,
-  type Sealed,
-  type World,
   below,
   done,
+  freshWorld,
   grown,
   placeAt,
   plant,
+  prepareOf,
   run,
-  seal,
+  type Sealed,
+  sealedOf,
   stateOf,
+  WALL,
   worlds,
 } from "./world.ts";
 
@@ -36,17 +37,12 @@ function blocksOf({ index }: Sealed, count = index.blockCount) {
 }
 
 describe.each(worlds)("$world: many blocks", ({ make }) => {
-  let world: World;
+  const world = freshWorld(make);
   let sealed: Sealed;
-  beforeEach(async () => {
-    world = await make();
-    plant(world, world.roots.source, GARDEN);
-    sealed = seal(world);
+  beforeEach(() => {
+    sealed = sealedOf(world, GARDEN);
   });
-  afterEach(() => {
-    expect(world.openHandles()).toBe(0);
-    world.end();
-  });
+  afterEach(() => expect(world.openHandles()).toBe(0));
 
   const place = () => placeAt(world);
   const bytesOf = (request: DiskRequest) => done(world, "bytes", request).bytes;
@@ -58,7 +54,7 @@ describe.each(worlds)("$world: many blocks", ({ make }) => {
     const { image } = index;
     run(world, { kind: "put_promise", place: place(), stage: "s", mode: "append", state: stateOf(image, 7) });
     run(world, { kind: "store_index", image, text });
-    run(world, { kind: "prepare_stage", place: place(), image, stage: "s", sources: [], afresh: false });
+    run(world, prepareOf(place(), image, "s"));
   }
   const write = (bytes: Uint8Array) =>
     run(world, { kind: "write_blocks", place: place(), stage: "s", bytes, ...blocksOf(sealed) });
@@ -95,8 +91,7 @@ describe.each(worlds)("$world: many blocks", ({ make }) => {
   });
 
   test("are copied inside a stage to the places of equal blocks", () => {
-    plant(world, world.roots.source, { one: "same", "b/two": "same", three: "3" });
-    sealed = seal(world);
+    sealed = sealedOf(world, { one: "same", "b/two": "same", three: "3" });
     begin();
     write(sources());
     const [hashes] = [blocksOf(sealed).hashes];

@@ -1,15 +1,27 @@
 /** Blocks that have moved in a file are found in its older version, and only blocks with the right hash count. */
 import fc from "fast-check";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import { BLOCK_BYTES, SUM_BYTES } from "../../kernel/index/packed.ts";
 import { findFile, firstBlockOf } from "../../kernel/index/view.ts";
 import type { FileName, StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import { isStored, setStored } from "../../kernel/storage/prepared.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import { type ByteString, byteString } from "../../kernel/text.ts";
-import { belowOf, done, placeAt, plant, run, seal, stateOf, upload, type World, worlds } from "./world.ts";
+import {
+  belowOf,
+  done,
+  freshWorld,
+  inFolder,
+  placeAt,
+  prepareOf,
+  put,
+  run,
+  sealedOf,
+  stateOf,
+  upload,
+  worlds,
+} from "./world.ts";
 
 /** By the definition in `kernel/storage/call.ts`. */
 function plainSum(block: Uint8Array): string {
@@ -35,14 +47,8 @@ function randomBytes(seed: number, length: number): Uint8Array {
 }
 
 describe.each(worlds)("$world: moved blocks", ({ make }) => {
-  let world: World;
-  beforeEach(async () => {
-    world = await make();
-  });
-  afterEach(() => {
-    expect(world.openHandles()).toBe(0);
-    world.end();
-  });
+  const world = freshWorld(make);
+  afterEach(() => expect(world.openHandles()).toBe(0));
 
   let files = 0;
   function inFile<T>(
@@ -50,14 +56,10 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
     use: (file: Parameters<typeof calls.stat>[0]) => StorageProgram<T>,
   ): T {
     const name = `file${files++}` as FileName;
-    return runProgram(
-      world.fs,
-      (function* () {
-        const top = yield* calls.root(world.roots.source);
-        yield* calls.using(calls.createFile(top, name), (file) => calls.write(file, 0, bytes));
-        return yield* calls.using(calls.openFile(top, name), use);
-      })(),
-    );
+    return inFolder(world, world.roots.source, "", function* (top) {
+      yield* calls.using(calls.createFile(top, name), (file) => calls.write(file, 0, bytes));
+      return yield* calls.using(calls.openFile(top, name), use);
+    });
   }
 
   const someBytes = fc.uint8Array({ max: 2, maxLength: 60 }); // few values, so that sums meet
@@ -102,25 +104,15 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
   /** An image with one large file, and the stage of the next one, whose file is `bytes`. */
   function replaced(before: Uint8Array, bytes: Uint8Array, name = "large") {
     const place = placeAt(world);
-    plant(world, world.roots.source, { [name]: byteString(before) });
-    const old = seal(world);
-    upload(world, { place, sealed: old, stage: "one", mode: "append" });
-    plant(world, world.roots.source, { large: byteString(bytes) });
-    const { index, text } = seal(world);
+    const old = put(world, { [name]: byteString(before) });
+    const { index, text } = sealedOf(world, { large: byteString(bytes) });
     const { image } = index;
     run(world, { kind: "put_promise", place, stage: "two", mode: "replace", state: stateOf(image, 8) });
     run(world, { kind: "store_index", image, text });
     const source = { path: place.path, image: old.index.image };
     const older = { ...source, file: `/${name}` as ByteString };
-    const stage = done(world, "stage", {
-      kind: "prepare_stage",
-      place,
-      image,
-      stage: "two",
-      sources: [source],
-      afresh: false,
-      movedBytesMin: BLOCK_BYTES,
-    });
+    const prepare = { ...prepareOf(place, image, "two"), sources: [source], movedBytesMin: BLOCK_BYTES };
+    const stage = done(world, "stage", prepare);
     const block = firstBlockOf(index, findFile(index, "/large" as ByteString));
     expect(stage.movable).toEqual([{ block, older }]);
     const { sums } = done(world, "sums", {
@@ -191,10 +183,9 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
 
   test("the sums of a committed file are those of its source", () => {
     const place = placeAt(world);
-    plant(world, world.roots.source, { large: byteString(old) });
-    const sealed = seal(world);
+    const sealed = sealedOf(world, { large: byteString(old) });
     const { image } = sealed.index;
-    upload(world, { place, sealed, stage: "one", mode: "append" });
+    upload(world, { place, sealed, stage: "one" });
     const asked = { file: "/large" as ByteString, offset: 0, length: old.length };
     const source = done(world, "sums", { kind: "sum_source", root: world.roots.source, ...asked });
     expect(done(world, "sums", { kind: "sum_blocks", place, image, block: 0 })).toEqual(source);

@@ -6,23 +6,23 @@ import type { DiskResult } from "../../kernel/storage/request.ts";
 import { driven, resume } from "../../kernel/storage/run.ts";
 import type { NameRule } from "../../sim/disk/disk.ts";
 import {
+  below,
   belowOf,
   codeOf,
   type Garden,
   grown,
   PATH,
   placeAt,
-  plant,
   PowerCut,
-  started,
+  prepareOf,
+  put,
   run,
-  seal,
   type Sealed,
+  sealedOf,
   simWorld,
   type SimWorld,
+  started,
   stateOf,
-  below,
-  upload,
   type World,
   worlds,
 } from "./world.ts";
@@ -52,12 +52,7 @@ function prepared(world: World, sealed: Sealed, stage = "s1", path = PATH): Disk
     run(world, { kind: "store_index", image, text: sealed.text }),
   ];
   expect(stored.map(codeOf)).toEqual(["fine", "fine"]);
-  return run(world, { kind: "prepare_stage", place, image, stage, sources: [], afresh: false });
-}
-
-function sealedOf(world: World, garden: Garden): Sealed {
-  plant(world, world.roots.source, garden);
-  return seal(world);
+  return run(world, prepareOf(place, image, stage));
 }
 
 type Case = readonly [what: string, rule: NameRule, garden: Garden, code: string, detail: string];
@@ -107,12 +102,7 @@ describe.each(["weak", "ordered"] as const)("memory, %s directories", (model) =>
     "BI19 BF10 %s: refused before there is a stage, and nothing is left at the destination",
     (_, rule, garden, code, detail) => {
       const world = folding(rule, model);
-      upload(world, {
-        place: placeAt(world),
-        sealed: sealedOf(world, { old: "old" }),
-        stage: "s0",
-        mode: "append",
-      });
+      put(world, { old: "old" }, { stage: "s0" });
       const before = world.tree(world.roots.images);
       const result = prepared(world, sealedOf(world, garden));
       expect(result).toEqual({ ok: false, code, detail });
@@ -146,8 +136,7 @@ test.each(worlds)("$world: where each name is its own, all of them are one image
     "A/README": "",
     "A/readme": "r",
   });
-  const sealed = sealedOf(world, garden);
-  upload(world, { place: placeAt(world), sealed, stage: "s1", mode: "append" });
+  put(world, garden);
   const tree = world.tree(world.roots.images);
   expect(below(tree, "group/app")).toEqual(grown(garden));
   expect([...tree.keys()].filter((path) => path.includes(".tmp."))).toEqual([]);
@@ -157,12 +146,7 @@ test.each(worlds)("$world: where each name is its own, all of them are one image
 
 test("a folding destination takes an image that has no such names", () => {
   const world = folding(CASE);
-  upload(world, {
-    place: placeAt(world),
-    sealed: sealedOf(world, { README: "1", "d/readme": "2" }),
-    stage: "s1",
-    mode: "append",
-  });
+  put(world, { README: "1", "d/readme": "2" });
   expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown({ README: "1", "d/readme": "2" }));
 });
 
@@ -182,13 +166,8 @@ function callsOf(garden: Garden): readonly string[] {
 test("an image without such names costs no call more, and one with them a few", () => {
   const plain = callsOf({ README: "1", "d/readme": "2", [utf8(`caf${E}`)]: "3", ["n".repeat(143)]: "4" });
   const alike = callsOf({ README: "1", readme: "2", "d/README": "3", "d/readme": "4" });
-  expect(
-    plain.filter((call) => call === "make_directory" || call === "create_file" || call === "unlink"),
-  ).toEqual(
-    callsOf({ one: "1" }).filter(
-      (call) => call === "make_directory" || call === "create_file" || call === "unlink",
-    ),
-  );
+  const isChange = (call: string): boolean => ["make_directory", "create_file", "unlink"].includes(call);
+  expect(plain.filter(isChange)).toEqual(callsOf({ one: "1" }).filter(isChange));
   expect(plain.length).toBe(callsOf({ one: "1" }).length);
   const made = (calls: readonly string[]) => calls.filter((call) => call === "create_file").length;
   expect(made(alike) - made(plain)).toBe(2); // the same two names of two directories
@@ -211,7 +190,7 @@ test("a trial of many names that may be one lets others run, again and again", (
     most = Math.max(most, ++since);
     return null;
   });
-  const prepare = { kind: "prepare_stage", place, image, stage: "s1", sources: [], afresh: false } as const;
+  const prepare = prepareOf(place, image, "s1");
   const program = driven(programOf(prepare, world.context));
   while (resume(world.fs, program).kind === "paused") since = 0;
   expect(most).toBeGreaterThan(64);
@@ -236,14 +215,7 @@ test.each(["weak", "ordered"] as const)(
           if (how === "cut") throw new PowerCut();
           return call === "close" ? null : "io"; // a handle that is not closed is no matter of names
         });
-        const prepare = {
-          kind: "prepare_stage",
-          place,
-          image,
-          stage: "s1",
-          sources: [],
-          afresh: false,
-        } as const;
+        const prepare = prepareOf(place, image, "s1");
         let result: DiskResult | null = null;
         try {
           result = run(world, prepare);

@@ -2,12 +2,11 @@ import { expect, test } from "vitest";
 import { digestBytes } from "../digest.ts";
 import { parseIndex } from "../../kernel/index/parse.ts";
 import { borrow, giveBack, ownIndex, takeParsed } from "../../kernel/storage/parsed-indexes.ts";
-import { codeOf, done, plant, run, seal, simWorld } from "./world.ts";
+import { codeOf, done, run, sealedOf, simWorld } from "./world.ts";
 
 test("an index whose text differs only around the parsed body is parsed and judged anew", () => {
   const world = simWorld("weak");
-  plant(world, world.roots.source, { file: "1", other: "2" });
-  const { index, text } = seal(world);
+  const { index, text } = sealedOf(world, { file: "1", other: "2" });
   const { image } = index;
   const store = (bytes: Uint8Array) => run(world, { kind: "store_index", image, text: bytes });
   expect(codeOf(store(text))).toBe("fine");
@@ -24,8 +23,7 @@ test("an index whose text differs only around the parsed body is parsed and judg
 
 test("what is sent to another thread leaves the parsed index as it is", () => {
   const world = simWorld("weak");
-  plant(world, world.roots.source, { file: "1", "sub/link": { to: "../file" } });
-  const { index, text } = seal(world);
+  const { index, text } = sealedOf(world, { file: "1", "sub/link": { to: "../file" } });
   const { image } = index;
   const first = done(world, "index", { kind: "store_index", image, text }).index;
   expect(first).toEqual(index);
@@ -39,8 +37,7 @@ test("what is sent to another thread leaves the parsed index as it is", () => {
 
 test("an index of another thread is used for its own text alone, and until it is given back", () => {
   const world = simWorld("weak");
-  plant(world, world.roots.source, { "lent to another thread": "1" });
-  const { index } = seal(world);
+  const { index } = sealedOf(world, { "lent to another thread": "1" });
   const lent = { index, around: "header and footer" };
   expect(takeParsed(index.image, lent.around)).toBeNull();
   borrow(lent);

@@ -1,21 +1,15 @@
 /** Two uploads of one path: the disk fails for the second one, and the first one is still promised. */
 import { expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
-import { type FileSystem, FsFailure } from "../../kernel/storage/call.ts";
-import { codeOf, done, placeAt, run, stateOf, worlds } from "./world.ts";
+import { codeOf, done, failing, placeAt, run, stateOf, type World, worlds } from "./world.ts";
 
 const PROMISE = "signatures/key/group/app.new.state";
 const [FIRST, SECOND] = ["11".repeat(32), "22".repeat(32)] as [ImageId, ImageId];
 
 /** Every sync fails from the `nth` on: of the folders on the way, of the file, of the folder that has its name. */
-function failingFrom(fs: FileSystem, nth: number): FileSystem {
+function failingFrom(world: World, nth: number): World {
   let syncs = 0;
-  return {
-    perform(call) {
-      if (call.call === "sync" && ++syncs >= nth) throw new FsFailure("io", "sync", "EIO");
-      return fs.perform(call);
-    },
-  };
+  return failing(world, ({ call }) => call === "sync" && ++syncs >= nth);
 }
 
 test.each(worlds)("whichever sync fails: $world", async ({ make }) => {
@@ -32,7 +26,7 @@ test.each(worlds)("whichever sync fails: $world", async ({ make }) => {
   done(world, "done", put(FIRST, 1));
   const before = world.tree(world.roots.db);
   let nth = 1;
-  for (; codeOf(run({ ...world, fs: failingFrom(world.fs, nth) }, put(SECOND, 2))) === "io"; nth++)
+  for (; codeOf(run(failingFrom(world, nth), put(SECOND, 2))) === "io"; nth++)
     expect(world.tree(world.roots.db)).toEqual(before);
   expect(nth).toBeGreaterThan(3);
   expect(world.tree(world.roots.db).get(PROMISE)).not.toBe(before.get(PROMISE));

@@ -2,22 +2,22 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { piecesOf } from "../../kernel/index/pieces.ts";
-import { type FileSystem, FsFailure, type StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { programOf } from "../../kernel/storage/program.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import {
   done,
+  failing,
   fileName,
+  freshWorld,
   type Garden,
+  inFolder,
   PATH,
   placeAt,
   plant,
   run,
   seal,
   type Sealed,
+  sealedOf,
   upload,
-  type World,
   worlds,
 } from "./world.ts";
 
@@ -32,22 +32,17 @@ const GARDEN: Garden = {
 };
 
 describe.each(worlds)("$world", ({ make }) => {
-  let world: World;
+  const world = freshWorld(make);
   let sealed: Sealed;
   let index: PackedIndex;
   let image: ImageId;
-  beforeEach(async () => {
-    world = await make();
-    plant(world, world.roots.source, GARDEN);
-    sealed = seal(world);
+  beforeEach(() => {
+    sealed = sealedOf(world, GARDEN);
     ({ index } = sealed);
     ({ image } = index);
-    upload(world, { place: placeAt(world), sealed, stage: "s1", mode: "append" });
+    upload(world, { sealed });
   });
-  afterEach(() => {
-    expect(world.openHandles()).toBe(0);
-    world.end();
-  });
+  afterEach(() => expect(world.openHandles()).toBe(0));
 
   const shape = () => done(world, "shape", { kind: "scrub_shape", place: placeAt(world), image });
   const blocks = (from: number, end: number) =>
@@ -121,18 +116,11 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test.each(["io", "not_permitted"] as const)("of bytes that cannot be read: %s", (code) => {
-    const failing: FileSystem = {
-      perform(call) {
-        if (call.call === "digest_blocks") throw new FsFailure(code, call.call, "of a test");
-        return world.fs.perform(call);
-      },
-    };
+    const unread = failing(world, ({ call }) => call === "digest_blocks", code);
     const request = { kind: "scrub_blocks", place: placeAt(world), ...piecesOf(index, 0, 5) } as const;
     const lost = { ok: true, value: { kind: "scrubbed", wrong: "digest_blocks: of a test" } };
     // What the disk has lost is wrong; what it only keeps from us says nothing.
-    expect(runProgram(failing, programOf(request, world.context))).toMatchObject(
-      code === "io" ? lost : { ok: false, code },
-    );
+    expect(run(unread, request)).toMatchObject(code === "io" ? lost : { ok: false, code });
   });
 
   test("an image of which nothing is there is seen, and a root of which nothing is there says nothing of it", () => {
@@ -167,13 +155,18 @@ describe.each(worlds)("$world", ({ make }) => {
 
   test("what is wrong in a file that two images share is linked by neither when one of them is mended", () => {
     const other = { path: `${PATH}2` as typeof PATH, root: world.roots.images };
-    upload(world, { place: other, sealed, stage: "s2", mode: "append", sources: [{ path: PATH, image }] });
+    upload(world, { place: other, sealed, stage: "s2", sources: [{ path: PATH, image }] });
     const shared = () => {
       const seen = world.identities(world.roots.images);
       return ["large", "run"].map((name) => seen.get(`group/app/${name}`) === seen.get(`group/app2/${name}`));
     };
     expect(shared()).toEqual([true, true]);
-    flip(world, "group/app/large");
+    // One byte changes in place, as a disk or another program does it: in every name that the file has.
+    inFolder(world, world.roots.images, "group/app", (dir) =>
+      calls.using(calls.openForWrite(dir, fileName("large")), (file) =>
+        calls.write(file, BLOCK, Uint8Array.of(0x78)),
+      ),
+    );
     const both = () => [PATH, other.path].map((path) => scrubAt(path));
     const scrubAt = (path: typeof PATH) =>
       done(world, "scrubbed", {
@@ -183,7 +176,7 @@ describe.each(worlds)("$world", ({ make }) => {
       }).wrong;
     expect(both()).toEqual(["/large has other bytes", "/large has other bytes"]);
     const sources = [PATH, other.path].map((path) => ({ path, image }));
-    upload(world, { place: placeAt(world), sealed, stage: "s3", mode: "replace", sources });
+    upload(world, { sealed, stage: "s3", mode: "replace", sources });
     expect(both()).toEqual([null, "/large has other bytes"]);
     expect(shared()).toEqual([false, true]);
     upload(world, { place: other, sealed, stage: "s4", mode: "replace", sources });
@@ -191,17 +184,3 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(shared()).toEqual([true, true]);
   });
 });
-
-/** One byte of a file changes in place, as a disk or another program does it: in every name that it has. */
-function flip(world: World, path: string): void {
-  const parts = path.split("/").map(fileName);
-  const own = parts.pop() ?? fileName("none");
-  runProgram(
-    world.fs,
-    (function* (): StorageProgram<void> {
-      yield* calls.usingPath(yield* calls.root(world.roots.images), parts, (dir) =>
-        calls.using(calls.openForWrite(dir, own), (file) => calls.write(file, BLOCK, Uint8Array.of(0x78))),
-      );
-    })(),
-  );
-}

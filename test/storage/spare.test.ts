@@ -1,25 +1,25 @@
 /** A version that is made of a replaced tree: what moves, what is made anew, and what goes the way of any other upload. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
-import { FsFailure } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import { type Descent, NOTHING_INHERITED, type Spare } from "../../kernel/storage/descent.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import {
   below,
   done,
+  failing,
   fileName,
+  freshWorld,
   type Garden,
   grown,
+  inFolder,
   PATH,
   placeAt,
-  plant,
   requestsOf,
   run,
-  seal,
   type Sealed,
-  type World,
+  sealedOf,
+  watched,
   worlds,
 } from "./world.ts";
 
@@ -39,20 +39,16 @@ const without = (garden: Garden, name: string): Garden =>
   Object.fromEntries(Object.entries(garden).filter(([each]) => each !== name));
 
 describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
-  let world: World;
+  const world = freshWorld(make);
   let versions: { readonly sealed: Sealed; readonly descent: Descent }[];
   /** Calls of the last upload, and those that are to fail. */
   let seen: FsCall[];
   let isFailing: (call: FsCall) => boolean;
-  beforeEach(async () => {
-    world = await make();
+  beforeEach(() => {
     versions = [];
     isFailing = () => false;
   });
-  afterEach(() => {
-    expect(world.openHandles()).toBe(0);
-    world.end();
-  });
+  afterEach(() => expect(world.openHandles()).toBe(0));
 
   function present() {
     const last = versions.at(-1);
@@ -72,26 +68,21 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   }
 
   function put(garden: Garden, spare: Spare | null = null): void {
-    plant(world, world.roots.source, garden);
-    const sealed = seal(world);
+    const sealed = sealedOf(world, garden);
     const before = present();
     const sources = before === null ? [] : [{ path: PATH, image: before.image }];
     const nth = versions.length;
     const upload = { place: placeAt(world), sealed, stage: `s${nth}`, mode: "replace", sources } as const;
     const requests = requestsOf(world, { ...upload, timestamp: 8 + nth });
     seen = [];
-    function perform(call: FsCall) {
-      seen.push(call);
-      if (isFailing(call)) throw new FsFailure("busy", call.call, "EBUSY");
-      return world.fs.perform(call);
-    }
+    const busy = watched(failing(world, isFailing, "busy"), (call) => void seen.push(call));
     let inherited = NOTHING_INHERITED;
     for (let next = requests.next(); next.done !== true; ) {
       let request = next.value;
       if (request.kind === "prepare_stage" && before !== null)
         request = { ...request, heritage: { present: before, spare } };
       if (request.kind === "commit") request = { ...request, inherited };
-      const result = run(request.kind === "read_source" ? world : { ...world, fs: { perform } }, request);
+      const result = run(request.kind === "read_source" ? world : busy, request);
       if (!result.ok) throw new Error(`${request.kind} ${result.code}: ${result.detail}`);
       if (result.value.kind === "stage") inherited = result.value.inherited ?? inherited;
       if (result.value.kind === "committed") versions.push({ sealed, descent: result.value.descent });
@@ -100,10 +91,8 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     expect(tree("app")).toEqual(grown(garden));
   }
 
-  function at<T>(path: string, use: (dir: Handle) => StorageProgram<T>): T {
-    const top = runProgram(world.fs, calls.root(world.roots.images));
-    return runProgram(world.fs, calls.usingPath(top, `group/${path}`.split("/").map(fileName), use));
-  }
+  const at = <T>(path: string, use: (dir: Handle) => StorageProgram<T>): T =>
+    inFolder(world, world.roots.images, `group/${path}`, use);
   const tree = (name: string) => below(world.tree(world.roots.images), `group/${name}`);
   const look = (folder: string, name: string) => at(folder, (dir) => calls.statName(dir, fileName(name)));
   const inodeOf = (folder: string): string => at(folder, calls.stat).identity;

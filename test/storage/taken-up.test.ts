@@ -1,22 +1,25 @@
 /** A stage that a process has left behind, and one that is given up. */
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { type FsCall, FsFailure, type FsValue } from "../../kernel/storage/call.ts";
-import type { DiskRequest } from "../../kernel/storage/request.ts";
 import {
   below,
   done,
+  freshWorld,
+  type Garden,
   grown,
   placeAt,
   plant,
   PowerCut,
+  prepareOf,
+  put,
   readOf,
-  started,
-  requestsOf,
+  restarted,
   run,
-  seal,
+  sealedOf,
+  started,
   stateOf,
-  type Upload,
-  upload,
+  upToCommit,
+  watched,
   type World,
   worlds,
   writeOf,
@@ -25,7 +28,7 @@ import {
 const BLOCK = 32_768;
 
 /** The same world; `after` is told of each call once it has been done. */
-function watched(world: World, after: (call: FsCall) => void): World {
+function followed(world: World, after: (call: FsCall) => void): World {
   const perform = (call: FsCall): FsValue => {
     const value = world.fs.perform(call);
     after(call);
@@ -35,51 +38,26 @@ function watched(world: World, after: (call: FsCall) => void): World {
 }
 
 /** A replace whose power goes right after its image has come to its path. */
-function commitCutAfterExchange(world: World, garden: Readonly<Record<string, string>>) {
-  const place = placeAt(world);
-  plant(world, world.roots.source, garden);
-  const sealed = seal(world);
-  const isExchange = (call: FsCall): boolean => call.call === "rename" && call.mode === "exchange";
-  const cut = watched(world, (call) => {
-    if (isExchange(call)) throw new PowerCut();
+function commitCutAfterExchange(world: World, garden: Garden) {
+  const sealed = sealedOf(world, garden);
+  const request = upToCommit(world, { sealed, stage: "s2", mode: "replace" });
+  const cut = followed(world, (call) => {
+    if (call.call === "rename" && call.mode === "exchange") throw new PowerCut();
   });
-  const requests = requestsOf(world, { place, sealed, stage: "s2", mode: "replace" });
-  let commit: DiskRequest | null = null;
-  for (let next = requests.next(); next.done !== true; ) {
-    commit = next.value;
-    if (commit.kind === "commit") break;
-    next = requests.next(run(world, commit));
-  }
-  if (commit?.kind !== "commit") throw new Error("an upload ends with its commit");
-  const request = commit;
   expect(() => run(cut, request)).toThrow(PowerCut);
   world.restart();
   return { sealed, request };
 }
 
 describe.each(worlds)("$world", ({ make }) => {
-  let world: World;
-  beforeEach(async () => {
-    world = await make();
-  });
-  afterEach(() => {
-    world.end();
-  });
+  const world = freshWorld(make);
 
   test("a stage that is taken up again has the blocks that are right, and no others", () => {
-    plant(world, world.roots.source, { file: ["a", "b", "c"].map((each) => each.repeat(BLOCK)).join("") });
-    const sealed = seal(world);
-    const asked: Upload = { place: placeAt(world), sealed, stage: "s1", mode: "append" };
+    const sealed = sealedOf(world, { file: ["a", "b", "c"].map((each) => each.repeat(BLOCK)).join("") });
+    const asked = { place: placeAt(world), sealed, stage: "s1" };
     const { image } = sealed.index;
     done(world, "index", { kind: "store_index", image, text: sealed.text });
-    const prepare = {
-      kind: "prepare_stage",
-      place: asked.place,
-      image,
-      stage: "s1",
-      sources: [],
-      afresh: false,
-    } as const;
+    const prepare = prepareOf(asked.place, image, "s1");
     expect([...done(world, "stage", prepare).stored]).toEqual([0]);
     const { bytes } = done(world, "bytes", readOf(world, sealed.index, 2));
     done(world, "done", writeOf(asked, 2, bytes));
@@ -88,13 +66,11 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("a file of a stage that another program has made longer is cut to its size", () => {
-    plant(world, world.roots.source, { file: "a".repeat(BLOCK) });
-    const sealed = seal(world);
-    const asked: Upload = { place: placeAt(world), sealed, stage: "s1", mode: "append" };
+    const sealed = sealedOf(world, { file: "a".repeat(BLOCK) });
+    const asked = { place: placeAt(world), sealed, stage: "s1" };
     const { image } = sealed.index;
     done(world, "index", { kind: "store_index", image, text: sealed.text });
-    const { place, stage } = asked;
-    const prepare = { kind: "prepare_stage", place, image, stage, sources: [], afresh: false } as const;
+    const prepare = prepareOf(asked.place, image, "s1");
     done(world, "stage", prepare);
     const { bytes } = done(world, "bytes", readOf(world, sealed.index, 0));
     done(world, "done", writeOf(asked, 0, bytes));
@@ -106,8 +82,7 @@ describe.each(worlds)("$world", ({ make }) => {
 
   test("a stage that has what its image has replaced is not filled, and the commit is ended", () => {
     const place = placeAt(world);
-    plant(world, world.roots.source, { file: "a longer file of the image before" });
-    upload(world, { place, sealed: seal(world), stage: "s1", mode: "append" });
+    put(world, { file: "a longer file of the image before" }, { place });
     const garden = { file: "content" };
     const { sealed, request } = commitCutAfterExchange(world, garden);
 
@@ -116,7 +91,7 @@ describe.each(worlds)("$world", ({ make }) => {
       if (["open_for_write", "write", "truncate", "set_mode", "set_times"].includes(call)) changes.push(call);
     });
     const { image } = sealed.index;
-    const prepare = { kind: "prepare_stage", place, image, stage: "s2", sources: [], afresh: false } as const;
+    const prepare = prepareOf(place, image, "s2");
     const { stored } = done(seen, "stage", prepare);
     expect(changes).toEqual([]);
     expect([...stored]).toEqual([1]);
@@ -130,35 +105,24 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("the replaced image does not count as there while a failing disk keeps the start from ending the commit", () => {
-    plant(world, world.roots.source, { file: "a longer file of the image before" });
-    upload(world, { place: placeAt(world), sealed: seal(world), stage: "s1", mode: "append" });
+    put(world, { file: "a longer file of the image before" });
     const { sealed } = commitCutAfterExchange(world, { file: "content" });
-    const failing = watched(world, ({ call }) => {
+    const broken = followed(world, ({ call }) => {
       if (call === "rename") throw new FsFailure("io", call, "the disk has failed");
     });
-    const { found } = started(failing);
+    const { found } = started(broken);
     expect(found).toMatchObject([{ missing: true, promised: { state: { image: sealed.index.image } } }]);
-    world.restart();
-    const [ended] = started(world, "r2").found;
+    const [ended] = restarted(world, "r2").found;
     expect(ended).toMatchObject({ missing: false, promised: null, committed: { image: sealed.index.image } });
   });
 
   test("what is committed stays as it is when what was to replace it is given up", () => {
-    plant(world, world.roots.source, { file: "content" });
-    const sealed = seal(world);
+    const sealed = put(world, { file: "content" });
     const place = placeAt(world);
-    upload(world, { place, sealed, stage: "s1", mode: "append" });
     const before = [world.tree(world.roots.db), world.tree(world.roots.images)];
     const state = stateOf(sealed.index.image, 9);
     done(world, "done", { kind: "put_promise", place, state, stage: "s2", mode: "replace" });
-    done(world, "stage", {
-      kind: "prepare_stage",
-      place,
-      image: sealed.index.image,
-      stage: "s2",
-      sources: [],
-      afresh: false,
-    });
+    done(world, "stage", prepareOf(place, sealed.index.image, "s2"));
     expect(world.tree(world.roots.db)).not.toEqual(before[0]);
     done(world, "done", { kind: "abort", place, stage: "s2" });
     expect([world.tree(world.roots.db), world.tree(world.roots.images)]).toEqual(before);

@@ -1,25 +1,25 @@
 /** Modification times, by which readers notice new content: later at its path, and never those of a file that others have. */
 import { describe, expect, test } from "vitest";
 import { type UnixMs, type VPath, nameOf } from "../../kernel/ids.ts";
-import type { FileStat, StorageProgram } from "../../kernel/storage/call.ts";
+import type { FileStat } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import {
-  type Garden,
-  PATH,
-  type Sealed,
-  type World,
   codeOf,
   done,
   fileName,
+  freshWorld,
+  type Garden,
+  inFolder,
+  PATH,
   placeAt,
-  plant,
-  started,
-  requestsOf,
+  restarted,
   run,
-  seal,
+  type Sealed,
+  sealedOf,
   simWorld,
   upload,
+  upToCommit,
+  type World,
   worlds,
 } from "./world.ts";
 
@@ -44,8 +44,7 @@ function server(world: World) {
     here,
     /** `at`: milliseconds after `SIGNED`. */
     put: (garden: Garden, { at = 0, wall = WALL, path = PATH, from = [] }: Version = {}): void => {
-      plant(world, world.roots.source, garden);
-      const sealed = seal(world);
+      const sealed = sealedOf(world, garden);
       const sources = [path, ...from].flatMap((each) => {
         const image = here.get(each)?.index.image;
         return image === undefined ? [] : [{ path: each, image }];
@@ -62,135 +61,113 @@ function server(world: World) {
 }
 
 function statOf(world: World, name: string, path: VPath): FileStat {
-  return runProgram(world.fs, statAt(world, name, path));
-}
-
-function* statAt(world: World, name: string, path: VPath): StorageProgram<FileStat> {
-  const parts = ["group", nameOf(path), ...name.split("/")].filter((part) => part !== "").map(fileName);
-  const own = parts.pop() ?? fileName("none");
-  const top = yield* calls.imagesRoot(world.roots.images);
-  return yield* calls.usingPath(top, parts, (dir) => calls.statName(dir, own));
+  const parts = ["group", nameOf(path), ...name.split("/")].filter((part) => part !== "");
+  const own = fileName(parts.pop() ?? "");
+  return inFolder(world, world.roots.images, parts.join("/"), (dir) => calls.statName(dir, own));
 }
 
 describe.each(worlds)("$world", ({ make }) => {
-  async function withServer(use: (at: ReturnType<typeof server>, world: World) => void): Promise<void> {
-    const world = await make();
-    try {
-      use(server(world), world);
-    } finally {
-      world.end();
-    }
-  }
+  const world = freshWorld(make);
 
-  test("new files have the time of the signature, to the millisecond", () =>
-    withServer(({ put, timeMs }) => {
-      put({ file: "content", empty: "", "bin/run": { run: "" } }, { at: 1_987 });
-      const signed = SIGNED + 1_987;
-      expect(["file", "empty", "bin/run", ""].map((name) => timeMs(name))).toEqual(Array(4).fill(signed));
-      put({ file: "other" }, { at: 1_999 });
-      expect([timeMs("file"), timeMs("")]).toEqual([SIGNED + 2_000, SIGNED + 2_000]); // a later second
-      put({ file: "third" }, { at: 3_210 });
-      expect([timeMs("file"), timeMs("")]).toEqual([SIGNED + 3_210, SIGNED + 3_210]);
-    }));
+  test("new files have the time of the signature, to the millisecond", () => {
+    const { put, timeMs } = server(world);
+    put({ file: "content", empty: "", "bin/run": { run: "" } }, { at: 1_987 });
+    const signed = SIGNED + 1_987;
+    expect(["file", "empty", "bin/run", ""].map((name) => timeMs(name))).toEqual(Array(4).fill(signed));
+    put({ file: "other" }, { at: 1_999 });
+    expect([timeMs("file"), timeMs("")]).toEqual([SIGNED + 2_000, SIGNED + 2_000]); // a later second
+    put({ file: "third" }, { at: 3_210 });
+    expect([timeMs("file"), timeMs("")]).toEqual([SIGNED + 3_210, SIGNED + 3_210]);
+  });
 
-  test("content that changes gets a later time, also within one second; what stays is the same file", () =>
-    withServer(({ put, time, inode }) => {
-      put({ file: "one", same: "same", empty: "", "in/same": "too", "in/file": "one" });
-      const before = ["same", "empty", "in/same"].map((name) => inode(name));
-      put({ file: "two", same: "same", empty: "", "in/same": "too", "in/file": "two" }, { at: 1 });
-      expect(["file", "in/file"].map((name) => time(name))).toEqual([T + 1, T + 1]);
-      expect(["same", "empty", "in/same"].map((name) => time(name))).toEqual([T, T, T]);
-      expect(["same", "empty", "in/same"].map((name) => inode(name))).toEqual(before);
-      put({ file: "three" }, { at: 9_000 });
-      expect(time("file")).toBe(T + 9);
-    }));
+  test("content that changes gets a later time, also within one second; what stays is the same file", () => {
+    const { put, time, inode } = server(world);
+    put({ file: "one", same: "same", empty: "", "in/same": "too", "in/file": "one" });
+    const before = ["same", "empty", "in/same"].map((name) => inode(name));
+    put({ file: "two", same: "same", empty: "", "in/same": "too", "in/file": "two" }, { at: 1 });
+    expect(["file", "in/file"].map((name) => time(name))).toEqual([T + 1, T + 1]);
+    expect(["same", "empty", "in/same"].map((name) => time(name))).toEqual([T, T, T]);
+    expect(["same", "empty", "in/same"].map((name) => inode(name))).toEqual(before);
+    put({ file: "three" }, { at: 9_000 });
+    expect(time("file")).toBe(T + 9);
+  });
 
-  test("content that comes back, by itself or from another image, brings no older time", () =>
-    withServer(({ put, time }) => {
-      put({ file: "a", empty: "" });
-      put({ file: "a", other: "b" }, { path: BESIDE });
-      put({ file: "b", empty: "no" }, { at: 1 });
-      put({ file: "a", empty: "" }, { at: 2, from: [BESIDE] });
-      expect([time("file"), time("empty")]).toEqual([T + 2, T + 2]);
-      put({ other: "no file" }, { at: 3, from: [BESIDE] });
-      put({ file: "b" }, { at: 4, from: [BESIDE] });
-      expect(time("file")).toBe(T + 4);
-      expect([time("file", BESIDE), time("other", BESIDE)]).toEqual([T, T]);
-    }));
+  test("content that comes back, by itself or from another image, brings no older time", () => {
+    const { put, time } = server(world);
+    put({ file: "a", empty: "" });
+    put({ file: "a", other: "b" }, { path: BESIDE });
+    put({ file: "b", empty: "no" }, { at: 1 });
+    put({ file: "a", empty: "" }, { at: 2, from: [BESIDE] });
+    expect([time("file"), time("empty")]).toEqual([T + 2, T + 2]);
+    put({ other: "no file" }, { at: 3, from: [BESIDE] });
+    put({ file: "b" }, { at: 4, from: [BESIDE] });
+    expect(time("file")).toBe(T + 4);
+    expect([time("file", BESIDE), time("other", BESIDE)]).toEqual([T, T]);
+  });
 
-  test("a file of another image is linked where its time is later, and where nothing was before", () =>
-    withServer(({ put, time, inode }) => {
-      put({ file: "a" });
-      put({ file: "b" }, { path: BESIDE, at: 7_000 });
-      put({ file: "b" }, { at: 8_000, from: [BESIDE] });
-      expect([inode("file"), time("file")]).toEqual([inode("file", BESIDE), T + 7]);
-      const third = "/key/group/third" as VPath;
-      put({ moved: "b" }, { path: third, at: 9_000, from: [PATH] });
-      expect([inode("moved", third), time("moved", third)]).toEqual([inode("file"), T + 7]);
-    }));
+  test("a file of another image is linked where its time is later, and where nothing was before", () => {
+    const { put, time, inode } = server(world);
+    put({ file: "a" });
+    put({ file: "b" }, { path: BESIDE, at: 7_000 });
+    put({ file: "b" }, { at: 8_000, from: [BESIDE] });
+    expect([inode("file"), time("file")]).toEqual([inode("file", BESIDE), T + 7]);
+    const third = "/key/group/third" as VPath;
+    put({ moved: "b" }, { path: third, at: 9_000, from: [PATH] });
+    expect([inode("moved", third), time("moved", third)]).toEqual([inode("file"), T + 7]);
+  });
 
-  test("a mode that changes alone makes a file of its own", () =>
-    withServer(({ put, time, inode }) => {
-      put({ file: "a" });
-      put({ file: "a" }, { path: BESIDE, from: [PATH] });
-      put({ file: { run: "a" } }, { at: 1 });
-      expect([time("file"), time("file", BESIDE)]).toEqual([T + 1, T]);
-      expect(inode("file")).not.toBe(inode("file", BESIDE));
-    }));
+  test("a mode that changes alone makes a file of its own", () => {
+    const { put, time, inode } = server(world);
+    put({ file: "a" });
+    put({ file: "a" }, { path: BESIDE, from: [PATH] });
+    put({ file: { run: "a" } }, { at: 1 });
+    expect([time("file"), time("file", BESIDE)]).toEqual([T + 1, T]);
+    expect(inode("file")).not.toBe(inode("file", BESIDE));
+  });
 
-  test("a removed image that comes back is later than it was", () =>
-    withServer(({ put, time, here }, world) => {
-      put({ file: "a" });
-      put({ file: "b" }, { at: 1 });
-      const image = here.get(PATH)?.index.image;
-      if (image === undefined) throw new Error("nothing there");
-      const place = placeAt(world);
-      done(world, "done", { kind: "remove", place, floor: { timestamp: SIGNED + 1, image }, stage: "gone" });
-      here.delete(PATH);
-      put({ file: "c" }, { at: 2 });
-      expect(time("file")).toBe(T + 2);
-    }));
+  test("a removed image that comes back is later than it was", () => {
+    const { put, time, here } = server(world);
+    put({ file: "a" });
+    put({ file: "b" }, { at: 1 });
+    const image = here.get(PATH)?.index.image;
+    if (image === undefined) throw new Error("nothing there");
+    const place = placeAt(world);
+    done(world, "done", { kind: "remove", place, floor: { timestamp: SIGNED + 1, image }, stage: "gone" });
+    here.delete(PATH);
+    put({ file: "c" }, { at: 2 });
+    expect(time("file")).toBe(T + 2);
+  });
 
-  test("a file that another program has changed is replaced by a later one", () =>
-    withServer(({ put, time }, world) => {
-      put({ file: "a" });
-      runProgram(world.fs, setTime(world, "file", T + 30));
-      put({ file: "b", more: "c" }, { at: 1 });
-      expect([time("file"), time("more"), time("")]).toEqual([T + 31, T + 1, T + 31]);
-      put({ more: "d" }, { at: 2 });
-      expect(time("more")).toBe(T + 32);
-    }));
+  test("a file that another program has changed is replaced by a later one", () => {
+    const { put, time } = server(world);
+    put({ file: "a" });
+    setTime(world, "file", T + 30);
+    put({ file: "b", more: "c" }, { at: 1 });
+    expect([time("file"), time("more"), time("")]).toEqual([T + 31, T + 1, T + 31]);
+    put({ more: "d" }, { at: 2 });
+    expect(time("more")).toBe(T + 32);
+  });
 
-  test("a clock of a client that is ahead counts for a minute at most", () =>
-    withServer(({ put, time }) => {
-      put({ file: "a" }, { at: 200_000 });
-      expect(time("file")).toBe(WALL / 1_000 + 60);
-    }));
+  test("a clock of a client that is ahead counts for a minute at most", () => {
+    const { put, time } = server(world);
+    put({ file: "a" }, { at: 200_000 });
+    expect(time("file")).toBe(WALL / 1_000 + 60);
+  });
 });
 
 test("a commit waits for the clock when versions come faster than its seconds", () => {
   const world = simWorld("weak");
   const { put, time, here } = server(world);
   put({ file: "a" }, { at: 200_000 });
-  plant(world, world.roots.source, { file: "b" });
-  const [place, sealed] = [placeAt(world), seal(world)];
-  const asked = {
-    place,
+  const sealed = sealedOf(world, { file: "b" });
+  const commit = upToCommit(world, {
     sealed,
     stage: "next",
     mode: "replace",
     timestamp: SIGNED + 200_001,
     wall: WALL,
-  } as const;
-  const codes = [...answersTo(world, asked)];
-  expect(codes.at(-1)).toBe("clock_behind");
-  const commit = {
-    kind: "commit",
-    place,
-    image: sealed.index.image,
-    stage: "next",
-    mode: "replace",
-  } as const;
+  });
+  expect(codeOf(run(world, commit))).toBe("clock_behind");
   expect(codeOf(run(world, { ...commit, again: true, wall: (WALL + 1_000) as UnixMs }))).toBe("fine");
   here.set(PATH, sealed);
   expect(time("file")).toBe(WALL / 1_000 + 61);
@@ -205,35 +182,20 @@ test("after a clock was set back new content is later all the same, unless that 
   expect(time("file")).toBe(T - 3_600 + 60);
 });
 
-function* answersTo(
-  world: World,
-  asked: Parameters<typeof requestsOf>[1],
-): Generator<string, void, undefined> {
-  const requests = requestsOf(world, asked);
-  for (let next = requests.next(); next.done !== true; ) {
-    const result = run(world, next.value);
-    yield codeOf(result);
-    if (!result.ok) return;
-    next = requests.next(result);
-  }
-}
-
 test("data from before files had times stays as it is, and is linked", () => {
   const world = simWorld("weak");
   const { put, time, inode } = server(world);
   put({ file: "a", same: "same" });
-  for (const name of ["file", "same"]) runProgram(world.fs, setTime(world, name, 1));
-  world.restart();
-  started(world);
+  for (const name of ["file", "same"]) setTime(world, name, 1);
+  restarted(world);
   expect(time("same")).toBe(1);
   const before = inode("same");
   put({ file: "b", same: "same" }, { at: 5_000 });
   expect([time("file"), time("same"), inode("same")]).toEqual([T + 5, 1, before]);
 });
 
-function* setTime(world: World, name: string, seconds: number): StorageProgram<void> {
-  const top = yield* calls.imagesRoot(world.roots.images);
-  yield* calls.usingPath(top, ["group", "app"].map(fileName), (dir) =>
+function setTime(world: World, name: string, seconds: number): void {
+  inFolder(world, world.roots.images, "group/app", (dir) =>
     calls.using(calls.openFile(dir, fileName(name)), (file) => calls.setTimes(file, seconds * 1_000)),
   );
 }

@@ -1,20 +1,22 @@
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, describe, expect, test } from "vitest";
 import { digestBytes } from "../digest.ts";
 import { parseIndex } from "../../kernel/index/parse.ts";
 import { pathOf } from "../../kernel/index/view.ts";
 import {
-  type Garden,
-  PATH,
   below,
   done,
+  freshWorld,
+  type Garden,
   grown,
+  PATH,
   placeAt,
   plant,
+  put,
   readOf,
   run,
   seal,
+  sealedOf,
   upload,
-  type World,
   worlds,
 } from "./world.ts";
 
@@ -50,19 +52,11 @@ export const ODD: Garden = {
 const inode = (map: Map<string, string>, path: string) => map.get(path)?.split(" ")[0];
 
 describe.each(worlds)("$world", ({ make }) => {
-  let world: World;
-  beforeEach(async () => {
-    world = await make();
-  });
-  afterEach(() => {
-    expect(world.openHandles()).toBe(0);
-    world.end();
-  });
+  const world = freshWorld(make);
+  afterEach(() => expect(world.openHandles()).toBe(0));
 
   test("an image of odd names, modes, links and sizes arrives as it was, and nothing else is left", () => {
-    plant(world, world.roots.source, ODD);
-    const sealed = seal(world);
-    upload(world, { place: placeAt(world), sealed, stage: "s1", mode: "append" });
+    const sealed = put(world, ODD);
     const tree = world.tree(world.roots.images);
     expect(below(tree, "group/app")).toEqual(grown(ODD));
     expect([...tree.keys()].filter((path) => path.includes(".tmp."))).toEqual([]);
@@ -79,8 +73,7 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("the index of a walked tree is one that the strict parser takes, with the same id and text", () => {
-    plant(world, world.roots.source, ODD);
-    const { index, text } = seal(world);
+    const { index, text } = sealedOf(world, ODD);
     const parsed = parseIndex(text, { image: index.image }, digestBytes);
     expect(parsed).toEqual({ ok: true, value: index });
     const paths = Array.from({ length: index.entryCount }, (_, at) => pathOf(index, at));
@@ -97,9 +90,7 @@ describe.each(worlds)("$world", ({ make }) => {
     );
     const big = Array.from({ length: 10 }, (_, at) => String(at).repeat(BLOCK));
     const first: Garden = { ...many, big: big.join(""), run: { run: "run" } };
-    plant(world, world.roots.source, first);
-    const before = seal(world);
-    upload(world, { place: placeAt(world), sealed: before, stage: "s1", mode: "append" });
+    const before = put(world, first);
     const linked = world.identities(world.roots.images);
     big[3] = "x".repeat(BLOCK);
     const { "d0/f7": renamed, ...rest } = many;
@@ -111,8 +102,7 @@ describe.each(worlds)("$world", ({ make }) => {
       big: `${"y".repeat(BLOCK)}${big.join("")}`,
       run: { run: "run" },
     };
-    plant(world, world.roots.source, second);
-    const after = seal(world);
+    const after = sealedOf(world, second);
     const sources = [{ path: PATH, image: before.index.image }];
     const counted = upload(world, {
       place: placeAt(world),
@@ -138,9 +128,7 @@ describe.each(worlds)("$world", ({ make }) => {
 
   test("a file that was renamed and then changed, or got another exec bit, is copied from the old one", () => {
     const blocks = Array.from({ length: 10 }, (_, at) => String(at).repeat(BLOCK));
-    plant(world, world.roots.source, { log: blocks.join(""), tool: "tool" });
-    const before = seal(world);
-    upload(world, { place: placeAt(world), sealed: before, stage: "s1", mode: "append" });
+    const before = put(world, { log: blocks.join(""), tool: "tool" });
     const second: Garden = { "old/log": `${blocks.join("")}more`, program: { run: "tool" } };
     plant(world, world.roots.source, second);
     const counted = upload(world, {
@@ -156,8 +144,7 @@ describe.each(worlds)("$world", ({ make }) => {
 
   test("a block of the source is read as long as it is what was digested", () => {
     const file = `${"a".repeat(BLOCK)}${"b".repeat(10)}`;
-    plant(world, world.roots.source, { "sub/file": file });
-    const { index } = seal(world);
+    const { index } = sealedOf(world, { "sub/file": file });
     const { bytes } = done(world, "bytes", readOf(world, index, 1));
     expect(Buffer.from(bytes).toString()).toBe("b".repeat(10));
     const changed = { ok: false, code: "source_changed", detail: "/sub/file" };

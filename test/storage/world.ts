@@ -2,14 +2,16 @@
 import * as nodeFs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { afterEach, beforeEach } from "vitest";
 import { createFileSystem } from "../../adapters/disk/file-system.ts";
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
-import { type EntryKind, KIND_LINK, type PackedIndex } from "../../kernel/index/packed.ts";
-import { hashOfBlock, kindOf, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
+import type { PackedIndex } from "../../kernel/index/packed.ts";
+import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
 import {
   type FileName,
   type FileSystem,
   type FsCall,
+  FsFailure,
   type FsValue,
   type Handle,
   type RootName,
@@ -17,6 +19,7 @@ import {
   parseFileName,
 } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
+import type { Commit } from "../../kernel/storage/commit.ts";
 import { type StorageContext, programOf } from "../../kernel/storage/program.ts";
 import type {
   DiskRequest,
@@ -163,6 +166,53 @@ export const worlds: readonly { readonly world: string; readonly make: () => Pro
   { world: "memory, ordered directories", make: async () => simWorld("ordered") },
 ];
 
+/** A world that is made anew for each test of a suite, and ended after it. */
+export function freshWorld(make: () => Promise<World>): World {
+  const world = {} as World;
+  beforeEach(async () => void Object.assign(world, await make()));
+  afterEach(() => world.end());
+  return world;
+}
+
+/** The same world, in which `before` is told of each call, and may throw in its place. */
+export function watched(world: World, before: (call: FsCall) => void): World {
+  const perform = (call: FsCall): FsValue => {
+    before(call);
+    return world.fs.perform(call);
+  };
+  return { ...world, fs: { perform } };
+}
+
+/** The same world, in which some calls fail. */
+export function failing(
+  world: World,
+  fails: (call: FsCall) => boolean,
+  code: FsFailure["code"] = "io",
+): World {
+  return watched(world, (call) => {
+    if (fails(call)) throw new FsFailure(code, call.call, "of a test");
+  });
+}
+
+/** Whether a call is of this kind, and of this name. */
+export function isCall(kind: FsCall["call"], name: string): (call: FsCall) => boolean {
+  return (call) => call.call === kind && "name" in call && call.name === name;
+}
+
+/** Another program works in a folder below a root: `a/b`, or nothing for the root itself. */
+export function inFolder<T>(
+  world: World,
+  root: RootName,
+  path: string,
+  use: (dir: Handle) => StorageProgram<T>,
+): T {
+  const parts = path.split("/").filter((part) => part !== "");
+  return runProgram(
+    world.fs,
+    calls.usingPath(runProgram(world.fs, calls.root(root)), parts.map(fileName), use),
+  );
+}
+
 /** What a tree is planted from: a content, a content that is executable, a link's target, or null for a directory. */
 export type Plant = string | { readonly run: string } | { readonly to: string } | null;
 export type Garden = Readonly<Record<string, Plant>>;
@@ -237,6 +287,12 @@ export function seal(world: World): Sealed {
   return done(world, "sealed", { kind: "seal_index", tree });
 }
 
+/** The source becomes this tree. */
+export function sealedOf(world: World, garden: Garden): Sealed {
+  plant(world, world.roots.source, garden);
+  return seal(world);
+}
+
 export function stateOf(image: ImageId, timestamp: number): SignedState {
   return { image, signatures: [{ timestamp, bytes: new Uint8Array(64).fill(timestamp % 256) }] };
 }
@@ -244,11 +300,12 @@ export function stateOf(image: ImageId, timestamp: number): SignedState {
 export const PATH = "/key/group/app" as VPath;
 export const placeAt = (world: World, path: VPath = PATH): Place => ({ path, root: world.roots.images });
 
+/** Without a place, a stage and a mode: the first append to `PATH`. */
 export type Upload = {
-  readonly place: Place;
   readonly sealed: Sealed;
-  readonly stage: string;
-  readonly mode: Mode;
+  readonly place?: Place;
+  readonly stage?: string;
+  readonly mode?: Mode;
   readonly sources?: readonly { readonly path: VPath; readonly image: ImageId }[];
   /** Milliseconds since 1970. What replaces is newer, unless it is given. */
   readonly timestamp?: number;
@@ -260,27 +317,28 @@ export const WALL = 4_000_000_000_000 as UnixMs;
 
 /** All requests of an upload, block contents read from the source when they are needed. */
 export function* requestsOf(world: World, upload: Upload): Generator<DiskRequest, void, DiskResult> {
-  const { place, stage, mode, sealed } = upload;
+  const { place = placeAt(world), stage = "s1", mode = "append", sealed } = upload;
   const { index, text } = sealed;
   const image = index.image;
   const timestamp = upload.timestamp ?? (mode === "replace" ? 8 : 7);
   yield { kind: "put_promise", place, stage, mode, state: stateOf(image, timestamp) };
   yield { kind: "store_index", image, text };
-  const prepared = yield {
-    kind: "prepare_stage",
-    place,
-    image,
-    stage,
-    sources: upload.sources ?? [],
-    afresh: false,
-  };
+  const prepared = yield { ...prepareOf(place, image, stage), sources: upload.sources ?? [] };
   const { stored } = valueOf("stage", prepared);
   for (let block = 0; block < index.blockCount; block++) {
     if (isStored(stored, block)) continue;
     const read = yield readOf(world, index, block);
-    yield writeOf(upload, block, valueOf("bytes", read).bytes);
+    yield writeOf({ place, stage, sealed }, block, valueOf("bytes", read).bytes);
   }
   yield { kind: "commit", place, image, stage, mode, again: false, wall: upload.wall ?? WALL };
+}
+
+export function prepareOf(
+  place: Place,
+  image: ImageId,
+  stage: string,
+): Extract<DiskRequest, { kind: "prepare_stage" }> {
+  return { kind: "prepare_stage", place, image, stage, sources: [], afresh: false };
 }
 
 export function readOf(world: World, index: PackedIndex, block: number): DiskRequest {
@@ -289,7 +347,11 @@ export function readOf(world: World, index: PackedIndex, block: number): DiskReq
   return { kind: "read_source", root: world.roots.source, file: pathOf(index, entry), offset, length, hash };
 }
 
-export function writeOf({ place, stage, sealed }: Upload, block: number, bytes: Uint8Array): DiskRequest {
+export function writeOf(
+  { place, stage, sealed }: Required<Pick<Upload, "place" | "stage" | "sealed">>,
+  block: number,
+  bytes: Uint8Array,
+): DiskRequest {
   const { index } = sealed;
   const { entry, offset } = placeOfBlock(index, block);
   return {
@@ -321,13 +383,26 @@ export function upload(world: World, asked: Upload): Counted {
   return counted;
 }
 
+/** Uploads a tree. */
+export function put(world: World, garden: Garden, more: Omit<Upload, "sealed"> = {}): Sealed {
+  const sealed = sealedOf(world, garden);
+  upload(world, { ...more, sealed });
+  return sealed;
+}
+
+/** Does all of an upload but its commit, and returns that. */
+export function upToCommit(world: World, asked: Upload): Commit {
+  const requests = requestsOf(world, asked);
+  for (let next = requests.next(); next.done !== true; next = requests.next(run(world, next.value)))
+    if (next.value.kind === "commit") return next.value;
+  throw new Error("an upload ends with its commit");
+}
+
 /** A world after a restart, in which one image with one file was uploaded to each path. */
 export function uploadedTo(paths: readonly VPath[]): { readonly world: SimWorld; readonly image: ImageId } {
   const world = simWorld("weak");
-  plant(world, world.roots.source, { file: "1" });
-  const sealed = seal(world);
-  for (const path of paths)
-    upload(world, { place: placeAt(world, path), sealed, stage: "s1", mode: "append" });
+  const sealed = sealedOf(world, { file: "1" });
+  for (const path of paths) upload(world, { place: placeAt(world, path), sealed });
   world.restart();
   return { world, image: sealed.index.image };
 }
@@ -358,7 +433,13 @@ export function started(world: World, tag = "r1", numLevels = 2): LastRun & Inve
   };
 }
 
-/** What stands below a path, as `tree` shows it. */
+/** The process ends, and the next one starts. */
+export function restarted(world: World, tag = "r1"): LastRun & Inventory {
+  world.restart();
+  return started(world, tag);
+}
+
+/** The entries below a path, as `tree` shows it. */
 export function below(tree: Map<string, Seen>, path: string): Map<string, Seen> {
   const found = new Map<string, Seen>();
   for (const [key, what] of tree) if (key.startsWith(`${path}/`)) found.set(key.slice(path.length + 1), what);
@@ -377,6 +458,3 @@ export function grown(garden: Garden): Map<string, Seen> {
   }
   return found;
 }
-
-export const isLink = (index: PackedIndex, entry: number): boolean =>
-  kindOf(index, entry) === (KIND_LINK as EntryKind);

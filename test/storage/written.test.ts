@@ -1,35 +1,23 @@
 /** What a command has written into the tree of a new version, whose unchanged files are those of the visible image. */
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import type { FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
-import {
-  link,
-  openFile,
-  openForWrite,
-  root,
-  setMode,
-  unlink,
-  using,
-  usingPath,
-  write,
-} from "../../kernel/storage/calls.ts";
-import { programOf } from "../../kernel/storage/program.ts";
+import { link, openFile, openForWrite, setMode, unlink, using, write } from "../../kernel/storage/calls.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
-import { runProgram } from "../../kernel/storage/run.ts";
 import {
   below,
   done,
   fileName,
-  type Garden,
+  freshWorld,
+  inFolder,
   PATH,
   placeAt,
-  plant,
-  requestsOf,
+  put,
   run,
-  seal,
   type Sealed,
-  upload,
+  sealedOf,
+  upToCommit,
   WALL,
-  type World,
+  watched,
   worlds,
 } from "./world.ts";
 
@@ -37,34 +25,22 @@ const FIRST = { version: "first", "sub/same": "bytes", "sub/other": "x", "to-it"
 const SECOND = { ...FIRST, version: "second", new: "n" };
 
 describe.each(worlds)("$world", ({ world: name, make }) => {
-  let world: World;
+  const world = freshWorld(make);
   let first: Sealed;
   let second: Sealed;
   let since: number;
-  beforeEach(async () => {
-    world = await make();
-    first = sealed(FIRST);
-    upload(world, { place: placeAt(world), sealed: first, stage: "s1", mode: "append" });
-    second = sealed(SECOND);
+  beforeEach(() => {
+    first = put(world, FIRST);
+    second = sealedOf(world, SECOND);
     since = complete(second);
   });
-  afterEach(() => {
-    world.end();
-  });
-
-  function sealed(garden: Garden): Sealed {
-    plant(world, world.roots.source, garden);
-    return seal(world);
-  }
 
   /** All of an upload up to where a check looks at its tree. */
   function complete(next: Sealed): number {
     const place = placeAt(world);
     const { image } = next.index;
     const sources = [{ path: PATH, image: first.index.image }];
-    const requests = requestsOf(world, { place, sealed: next, stage: "s2", mode: "replace", sources });
-    let each = requests.next();
-    while (each.done !== true && each.value.kind !== "commit") each = requests.next(run(world, each.value));
+    upToCommit(world, { sealed: next, stage: "s2", mode: "replace", sources });
     const ready = done(world, "ready", { kind: "ready_stage", place, image, stage: "s2", wall: WALL });
     return ready.at ?? 0;
   }
@@ -83,11 +59,7 @@ describe.each(worlds)("$world", ({ world: name, make }) => {
 
   /** What the command does in a folder of its tree. */
   function command(folder: readonly string[], act: (dir: Handle) => StorageProgram<void>): void {
-    runProgram(world.fs, inStage(folder, act));
-  }
-  function* inStage(folder: readonly string[], act: (dir: Handle) => StorageProgram<void>) {
-    const names = ["group", ".tmp.app.s2", ...folder].map(fileName);
-    yield* usingPath(yield* root(world.roots.images), names, act);
+    inFolder(world, world.roots.images, ["group", ".tmp.app.s2", ...folder].join("/"), act);
   }
   const overwrite = (name: string, text: string) => (dir: Handle) =>
     using(openForWrite(dir, fileName(name)), (file) => write(file, 0, Buffer.from(text)));
@@ -117,11 +89,10 @@ describe.each(worlds)("$world", ({ world: name, make }) => {
   test("without a change each name is looked at once, and no file is read", () => {
     if (name === "real descriptors") relink(); // the disk in memory counts its own time in other units than a server sets
     const made: FsCall[] = [];
-    const perform = (call: FsCall) => {
-      made.push(call);
-      return world.fs.perform(call);
-    };
-    const result = runProgram({ perform }, programOf(lookAt(second, "s2"), world.context));
+    const result = run(
+      watched(world, (call) => void made.push(call)),
+      lookAt(second, "s2"),
+    );
     expect(result).toMatchObject({ value: { files: [], others: [] } });
     const named = made.flatMap((call) => (call.call === "stat_name" ? [call.name] : []));
     expect(named).toEqual(["new", "to-it", "version", "other", "same"]);
