@@ -137,7 +137,7 @@ test.each([
   [["--plant", "weeds"], "--plant is one of content, lost, foreign, rollback"],
   [["--what"], "Unknown option '--what'"],
 ])("%j is a wrong command line", (line, says) => {
-  expect(parseOptions(line)).toEqual({ kind: "wrong", what: expect.stringContaining(says) });
+  expect(() => parseOptions(line)).toThrow(says);
 });
 
 test("an attack of which nothing shows that it came is wrong, and one on a server that is away is not", () => {

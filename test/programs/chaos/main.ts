@@ -6,7 +6,7 @@ import { expectNeeds } from "../../system/rig/needs.ts";
 import { HELP, type Options, parseOptions } from "./options.ts";
 import { stopAll } from "./field.ts";
 import { objectOf, textOf } from "./report.ts";
-import { wrongUsage } from "../../usage.ts";
+import { optionsOf, wrongUsage } from "../../usage.ts";
 import { runChaos } from "./run.ts";
 
 const SEED_MAX = 1_000_000;
@@ -14,13 +14,8 @@ const SEED_MAX = 1_000_000;
 process.exitCode = await main();
 
 async function main(): Promise<number> {
-  const parsed = parseOptions(process.argv.slice(2));
-  if (parsed.kind === "help") {
-    process.stdout.write(HELP);
-    return 0;
-  }
-  if (parsed.kind === "wrong") return wrongUsage("chaos", parsed.what);
-  if (isInHub()) return run(parsed.options);
+  const options = optionsOf("chaos", HELP, parseOptions);
+  if (isInHub()) return run(options);
   const status = await runInHub("it");
   return typeof status === "number" ? status : wrongUsage("chaos", status);
 }

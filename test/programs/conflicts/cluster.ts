@@ -1,7 +1,7 @@
 /**
  * Kernels of servers on one virtual time, with lines, disks and signatures that cost next to nothing: a hundred thousand
  * clusters are tried in minutes. What the simulator has and this has not, faults of disks, crashes and the storage
- * programs, plays no part in who wins.
+ * programs, plays no part in which upload wins, and would make a schedule three times as slow.
  */
 import { createHash } from "node:crypto";
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS } from "../../../kernel/config.ts";
@@ -124,8 +124,7 @@ export function runSchedule(schedule: Schedule): Cluster {
       alarm = wanted;
       heap.push(wanted, () => {
         if (alarm === now) alarm = -1;
-        if (wakeAt(node) <= now) feed({ kind: "wake" });
-        else if (alarm === -1) feed({ kind: "wake" });
+        if (wakeAt(node) <= now || alarm === -1) feed({ kind: "wake" });
       });
     };
     const answer = (ms: number, event: () => Event): void => {
@@ -250,7 +249,7 @@ function requestOf({ timestamp, key }: PlannedUpload, image: ImageId) {
   } as const;
 }
 
-/** Whoever knows a key's public half could sign with it: nobody here wants to. */
+/** The public half of a key is enough to sign with: no schedule forges. */
 function sign(payload: Uint8Array, publicKey: Uint8Array): Uint8Array {
   return createHash("sha512").update(payload).update(publicKey).digest();
 }

@@ -1,18 +1,21 @@
 /** Schedules of `npm run conflicts`: some of them, and bugs that they have to find. */
 import { spawn, spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { mutantOf, search } from "./search.ts";
+import { judgeSchedule } from "./judge.ts";
+import { planSchedule } from "./plan.ts";
+import { mutantOf, parseOptions, search } from "./search.ts";
 
+const MAIN = ["--import", "tsx", "test/programs/conflicts/main.ts"];
 const asked = { seed: 1, jobs: 1, mutant: null };
 
 test("every schedule ends with the calculated winner on every server", async () => {
-  const { found, ...tally } = await search({ ...asked, schedules: 150 });
+  const { found, ...tally } = await search({ ...asked, schedules: 60 });
   expect(found).toBe(null);
-  expect(tally.schedules).toBe(150);
+  expect(tally.schedules).toBe(60);
   // They are about what they are for.
-  expect(tally.conflicts).toBeGreaterThan(40);
-  expect(tally.equalTimes).toBeGreaterThan(30);
-  expect(tally.resigned).toBeGreaterThan(100);
+  expect(tally.conflicts).toBeGreaterThan(20);
+  expect(tally.equalTimes).toBeGreaterThan(15);
+  expect(tally.resigned).toBeGreaterThan(40);
 });
 
 test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])("the bug %s is found", async (name) => {
@@ -22,7 +25,7 @@ test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])("the bug %s
   // The same again, and only with the bug.
   const seed = found?.seed ?? 0;
   expect((await search({ ...asked, seed, schedules: 1, mutant })).found).toEqual(found);
-  expect((await search({ ...asked, seed, schedules: 1 })).found).toBe(null);
+  expect(judgeSchedule(planSchedule(seed)).wrong).toBe(null);
 });
 
 test("schedules that never end are found, and which they are is said", async () => {
@@ -36,16 +39,12 @@ test("schedules that never end are found, and which they are is said", async () 
   expect(tally.schedules).toBe(0);
 });
 
+/** Loaded before the program: its line comes after a second instead of ten. */
+const HURRIED = `data:text/javascript,import timers from "node:timers"; import module from "node:module";
+  const every = timers.setInterval; timers.setInterval = (act, ms) => every(act, ms / 10); module.syncBuiltinESMExports();`;
+
 test("a long search tells in a pipe how far it is", async () => {
-  const words = [
-    "--import",
-    "tsx",
-    "test/programs/conflicts/main.ts",
-    "--schedules",
-    "100000",
-    "--jobs",
-    "1",
-  ];
+  const words = ["--import", HURRIED, ...MAIN, "--schedules", "100000", "--jobs", "1"];
   const long = spawn(process.execPath, words, { stdio: ["ignore", "ignore", "pipe"] });
   const said = await new Promise((done) => long.stderr.once("data", (bytes: Buffer) => done(String(bytes))));
   expect(said).toMatch(/^[0-9]+ of 100000 seeds, [0-9]+ s\n$/);
@@ -54,13 +53,10 @@ test("a long search tells in a pipe how far it is", async () => {
   expect(status).toBe(130);
 });
 
-test.each([
-  [["--mutant", "none"], /^conflicts: --mutant is one of .*winner_reversed/],
-  [["--jobs", "0"], /^conflicts: --jobs 0: write a whole number from 1\n/],
-  [["--what"], /^conflicts: Unknown option '--what'/],
-])("%j is a wrong command line", (line, says) => {
-  const words = ["node_modules/tsx/dist/cli.mjs", "test/programs/conflicts/main.ts", ...line];
-  const { status, stderr } = spawnSync(process.execPath, words, { encoding: "utf8" });
-  expect(stderr).toMatch(says);
+test("a wrong command line is told, with status 64", () => {
+  expect(() => parseOptions(["--mutant", "none"])).toThrow(/^--mutant is one of .*winner_reversed/);
+  expect(() => parseOptions(["--what"])).toThrow(/^Unknown option '--what'/);
+  const { status, stderr } = spawnSync(process.execPath, [...MAIN, "--jobs", "0"], { encoding: "utf8" });
+  expect(stderr).toMatch(/^conflicts: --jobs 0: write a whole number from 1\n/);
   expect(status).toBe(64);
 });

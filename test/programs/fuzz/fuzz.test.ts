@@ -12,7 +12,7 @@ import { plantedCrash } from "./target-planted.ts";
 import { corpusOf, loadTarget, TARGET_NAMES } from "./targets.ts";
 
 const TURN_MS = 300;
-const FUZZ = ["node_modules/tsx/dist/cli.mjs", "test/programs/fuzz/main.ts"];
+const FUZZ = ["--import", "tsx", "test/programs/fuzz/main.ts"];
 
 let folder = "";
 beforeAll(() => {

@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { Worker } from "node:worker_threads";
-import { EXIT_USAGE, wrongUsage } from "../../usage.ts";
+import { countOf, EXIT_USAGE, optionsOf, refuse } from "../../usage.ts";
 import { type Finding, judge } from "./engine.ts";
 import { corpusFolder, loadTarget, PLANTED_NAMES, TARGET_NAMES } from "./targets.ts";
 import { type Progress, type Report, SHARED_HEAD_BYTES, type WorkerData } from "./report.ts";
@@ -56,9 +56,8 @@ type Asked =
   | { readonly kind: "replay"; readonly name: string; readonly input: Uint8Array }
   | { readonly kind: "fuzz"; readonly names: readonly string[]; readonly options: Options };
 
-async function main(args: readonly string[]): Promise<number> {
-  const asked = readOptions(args);
-  if (typeof asked === "number") return asked;
+async function main(): Promise<number> {
+  const asked = optionsOf("fuzz", HELP, parseOptions);
   if (asked.kind === "list") return list();
   if (asked.kind === "replay") return replay(asked.name, asked.input);
   for (const name of asked.names) {
@@ -68,52 +67,38 @@ async function main(args: readonly string[]): Promise<number> {
   return 0;
 }
 
-/** What is thrown here is of the command line; what is thrown elsewhere is a fault of ours, and is shown whole. */
-function readOptions(args: readonly string[]): Asked | number {
-  try {
-    const { values, positionals } = parseArgs({
-      args: [...args],
-      allowPositionals: true,
-      options: {
-        seconds: { type: "string" },
-        executions: { type: "string" },
-        seed: { type: "string" },
-        replay: { type: "string" },
-        out: { type: "string" },
-        grow: { type: "boolean" },
-        quiet: { type: "boolean" },
-        list: { type: "boolean" },
-        help: { type: "boolean" },
-      },
-    });
-    if (values.help === true) return say(HELP);
-    if (values.list === true) return { kind: "list" };
-    const names = positionals.includes("all") ? TARGET_NAMES : positionals;
-    const strange = names.find((name) => !TARGET_NAMES.includes(name) && !PLANTED_NAMES.includes(name));
-    if (strange !== undefined) throw new RangeError(`no target ${JSON.stringify(strange)}; see --list`);
-    const [name] = names;
-    if (name === undefined) throw new RangeError("name a target; see --list");
-    if (values.replay !== undefined)
-      return { kind: "replay", name, input: Uint8Array.from(readFileSync(values.replay)) };
-    const options: Options = {
-      seconds: numberOf("--seconds", values.seconds) ?? (values.executions === undefined ? SECONDS : 1e9),
-      executionsMax: numberOf("--executions", values.executions) ?? Number.MAX_SAFE_INTEGER,
-      seed: numberOf("--seed", values.seed) ?? randomInt(1, 2 ** 31),
-      out: values.out ?? "fuzz-found",
-      grow: values.grow === true,
-      quiet: values.quiet === true,
-    };
-    return { kind: "fuzz", names, options };
-  } catch (error) {
-    return wrongUsage("fuzz", error instanceof Error ? error.message : String(error));
-  }
-}
-
-function numberOf(option: string, text: string | undefined): number | null {
-  if (text === undefined) return null;
-  const number = /^\d{1,12}$/.test(text) ? Number(text) : 0;
-  if (number === 0) throw new RangeError(`${option} ${text}: write a whole number from 1`);
-  return number;
+function parseOptions(args: readonly string[]): Asked {
+  const { values, positionals } = parseArgs({
+    args: [...args],
+    allowPositionals: true,
+    options: {
+      seconds: { type: "string" },
+      executions: { type: "string" },
+      seed: { type: "string" },
+      replay: { type: "string" },
+      out: { type: "string" },
+      grow: { type: "boolean" },
+      quiet: { type: "boolean" },
+      list: { type: "boolean" },
+    },
+  });
+  if (values.list === true) return { kind: "list" };
+  const names = positionals.includes("all") ? TARGET_NAMES : positionals;
+  const strange = names.find((name) => !TARGET_NAMES.includes(name) && !PLANTED_NAMES.includes(name));
+  if (strange !== undefined) refuse(`no target ${JSON.stringify(strange)}; see --list`);
+  const [name] = names;
+  if (name === undefined) refuse("name a target; see --list");
+  if (values.replay !== undefined)
+    return { kind: "replay", name, input: Uint8Array.from(readFileSync(values.replay)) };
+  const options: Options = {
+    seconds: countOf("--seconds", values.seconds) ?? (values.executions === undefined ? SECONDS : 1e9),
+    executionsMax: countOf("--executions", values.executions) ?? Number.MAX_SAFE_INTEGER,
+    seed: countOf("--seed", values.seed) ?? randomInt(1, 2 ** 31),
+    out: values.out ?? "fuzz-found",
+    grow: values.grow === true,
+    quiet: values.quiet === true,
+  };
+  return { kind: "fuzz", names, options };
 }
 
 async function list(): Promise<number> {
@@ -209,9 +194,8 @@ function hashOf(input: Uint8Array): string {
   return createHash("sha256").update(input).digest("hex").slice(0, 12);
 }
 
-function say(text: string): number {
+function say(text: string): void {
   process.stdout.write(text);
-  return 0;
 }
 
-process.exitCode = await main(process.argv.slice(2));
+process.exitCode = await main();

@@ -4,20 +4,14 @@ import { HELP, type Options, parseOptions } from "./options.ts";
 import { killAll } from "../../rig/process.ts";
 import { lineOf, listLine, objectOf, summaryLine, summaryOf, troubleOf } from "./report.ts";
 import type { Row } from "./row.ts";
-import { wrongUsage } from "../../usage.ts";
+import { optionsOf, wrongUsage } from "../../usage.ts";
 import { ROWS } from "./rows.ts";
 import { runRows, stopAll } from "./run.ts";
 
 process.exitCode = await main();
 
 async function main(): Promise<number> {
-  const parsed = parseOptions(process.argv.slice(2));
-  if (parsed.kind === "help") {
-    process.stdout.write(HELP);
-    return 0;
-  }
-  if (parsed.kind === "wrong") return wrongUsage("interop", parsed.what);
-  const { options } = parsed;
+  const options = optionsOf("interop", HELP, parseOptions);
   const strange = options.only.find((pattern) => !ROWS.some((row) => matches(row, pattern)));
   if (strange !== undefined)
     return wrongUsage("interop", `--only ${strange}: there is no such row; --list shows them`);

@@ -3,6 +3,7 @@ import { parseArgs } from "node:util";
 import { PROGRAMS } from "../../adapters/built.ts";
 import { ROLES, type Role } from "./role.ts";
 import { type Commands, parseTemplate, type Template } from "./template.ts";
+import { refuse, wholeNumber } from "../../usage.ts";
 
 export type Options = {
   readonly commands: Commands;
@@ -15,10 +16,6 @@ export type Options = {
   readonly mixed: boolean;
   readonly jobs: number;
 };
-export type Parsed =
-  | { readonly kind: "run"; readonly options: Options }
-  | { readonly kind: "help" }
-  | { readonly kind: "wrong"; readonly what: string };
 
 const SERVER_OPTIONS =
   "-c {config} --db-dir {db} --host {ip} --port {port} --override-machine-id {machine_id} --override-hostname {hostname}";
@@ -76,46 +73,34 @@ export function withFirst(commands: Commands, programs: string): Commands {
   };
 }
 
-export function parseOptions(args: readonly string[]): Parsed {
-  try {
-    const { values } = parseArgs({
-      args: [...args],
-      options: {
-        server: { type: "string" },
-        "other-server": { type: "string" },
-        client: { type: "string" },
-        ours: { type: "string", multiple: true, default: [] },
-        only: { type: "string", multiple: true, default: [] },
-        list: { type: "boolean", default: false },
-        plant: { type: "boolean", default: false },
-        json: { type: "boolean", default: false },
-        netns: { type: "boolean", default: false },
-        mixed: { type: "boolean", default: false },
-        jobs: { type: "string", default: "2" },
-        help: { type: "boolean", short: "h", default: false },
-      },
-    });
-    if (values.help) return { kind: "help" };
-    const jobs = /^[0-9]{1,2}$/.test(values.jobs) ? Number(values.jobs) : 0;
-    if (jobs < 1 || jobs > JOBS_MAX)
-      return { kind: "wrong", what: `--jobs takes a number from 1 to ${JOBS_MAX}` };
-    const strange = values.ours.find((name) => !ROLES.some((role) => role === name));
-    if (strange !== undefined)
-      return { kind: "wrong", what: `--ours ${strange}: there are ${ROLES.join(", ")}` };
-    const commands: Partial<Record<Role, Template>> = {};
-    for (const role of ROLES) {
-      const given = values[role];
-      const foreign = given !== undefined && !values.ours.includes(role);
-      const template = parseTemplate(role, given ?? OURS[role], foreign);
-      if (typeof template === "string") return { kind: "wrong", what: `--${role}: ${template}` };
-      commands[role] = template;
-    }
-    const { only, list, plant, json, netns, mixed } = values;
-    return {
-      kind: "run",
-      options: { commands: commands as Commands, only, list, plant, json, netns, mixed, jobs },
-    };
-  } catch (error) {
-    return { kind: "wrong", what: error instanceof Error ? error.message : String(error) };
+export function parseOptions(args: readonly string[]): Options {
+  const { values } = parseArgs({
+    args: [...args],
+    options: {
+      server: { type: "string" },
+      "other-server": { type: "string" },
+      client: { type: "string" },
+      ours: { type: "string", multiple: true, default: [] },
+      only: { type: "string", multiple: true, default: [] },
+      list: { type: "boolean", default: false },
+      plant: { type: "boolean", default: false },
+      json: { type: "boolean", default: false },
+      netns: { type: "boolean", default: false },
+      mixed: { type: "boolean", default: false },
+      jobs: { type: "string", default: "2" },
+    },
+  });
+  const jobs = wholeNumber(values.jobs, 1, JOBS_MAX) ?? refuse(`--jobs takes a number from 1 to ${JOBS_MAX}`);
+  const strange = values.ours.find((name) => !ROLES.some((role) => role === name));
+  if (strange !== undefined) refuse(`--ours ${strange}: there are ${ROLES.join(", ")}`);
+  const commands: Partial<Record<Role, Template>> = {};
+  for (const role of ROLES) {
+    const given = values[role];
+    const foreign = given !== undefined && !values.ours.includes(role);
+    const template = parseTemplate(role, given ?? OURS[role], foreign);
+    if (typeof template === "string") refuse(`--${role}: ${template}`);
+    commands[role] = template;
   }
+  const { only, list, plant, json, netns, mixed } = values;
+  return { commands: commands as Commands, only, list, plant, json, netns, mixed, jobs };
 }
