@@ -13,12 +13,11 @@ import { clusterKeyOf } from "../../adapters/trust/cluster-key.ts";
 import { pageToken } from "../../adapters/trust/page-token.ts";
 import { clusterProof, materialOf } from "../../adapters/trust/proof.ts";
 import { createSealer } from "../../adapters/trust/seal.ts";
-import type { ImageId, MachineId, VPath } from "../../kernel/ids.ts";
-import { encodePacket } from "../../kernel/wire/packet.ts";
-import { NOTHING } from "../kernel/rig.ts";
 import { closeServer } from "../rig/closed.ts";
-import { Datagrams } from "./attacker.ts";
 import { LISTED, STRANGER, Victims } from "./victims.ts";
+import { map } from "../rig/speaker/cbor.ts";
+import { baseDirs, Datagrams, packetOf } from "../rig/speaker/datagrams.ts";
+import { pause } from "../rig/process.ts";
 
 const NET = "127.0.183";
 const ANSWER_MS = 2_000;
@@ -44,7 +43,6 @@ afterAll(async () => {
   await victims.close();
 });
 
-const pause = (ms: number) => new Promise((done) => setTimeout(done, ms));
 const OTHER = clusterKeyOf(randomBytes(32));
 const PAGES = [
   "/",
@@ -136,12 +134,13 @@ test("datagrams in plain, of another key, or recorded before bring about nothing
   const sealer = createSealer(() => [OTHER]);
   const [stranger, listed] = attackers as [Datagrams, Datagrams];
   await pause(ROUNDS_MS); // the servers send something to the listed address: that is what can be recorded
-  const recorded = listed.heard.slice();
+  const recorded = listed.heard.map(({ bytes }) => bytes);
   expect(recorded.length).toBeGreaterThan(0);
   expect(recorded.filter((bytes) => SECRETS.test(bytes.toString("latin1")))).toEqual([]);
-  const machine = "3".repeat(32) as MachineId;
-  const message = { ...NOTHING, complete: new Map([["/site/current" as VPath, "ab".repeat(32) as ImageId]]) };
-  const packet = encodePacket({ machine, yourConfig: null, message });
+  const packet = packetOf(
+    "3".repeat(32),
+    baseDirs({ complete: map({ "/site/current": Buffer.alloc(32, 0xab) }) }),
+  );
   const before = stranger.received;
   for (const each of [stranger, listed])
     for (let round = 0; round < 20; round++)

@@ -5,17 +5,12 @@
 import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { BlockHash, ImageId, MachineId, VPath } from "../../kernel/ids.ts";
-import { utf8Decode } from "../../kernel/text.ts";
-import { type Cbor, encodeCbor } from "../../kernel/wire/cbor.ts";
-import { encodeFrame } from "../../kernel/wire/frame.ts";
-import type { Message, Request } from "../../kernel/wire/message.ts";
-import { encodePacket } from "../../kernel/wire/packet.ts";
-import { until } from "../rig/process.ts";
-import { NOTHING } from "../kernel/rig.ts";
-import { dial, Link } from "./attacker.ts";
+import { pause, until } from "../rig/process.ts";
 import { flood } from "./flood.ts";
 import { STRANGER, Victims } from "./victims.ts";
+import { asHex, bytesOf, type Members } from "../rig/speaker/cbor.ts";
+import { baseDirs, packetOf } from "../rig/speaker/datagrams.ts";
+import { dial, Link, notificationOf, requestOf, type Signed, uploadOf } from "../rig/speaker/link.ts";
 
 const SLOW_SOCKETS = 5_000;
 const DATAGRAMS = 50_000; // a second
@@ -23,6 +18,7 @@ const SLOW_MS_MAX = 40_000;
 const UPLOADER = "127.0.0.1"; // where a client on this machine comes from
 const TIMED = 3;
 const UPLOADS = 200;
+const VERIFIED_MS = 40_000; // for all of them, on a busy machine
 const UPLOADS_OF_EACH = 500;
 const NOTIFICATIONS = 100_000;
 const UNREAD = 5_000;
@@ -58,12 +54,12 @@ const UPGRADE = [
   "",
 ].join("\r\n");
 
-const pause = (ms: number) => new Promise((done) => setTimeout(done, ms));
-const request = (message: Request): Uint8Array => encodeFrame({ kind: "request", id: 1, request: message });
-const path = "/site/current" as VPath;
-const image = "ab".repeat(32) as ImageId;
-const hash = "cd".repeat(32) as BlockHash;
-const upload = { path, image, timestamp: Date.now(), signatures: [new Uint8Array(64)] };
+const path = "/site/current";
+const image = "ab".repeat(32);
+const hash = Buffer.alloc(32, 0xcd);
+const upload: Signed = { path, image, timestamp: Date.now(), signatures: [new Uint8Array(64)] };
+const append = (more: Partial<Signed>): Members => uploadOf("AppendDir", { ...upload, ...more });
+const falseSignatures = () => Array.from({ length: 16 }, () => randomBytes(64));
 const nested = (byte: number): Uint8Array => new Uint8Array(100_000).fill(byte);
 
 test("a frame that is announced larger than any is not waited for", async () => {
@@ -81,27 +77,18 @@ const FRAMES: readonly (readonly [string, Uint8Array])[] = [
   ["100,000 nested arrays", nested(0x81)],
   ["100,000 nested tags", nested(0xc1)],
   ["100,000 indefinite maps", nested(0xbf)],
-  ["an upload to a path without a parent", request({ type: "AppendDir", ...upload, path: "/x" as VPath })],
+  ["an upload to a path without a parent", requestOf("AppendDir", append({ path: "/x" }))],
   [
     "a replace of a path without a parent",
-    request({ type: "ReplaceDir", oldImage: null, ...upload, path: "/x" as VPath }),
+    requestOf("ReplaceDir", uploadOf("ReplaceDir", { ...upload, path: "/x" })),
   ],
-  ["an index at such a path", request({ type: "GetIndexAt", path: "/x" as VPath })],
-  ["an index without an id", request({ type: "GetIndex", image: "" as ImageId, hint: null })],
-  [
-    "a block at such a path",
-    request({ type: "GetBlock", hash, hint: { path: "/x" as VPath, file: "/f", offset: 0 } }),
-  ],
-  ["a listing of `/site/..`", request({ type: "GetBaseDir", path: "/site/.." as VPath })],
-  [
-    "an offset of 2^53 - 1",
-    request({ type: "GetBlock", hash, hint: { path, file: "/data.json", offset: Number.MAX_SAFE_INTEGER } }),
-  ],
-  ["a year of 285,000", request({ type: "AppendDir", ...upload, timestamp: Number.MAX_SAFE_INTEGER })],
-  [
-    "a control character in a path",
-    request({ type: "GetIndexAt", path: '/site/a\n{"msg":"forged"}\u001b[31m' as VPath }),
-  ],
+  ["an index at such a path", requestOf("GetIndexAt", { path: "/x" })],
+  ["an index without an id", requestOf("GetIndex", { id: Buffer.alloc(0), hint: null })],
+  ["a block at such a path", requestOf("GetBlock", { hash, hint: ["/x", "/f", 0] })],
+  ["a listing of `/site/..`", requestOf("GetBaseDir", { path: "/site/.." })],
+  ["an offset of 2^53 - 1", requestOf("GetBlock", { hash, hint: [path, "/data.json", 2n ** 53n - 1n] })],
+  ["a year of 285,000", requestOf("AppendDir", append({ timestamp: Number.MAX_SAFE_INTEGER }))],
+  ["a control character in a path", requestOf("GetIndexAt", { path: '/site/a\n{"msg":"forged"}\u001b[31m' })],
   ["random bytes", randomBytes(100_000)],
 ];
 
@@ -109,14 +96,14 @@ test("no message ends a server or writes a line of its own into the log", async 
   const ends = { answered: 0, ended: 0 };
   for (const [what, bytes] of FRAMES) {
     const link = await Link.to(host, port);
-    link.raw(bytes);
+    link.socket.send(bytes);
     const heard = await link.heard();
-    if (heard === null) throw new Error(`nobody has heard of ${what}`);
+    if (heard === null) throw new Error(`the server has not heard of ${what}`);
     ends[heard] += 1;
     link.close();
   }
   const sound = await Link.to(host, port);
-  expect((await sound.ask({ type: "GetBaseDir", path: "/site" as VPath }))?.type).toBe("GetBaseDir");
+  expect((await sound.ask("GetBaseDir", { path: "/site" }))?.kind).toBe("response");
   sound.close();
   for (const server of [1, 2]) {
     const lines = victims.rig.logOf(server).split("\n").filter(Boolean);
@@ -161,12 +148,11 @@ class Assault {
   }
 }
 
-/** A third is noise, the others are packets of machines that nobody knows. */
+/** A third is noise, the others are packets of unknown machines. */
 function garbage(): readonly Uint8Array[] {
   return Array.from({ length: 999 }, (_, at) => {
     if (at % 3 === 0) return randomBytes(1 + (at % 1_400));
-    const machine = randomBytes(16).toString("hex") as MachineId;
-    return encodePacket({ machine, yourConfig: null, message: NOTHING });
+    return packetOf(randomBytes(16).toString("hex"), baseDirs());
   });
 }
 
@@ -234,33 +220,21 @@ test("a page of another origin gets no connection", async () => {
 
 test("false signatures are refused, and other clients are served", { timeout: 60_000 }, async () => {
   const link = await Link.to(host, port);
-  const answers = await Promise.all(
-    Array.from({ length: UPLOADS }, (_, at) =>
-      link.ask({
-        type: "ReplaceDir",
-        oldImage: null,
-        path: `/site/flood-${at}` as VPath,
-        image,
-        timestamp: Date.now(),
-        signatures: Array.from({ length: 16 }, () => randomBytes(64)),
-      }),
-    ),
-  );
+  const offer = (at: number) =>
+    link.offer(
+      "ReplaceDir",
+      { ...upload, path: `/site/flood-${at}`, signatures: falseSignatures() },
+      VERIFIED_MS,
+    );
+  const answers = await Promise.all(Array.from({ length: UPLOADS }, (_, at) => offer(at)));
   link.close();
+  expect(answers).not.toContain("accepted");
+  expect(answers).not.toContain(null);
   const counts = new Map<string, number>();
   for (const answer of answers) {
-    const what =
-      answer?.type === "ReplaceDir"
-        ? answer.accepted
-          ? "accepted"
-          : `refused as \`${answer.reason}\``
-        : answer?.type === "Error"
-          ? "answered with an error"
-          : "not answered";
+    const what = answer === "error" ? "answered with an error" : `refused as \`${answer}\``;
     counts.set(what, (counts.get(what) ?? 0) + 1);
   }
-  expect(counts.get("accepted")).toBe(undefined);
-  expect(counts.get("not answered")).toBe(undefined);
   await victims.judge(
     `${UPLOADS} uploads at once with 16 false signatures each`,
     [...counts].map(([what, count]) => `${count} ${what}`).join(", "),
@@ -268,34 +242,33 @@ test("false signatures are refused, and other clients are served", { timeout: 60
 });
 
 test("unrequested notifications cost nothing", { timeout: 300_000 }, async () => {
-  const receipt = { image, path, machine: "3".repeat(32), hostname: "n3", forwarded: false };
-  const kinds = ["PublishImage", "ReceivedImage", "AbortedImage"] as const;
+  const receipt = { path, machine_id: bytesOf("3".repeat(32)), hostname: "n3", forwarded: false };
+  const kinds = { PublishImage: {}, ReceivedImage: receipt, AbortedImage: { ...receipt, reason: "no" } };
   let ended = 0;
-  for (const type of kinds) {
+  for (const [type, members] of Object.entries(kinds)) {
     const link = await Link.to(host, port);
     for (let at = 0; at < NOTIFICATIONS && !link.closed; at++) {
-      const own = { ...receipt, type, reason: "no", image: at.toString(16).padStart(64, "0") };
-      link.say({ kind: "notification", notification: own } as Message);
+      link.socket.send(notificationOf(type, { id: bytesOf(at.toString(16).padStart(64, "0")), ...members }));
       if (at % 1_000 === 0) await pause(0);
     }
     const heard = await link.heard();
-    if (heard === null) throw new Error(`nobody has heard of ${type}`);
+    if (heard === null) throw new Error(`the server has not heard of ${type}`);
     if (heard === "ended") ended += 1;
     link.close();
   }
   await victims.judge(
     `${NOTIFICATIONS} notifications of each kind: announcements, receipts, ends`,
-    `${ended} of ${kinds.length} connections ended; the others went on`,
+    `${ended} of ${Object.keys(kinds).length} connections ended; the others went on`,
   );
 });
 
 test("unread answers are not piled up", { timeout: 120_000 }, async () => {
   const link = await Link.to(host, port);
-  link.pause();
-  const listing = request({ type: "GetBaseDir", path: "/site" as VPath });
-  for (let at = 0; at < UNREAD; at++) link.raw(listing);
+  link.socket.pause();
+  const listing = requestOf("GetBaseDir", { path: "/site" });
+  for (let at = 0; at < UNREAD; at++) link.socket.send(listing);
   await pause(3_000);
-  link.resume();
+  link.socket.resume();
   const heard = await link.heard();
   expect(heard).not.toBe(null);
   link.close();
@@ -305,24 +278,20 @@ test("unread answers are not piled up", { timeout: 120_000 }, async () => {
   );
 });
 
-/** A block that both servers have, as everybody may learn it: the first of `in/large`. */
-async function aBlock(): Promise<Request> {
+/** The request for a block that both servers have, as every client may learn it: the first of `in/large`. */
+async function aBlock(): Promise<Members> {
   const link = await Link.to(host, port);
-  const answer = await link.ask({ type: "GetIndexAt", path });
+  const answer = await link.ask("GetIndexAt", { path });
   link.close();
-  const index = answer?.type === "GetIndexAt" && answer.data !== null ? utf8Decode(answer.data) : null;
-  const found = /\n {2}large f \d+ ([0-9a-f]{64})/.exec(index ?? "")?.[1];
+  const index = bytesOf(asHex(answer?.kind === "response" && answer.fields.get("data"))).toString();
+  const found = /\n {2}large f \d+ ([0-9a-f]{64})/.exec(index)?.[1];
   if (found === undefined) throw new Error(`no block in ${index}`);
-  return { type: "GetBlock", hash: found as BlockHash, hint: { path, file: "/in/large", offset: 0 } };
+  return { hash: bytesOf(found), hint: [path, "/in/large", 0] };
 }
 
 /** Requests as they travel, each in a frame that is masked with nothing. */
-function frames(count: number, asked: Request): Buffer {
-  return Buffer.concat(
-    Array.from({ length: count }, (_, at) =>
-      masked(encodeFrame({ kind: "request", id: at + 1, request: asked })),
-    ),
-  );
+function frames(count: number, type: string, members: Members): Buffer {
+  return Buffer.concat(Array.from({ length: count }, (_, at) => masked(requestOf(type, members, at + 1))));
 }
 
 function masked(bytes: Uint8Array): Buffer {
@@ -331,39 +300,22 @@ function masked(bytes: Uint8Array): Buffer {
 }
 
 let named = 0;
-/** An upload that nobody has signed, to a path of a thousand characters, and its image, both never heard of before. */
+/** An unsigned upload to a path of a thousand characters, and its image, both never heard of before. */
 function longName(): Buffer {
   named += 1;
-  const name = `${named}`.padStart(1_000, "x");
-  const image = `${named}`.padStart(64, "0") as ImageId;
-  const append: Request = {
-    type: "AppendDir",
-    path: `/site/${name}` as VPath,
-    image,
-    timestamp: 1,
-    signatures: [],
-  };
-  return Buffer.concat([
-    masked(encodeFrame({ kind: "notification", notification: { type: "PublishImage", image } })),
-    masked(encodeFrame({ kind: "request", id: named, request: append })),
-  ]);
+  const [name, id] = [`${named}`.padStart(1_000, "x"), `${named}`.padStart(64, "0")];
+  const members = append({ path: `/site/${name}`, image: id, timestamp: 1, signatures: [] });
+  const both = [notificationOf("PublishImage", { id: bytesOf(id) }), requestOf("AppendDir", members, named)];
+  return Buffer.concat(both.map(masked));
 }
 
-/** A question with a member that nobody knows: as many keys of four bytes as a frame of 64 kB takes. */
+/** A request with an unknown member: as many keys of four bytes as a frame of 64 kB takes. */
 function manyKeys(): Uint8Array {
   const keys = Array.from(
     { length: 10_800 },
     (_, at) => [Uint8Array.of(1, 2, at >> 8, at & 0xff), null] as const,
   );
-  return encodeCbor([
-    1,
-    "GetBaseDir",
-    1,
-    new Map<string, Cbor>([
-      ["path", "/site"],
-      ["x", new Map(keys)],
-    ]),
-  ]);
+  return requestOf("GetBaseDir", { path: "/site", x: new Map(keys) });
 }
 
 const GREEDY = GREEDY_ADDRESSES * GREEDY_OF_EACH;
@@ -371,24 +323,19 @@ test.each([
   [
     `${GREEDY} connections that request ${BLOCKS_ASKED} blocks each, and read none`,
     UPGRADE,
-    async () => frames(BLOCKS_ASKED, await aBlock()),
+    async () => frames(BLOCKS_ASKED, "GetBlock", await aBlock()),
     UNREAD_MS,
   ],
   [
     `${GREEDY} connections that request an unknown block ${REFUSED_ASKED} times, and read no answer`,
     UPGRADE,
-    async () => frames(REFUSED_ASKED, { type: "GetBlock", hash, hint: null }),
+    async () => frames(REFUSED_ASKED, "GetBlock", { hash, hint: null }),
     UNREAD_MS,
   ],
   [
     `${GREEDY} connections that send ${UPLOADS_OF_EACH} uploads each, with 16 false signatures`,
     UPGRADE,
-    async () =>
-      frames(UPLOADS_OF_EACH, {
-        type: "AppendDir",
-        ...upload,
-        signatures: Array.from({ length: 16 }, () => randomBytes(64)),
-      }),
+    async () => frames(UPLOADS_OF_EACH, "AppendDir", append({ signatures: falseSignatures() })),
     UNREAD_MS,
   ],
   [

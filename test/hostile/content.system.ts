@@ -7,11 +7,9 @@ import { join } from "node:path";
 import { blake2b } from "@noble/hashes/blake2.js";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { until } from "../rig/process.ts";
-import type { BlockHash, ImageId, VPath } from "../../kernel/ids.ts";
-import { toHex } from "../../kernel/text.ts";
-import type { Request, Response, Upload } from "../../kernel/wire/message.ts";
-import { Link } from "./attacker.ts";
 import { CURRENT, Victims } from "./victims.ts";
+import type { Fields } from "../rig/speaker/cbor.ts";
+import { falseIndex, Link, type Replier, type Reply, type Signed } from "../rig/speaker/link.ts";
 
 const BLOCK_BYTES = 32_768;
 const LIARS = 16;
@@ -23,27 +21,22 @@ beforeAll(async () => {
 });
 afterAll(() => victims.close());
 
-const link = (answer?: (request: Request) => Response | null) =>
-  Link.to(victims.rig.addressOf(1), victims.rig.port, answer);
+const link = (reply?: Replier) => Link.to(victims.rig.addressOf(1), victims.rig.port, reply);
 
-/** The id of a tree that nobody has uploaded: the client says it before it finds nobody. */
-async function idOf(source: string): Promise<ImageId> {
+/** The id of a tree that was never uploaded: the client prints it before it finds no server. */
+async function idOf(source: string): Promise<string> {
   const { rig } = victims;
   const { stdout } = await rig.sync("--json", "-t", "1s", "--append", `${source}:/site/x`, rig.addressOf(99));
-  return (/"image":"([0-9a-f]{64})"/.exec(stdout)?.[1] ?? "") as ImageId;
+  return /"image":"([0-9a-f]{64})"/.exec(stdout)?.[1] ?? "";
 }
 
 /** The upload that is in force at a path, as everybody may ask for it. */
-async function stateOf(path: string): Promise<Upload> {
+async function stateOf(path: string): Promise<Signed> {
   const asker = await link();
-  const answer = await asker.ask({ type: "GetBaseDir", path: "/site" as VPath });
+  const state = (await asker.listing("/site")).find((each) => each.path === path);
   asker.close();
-  if (answer?.type !== "GetBaseDir") throw new Error(`no listing: ${JSON.stringify(answer)}`);
-  const state = new Map(answer.listing).get(path.slice("/site/".length));
-  const [first] = state?.signatures ?? [];
-  if (state === undefined || first === undefined) throw new Error(`${path} is not listed`);
-  const { timestamp } = first;
-  return { path: path as VPath, image: state.image, timestamp, signatures: [first.bytes] };
+  if (state === undefined) throw new Error(`${path} is not listed`);
+  return { ...state, signatures: state.signatures.slice(0, 1) };
 }
 
 const LIES = [
@@ -53,11 +46,11 @@ const LIES = [
   ["nothing", "silence"],
 ] as const;
 
-async function announced(image: ImageId, lie: string): Promise<readonly Link[]> {
+async function announced(image: string, lie: string): Promise<readonly Link[]> {
   const liars = await Promise.all(
-    Array.from({ length: LIARS }, () => link((request) => liesOf(lie, request))),
+    Array.from({ length: LIARS }, () => link((type, fields) => liesOf(lie, type, fields))),
   );
-  for (const liar of liars) liar.say({ kind: "notification", notification: { type: "PublishImage", image } });
+  for (const liar of liars) liar.announce(image);
   const heard = await Promise.all(liars.map((liar) => liar.heard()));
   expect(heard).toEqual(liars.map(() => "answered"));
   return liars;
@@ -107,17 +100,10 @@ test.each(LIES)(
   },
 );
 
-function liesOf(lie: string, request: Request): Response | null {
-  if (lie === "silence") return null;
-  if (request.type === "GetIndex") {
-    const text = `DIRSIGNATURE.v1 blake2b/256 block_size=${BLOCK_BYTES}\n/\n  evil f 0\n${request.image}\n`;
-    return lie === "index" ? { type: "GetIndex", data: Buffer.from(text) } : null;
-  }
-  if (request.type !== "GetBlock") return null;
-  return {
-    type: "GetBlock",
-    data: new Uint8Array(lie === "length" ? BLOCK_BYTES * 2 : BLOCK_BYTES).fill(0x65),
-  };
+function liesOf(lie: string, type: string, fields: Fields): Reply {
+  if (type === "GetIndex" && lie === "index") return falseIndex(fields);
+  if (type !== "GetBlock" || lie === "silence") return null;
+  return { data: Buffer.alloc(lie === "length" ? BLOCK_BYTES * 2 : BLOCK_BYTES, 0x65) };
 }
 
 test("files that no index lists are not served", async () => {
@@ -125,9 +111,10 @@ test("files that no index lists are not served", async () => {
   const secret = readFileSync(join(outside, "secret")).subarray(0, BLOCK_BYTES);
   // In the image directory too, and in no index.
   writeFileSync(join(rig.rootOf(1), "current/unlisted"), secret);
-  const hash = toHex(blake2b(secret, { dkLen: 32 })) as BlockHash;
   const up = "/..".repeat(12);
   const reader = await link();
+  const read = async (bytes: Uint8Array, hint: readonly unknown[] | null) =>
+    (await reader.ask("GetBlock", { hash: blake2b(bytes, { dkLen: 32 }), hint }))?.kind;
   const files = [
     `${up}${outside}/secret`,
     `${outside}/secret`,
@@ -143,24 +130,14 @@ test("files that no index lists are not served", async () => {
   let tried = 0;
   for (const path of ["/site/current", "/site/nothing", "/other/path"]) {
     for (const file of files) {
-      const answer = await reader.ask({
-        type: "GetBlock",
-        hash,
-        hint: { path: path as VPath, file, offset: 0 },
-      });
-      expect(answer?.type).toBe("Error");
+      expect(await read(secret, [path, file, 0])).toBe("error");
       tried += 1;
     }
   }
-  expect((await reader.ask({ type: "GetBlock", hash, hint: null }))?.type).toBe("Error");
-  // What is listed is given to everybody: the connection is a sound one.
+  expect(await read(secret, null)).toBe("error");
+  // A listed file is given to every client: the connection is a sound one.
   const listed = readFileSync(join(rig.rootOf(1), "current/data.json"));
-  const real = await reader.ask({
-    type: "GetBlock",
-    hash: toHex(blake2b(listed, { dkLen: 32 })) as BlockHash,
-    hint: { path: "/site/current" as VPath, file: "/data.json", offset: 0 },
-  });
-  expect(real?.type).toBe("GetBlock");
+  expect(await read(listed, ["/site/current", "/data.json", 0])).toBe("response");
   reader.close();
   rmSync(join(rig.rootOf(1), "current/unlisted"));
   await victims.judge(
@@ -175,20 +152,14 @@ test("an old signature brings nothing back", async () => {
   const old = await stateOf("/site/rolled");
   await victims.upload("rolled", { file: "second" });
   const replayer = await link();
-  const answers: string[] = [];
-  for (const request of [
-    { type: "ReplaceDir", oldImage: null, ...old },
-    { type: "ReplaceDir", oldImage: (await stateOf("/site/rolled")).image, ...old },
-    { type: "AppendDir", ...old },
-    { type: "AppendDir", ...old, path: "/site/elsewhere" as VPath },
-    { type: "ReplaceDir", oldImage: null, ...old, timestamp: Date.now() },
-  ] as const) {
-    const answer = await replayer.ask(request);
-    if (answer?.type !== "AppendDir" && answer?.type !== "ReplaceDir")
-      throw new Error(JSON.stringify(answer));
-    expect(answer.accepted).toBe(false);
-    answers.push(answer.reason ?? "");
-  }
+  const answers = [
+    await replayer.offer("ReplaceDir", old),
+    await replayer.offer("ReplaceDir", { ...old, old: (await stateOf("/site/rolled")).image }),
+    await replayer.offer("AppendDir", old),
+    await replayer.offer("AppendDir", { ...old, path: "/site/elsewhere" }),
+    await replayer.offer("ReplaceDir", { ...old, timestamp: Date.now() }),
+  ];
+  for (const answer of answers) expect([null, "error", "accepted"]).not.toContain(answer);
   replayer.close();
   expect(readFileSync(join(rig.rootOf(2), "rolled/file"), "utf8")).toBe("second");
   await victims.judge(
@@ -202,9 +173,9 @@ test("a false signature does not spoil a good one", async () => {
   const poisoner = await link();
   const answers = new Map<string, number>();
   const poisonWith = async (signatures: readonly Uint8Array[]): Promise<void> => {
-    const answer = await poisoner.ask({ type: "ReplaceDir", oldImage: null, ...good, signatures });
-    if (answer?.type !== "ReplaceDir") throw new Error(`not answered: ${JSON.stringify(answer)}`);
-    const what = answer.accepted ? "accepted as known" : `refused as \`${answer.reason}\``;
+    const answer = await poisoner.offer("ReplaceDir", { ...good, signatures });
+    expect([null, "error"]).not.toContain(answer);
+    const what = answer === "accepted" ? "accepted as known" : `refused as \`${answer}\``;
     answers.set(what, (answers.get(what) ?? 0) + 1);
   };
   for (let byte = 0; byte < 15; byte++) {

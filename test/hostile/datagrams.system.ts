@@ -5,13 +5,10 @@
 import { randomBytes } from "node:crypto";
 import { createServer } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import type { Digest, ImageId, VPath } from "../../kernel/ids.ts";
-import { type Cbor, encodeCbor } from "../../kernel/wire/cbor.ts";
-import type { GossipMessage } from "../../kernel/wire/packet.ts";
-import { endOf } from "../rig/process.ts";
-import { Datagrams } from "./attacker.ts";
+import { endOf, pause } from "../rig/process.ts";
 import { LISTED, STRANGER, Victims } from "./victims.ts";
-import { NOTHING } from "../kernel/rig.ts";
+import { asHex, map } from "../rig/speaker/cbor.ts";
+import { baseDirs, Datagrams, forgeries, type Gossip, packetOf } from "../rig/speaker/datagrams.ts";
 
 const PACKET_BYTES_MAX = 1_400;
 const LISTED_FACTOR_MAX = 3;
@@ -37,14 +34,12 @@ afterAll(async () => {
 
 /** After a flood the system drops what strangers send until a second is over. */
 const DROPPED_MS = 1_500;
-const pause = (ms = PAUSE_MS) => new Promise((done) => setTimeout(done, ms));
 const someone = () => randomBytes(16).toString("hex");
 /** The one machine that is believed to be at the listed address: under other ids nothing from there is heard. */
 const BELIEVED = "3".repeat(32);
-const image = "ab".repeat(32) as ImageId;
-const digest = "cd".repeat(32) as Digest;
-const path = "/site/current" as VPath;
-const whole = { image, mask: 0xffff, source: true, stalled: false };
+const image = Buffer.alloc(32, 0xab);
+const digest = Buffer.alloc(32, 0xcd);
+const path = "/site/current";
 
 /** What the server has refused since then, as it says itself: that is how it is known that it came. */
 async function refusedSince(before: Awaited<ReturnType<Victims["refused"]>>): Promise<typeof before> {
@@ -56,16 +51,16 @@ async function refusedSince(before: Awaited<ReturnType<Victims["refused"]>>): Pr
 }
 
 /** One of each kind, each of which made 0.6.12 answer, dial or believe. */
-const EVERY: readonly GossipMessage[] = [
-  NOTHING,
-  { ...NOTHING, baseDirs: new Map([["/site" as VPath, digest]]), watching: [path] },
-  { ...NOTHING, complete: new Map([[path, image]]), deleted: [[path, image]] },
-  { ...NOTHING, inProgress: new Map([[path, { ...whole, stalled: true }]]) },
-  { type: "Downloading", path, image, mask: 0xffff, source: true, watches: [] },
-  { type: "Reconcile", path: "/site" as VPath, digest, watches: new Map() },
-  { type: "Complete", path, image },
-  { type: "CompleteAck", path },
-  { type: "ConfigSync", paths: ["/site" as VPath, "/other" as VPath] },
+const EVERY: readonly Gossip[] = [
+  baseDirs(),
+  baseDirs({ base_dirs: map({ "/site": digest }), watching: [path] }),
+  baseDirs({ complete: map({ [path]: image }), deleted: [[path, image]] }),
+  baseDirs({ in_progress: map({ [path]: [image, 0xffff, true, true] }) }),
+  ["Downloading", { path, image, mask: 0xffff, source: true }],
+  ["Reconcile", { path: "/site", hash: digest }],
+  ["Complete", { path, image }],
+  ["CompleteAck", { path }],
+  ["ConfigSync", { paths: ["/other", "/site"] }],
 ];
 
 test("an unlisted address gets no answer and no connection", async () => {
@@ -80,7 +75,7 @@ test("an unlisted address gets no answer and no connection", async () => {
   for (let round = 0; round < 20; round++) {
     for (const message of EVERY) await stranger.say(target, someone(), message);
   }
-  await pause();
+  await pause(PAUSE_MS);
   server.close();
   const { unlisted } = await refusedSince(before);
   expect(unlisted).toBe(20 * EVERY.length);
@@ -97,17 +92,16 @@ test("a listed address gets bounded answers, in datagrams that fit", async () =>
   for (let round = 0; round < 50; round++) {
     for (const message of EVERY) await listed.say(target, BELIEVED, message);
   }
-  await pause();
+  await pause(PAUSE_MS);
   const factor = (listed.received - received) / (listed.sent - sent);
   expect(listed.received).toBeGreaterThan(received); // it is believed to be a server
   expect(factor).toBeLessThanOrEqual(LISTED_FACTOR_MAX);
-  const watching = Array.from({ length: 3_000 }, (_, at) => `/site/watched-${at}` as VPath);
-  for (let round = 0; round < 3; round++) await listed.say(target, BELIEVED, { ...NOTHING, watching });
-  await pause();
+  const watching = Array.from({ length: 3_000 }, (_, at) => `/site/watched-${at}`).toSorted();
+  for (let round = 0; round < 3; round++) await listed.say(target, BELIEVED, baseDirs({ watching }));
+  await pause(PAUSE_MS);
   expect(listed.longest).toBeLessThanOrEqual(PACKET_BYTES_MAX);
   // While it says that it has `/site`, clients wait for it as for a server that is down.
-  for (let round = 0; round < 3; round++)
-    await listed.say(target, BELIEVED, { type: "ConfigSync", paths: [] });
+  for (let round = 0; round < 3; round++) await listed.say(target, BELIEVED, ["ConfigSync", { paths: [] }]);
   await victims.judge(
     "the same from the address of a listed server, and 3,000 watched paths",
     `${factor.toFixed(2)} bytes sent for each byte received; the longest datagram has ${listed.longest} bytes`,
@@ -116,7 +110,7 @@ test("a listed address gets bounded answers, in datagrams that fit", async () =>
 
 test("forged gossip about an upload neither ends it nor counts as success", async () => {
   const { rig } = victims;
-  const name = "/site/forged" as VPath;
+  const name = "/site/forged";
   const source = victims.tree("forged", { large: "large and forged ".repeat(500_000) });
   const child = rig.spawnClient(
     rig.signed("sync", "--json", "--replace", `${source}:${name}`, rig.addressOf(1)),
@@ -124,16 +118,7 @@ test("forged gossip about an upload neither ends it nor counts as success", asyn
   const ended = endOf(child);
   let count = 0;
   const before = await victims.refused();
-  const forged: readonly GossipMessage[] = [
-    { type: "Complete", path: name, image },
-    { type: "CompleteAck", path: name },
-    {
-      ...NOTHING,
-      inProgress: new Map([[name, { ...whole, mask: 0, stalled: true }]]),
-      deleted: [[name, image]],
-    },
-    { ...NOTHING, complete: new Map([[name, image]]) },
-  ];
+  const forged = forgeries(name, asHex(image));
   for (; child.exitCode === null; count++) {
     for (const message of forged) {
       await listed.say(target, BELIEVED, message);
@@ -162,8 +147,8 @@ test("a flood is dropped, and an upload goes on", { timeout: 60_000 }, async () 
   const flood = (async () => {
     for (let at = 0; at < FLOOD; at++) {
       const from = at % 2 === 0 ? stranger : listed;
-      const message = EVERY[at % EVERY.length] as GossipMessage;
-      const isBelieved = from === listed && message.type !== "ConfigSync" && at % 4 === 1;
+      const message = EVERY[at % EVERY.length] as Gossip;
+      const isBelieved = from === listed && message[0] !== "ConfigSync" && at % 4 === 1;
       if (at % 3 === 0) await from.send(target, garbage);
       else await from.say(target, isBelieved ? BELIEVED : someone(), message);
     }
@@ -187,25 +172,7 @@ const head = (kind: number, count: number): Uint8Array => {
   new DataView(bytes.buffer).setBigUint64(1, BigInt(count));
   return bytes;
 };
-const bare = (message: Cbor): Uint8Array =>
-  encodeCbor(
-    new Map<string, Cbor>([
-      ["machine_id", randomBytes(16)],
-      ["your_config", null],
-      ["message", message],
-    ]),
-  );
-const members = (more: Readonly<Record<string, Cbor>>): Cbor =>
-  new Map<string, Cbor>(
-    Object.entries({
-      in_progress: new Map(),
-      watching: [],
-      deleted: [],
-      base_dirs: new Map(),
-      complete: new Map(),
-      ...more,
-    }),
-  );
+const bare = (gossip: Gossip): Uint8Array => packetOf(someone(), gossip);
 
 /** What ended 0.6.12, or could end a decoder. */
 const BOMBS: readonly (readonly [string, Uint8Array])[] = [
@@ -216,31 +183,11 @@ const BOMBS: readonly (readonly [string, Uint8Array])[] = [
   ["a map of 2^32 entries", head(5, 2 ** 32)],
   ["a text of 2^40 bytes", head(3, 2 ** 40)],
   ["an empty datagram", new Uint8Array(0)],
-  ["a path without a parent", bare(["BaseDirs", members({ watching: ["/x"] })])],
-  ["paths with `..`", bare(["BaseDirs", members({ watching: ["/../..", "/site/..", "//", ""] })])],
-  [
-    "an empty image id",
-    bare([
-      "Complete",
-      new Map<string, Cbor>([
-        ["path", "/site/a"],
-        ["image", new Uint8Array(0)],
-      ]),
-    ]),
-  ],
-  [
-    "a mask of 2^52",
-    bare([
-      "Downloading",
-      new Map<string, Cbor>([
-        ["path", "/site/a"],
-        ["image", randomBytes(32)],
-        ["mask", 2 ** 52],
-        ["source", true],
-      ]),
-    ]),
-  ],
-  ["an unknown message", bare(["Format", new Map()])],
+  ["a path without a parent", bare(baseDirs({ watching: ["/x"] }))],
+  ["paths with `..`", bare(baseDirs({ watching: ["/../..", "/site/..", "//", ""] }))],
+  ["an empty image id", bare(["Complete", { path: "/site/a", image: Buffer.alloc(0) }])],
+  ["a mask of 2^52", bare(["Downloading", { path: "/site/a", image, mask: 2n ** 52n, source: true }])],
+  ["an unknown message", bare(["Format", {}])],
   ["65,507 random bytes", randomBytes(65_507)],
 ];
 

@@ -1,4 +1,4 @@
-/** The bound of `victims.ts` holds: who takes more memory than its group has is ended. Needs a memory cgroup, and root. */
+/** The bound of `victims.ts` holds: a process that takes more memory than its group has is ended. Needs a memory cgroup, and root. */
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import { memoryGroup } from "./memory-group.ts";

@@ -1,5 +1,5 @@
 /**
- * Somebody without a key, as a process: it reads lines `ATTACK SERVER-ADDRESS MILLISECONDS`, does that, and says of each
+ * A host without a key, as a process: it reads lines `ATTACK SERVER-ADDRESS MILLISECONDS`, does that, and says of each
  * attack, as a line of JSON, what came of it. What it learns of uploads it keeps, and sends again much later.
  *
  * Each attack shows that it has come to the server: by what the server says of datagrams that it has refused, by its answers,
@@ -7,20 +7,19 @@
  *
  *     hostile.ts OWN-ADDRESS PORT
  */
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
-import { Datagrams, dial, Link } from "../../hostile/attacker.ts";
-import { NOTHING } from "../../kernel/rig.ts";
-import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import type { Request, Response, Upload } from "../../../kernel/wire/message.ts";
-import type { GossipMessage } from "../../../kernel/wire/packet.ts";
 import type { Attacked } from "./attacks.ts";
 import { ATTACKS, type Attack } from "./plan.ts";
+import type { Fields } from "../../rig/speaker/cbor.ts";
+import { baseDirs, Datagrams, forgeries } from "../../rig/speaker/datagrams.ts";
+import { dial, falseIndex, Link, type Reply, type Signed } from "../../rig/speaker/link.ts";
+import { pause } from "../../rig/process.ts";
 
 const [own = "", portText = ""] = process.argv.slice(2);
 const port = Number(portText);
-const BASE = "/site" as VPath;
+const BASE = "/site";
 const PAUSE_MS = 20;
 const SOCKETS = 200;
 const CAPTURED_MAX = 2_000;
@@ -32,13 +31,10 @@ type Page = {
   readonly datagrams_refused: { readonly unlisted: number; readonly undecodable: number };
 };
 
-const captured = new Map<string, Upload>();
+const captured = new Map<string, Signed>();
 const datagrams = await Datagrams.from(own, port);
-const pause = (ms: number) => new Promise((done) => setTimeout(done, ms));
-/** The servers' own, and somebody's. */
-const machines = [1, 2, 3, 4, 5].map((each) => String(each).padStart(32, "0"));
-const someone = () =>
-  machines[Math.floor(Math.random() * machines.length)] ?? randomBytes(16).toString("hex");
+/** The machine id of one of the servers. */
+const aServer = () => String(randomInt(1, 6)).padStart(32, "0");
 
 /** The one machine that a server believes to be at this address: of others it hears nothing. */
 const OWN = "ee".repeat(16);
@@ -108,24 +104,18 @@ async function run(attack: Attack, target: string, until: number): Promise<Sent>
 }
 
 /**
- * Everybody has everything, nobody has it, and it was removed. A stranger's datagrams are counted by the server; of somebody
- * who is listed it shows that a machine was believed which nobody has. In the names of others, too, who are not believed.
+ * Forges gossip about every upload. The server counts the datagrams of a stranger; of a listed host it shows the made-up machine
+ * among its peers. The same goes out in the names of real servers, which is not believed.
  */
 async function forge(target: string, until: number): Promise<Sent> {
   await listing(target);
   let tries = 0;
   while (performance.now() < until && captured.size > 0) {
     for (const { path, image } of captured.values()) {
-      const stalled = { image, mask: 0, source: true, stalled: true };
-      const forged: readonly GossipMessage[] = [
-        { type: "Complete", path, image },
-        { type: "CompleteAck", path },
-        { ...NOTHING, deleted: [[path, image]], inProgress: new Map([[path, stalled]]) },
-        { ...NOTHING, complete: new Map([[path, image]]) },
-      ];
+      const forged = forgeries(path, image);
       for (const message of forged) {
         await datagrams.say(target, OWN, message);
-        await datagrams.say(target, someone(), message);
+        await datagrams.say(target, aServer(), message);
       }
       tries += 2 * forged.length;
       await pause(PAUSE_MS);
@@ -133,7 +123,7 @@ async function forge(target: string, until: number): Promise<Sent> {
     }
   }
   for (let left = 3; left > 0; left--, tries++) {
-    await datagrams.say(target, OWN, NOTHING);
+    await datagrams.say(target, OWN, baseDirs());
     await pause(PAUSE_MS);
   }
   const peers = await textOf(target, "/peers/");
@@ -145,8 +135,7 @@ async function lie(target: string, until: number): Promise<Sent> {
   await listing(target);
   const liar = await Link.to(target, port, lies);
   const images = [...captured.values()].map(({ image }) => image);
-  for (const image of [...images, randomBytes(32).toString("hex") as ImageId])
-    liar.say({ kind: "notification", notification: { type: "PublishImage", image } });
+  for (const image of [...images, randomBytes(32).toString("hex")]) liar.announce(image);
   const heard = await liar.heard();
   await pause(Math.max(0, until - performance.now()));
   const asked = liar.asked.length;
@@ -154,44 +143,37 @@ async function lie(target: string, until: number): Promise<Sent> {
   return { tries: images.length + 1, seen: { [heard ?? "unheard"]: heard === null ? 0 : 1, asked } };
 }
 
-function lies(request: Request): Response | null {
-  if (request.type === "GetIndex") {
-    const text = `DIRSIGNATURE.v1 blake2b/256 block_size=32768\n/\n  evil f 0\n${request.image}\n`;
-    return { type: "GetIndex", data: Buffer.from(text) };
-  }
-  return request.type === "GetBlock" ? { type: "GetBlock", data: randomBytes(32_768) } : null;
+function lies(type: string, fields: Fields): Reply {
+  if (type === "GetIndex") return falseIndex(fields);
+  return type === "GetBlock" ? { data: randomBytes(32_768) } : null;
 }
 
-/** Every upload that it ever saw, again, and one that nobody has signed. */
+/** Every upload that it ever saw, again, and an unsigned one. */
 async function replay(target: string, until: number): Promise<Sent> {
   await listing(target);
   const link = await Link.to(target, port);
-  const unsigned: Upload = {
-    path: `${BASE}/unsigned` as VPath,
-    image: randomBytes(32).toString("hex") as ImageId,
+  const unsigned: Signed = {
+    path: `${BASE}/unsigned`,
+    image: randomBytes(32).toString("hex"),
     timestamp: Date.now(),
     signatures: [randomBytes(64)],
   };
-  let [tries, refused, known, ended] = [0, 0, 0, 0];
+  let [tries, refused, known] = [0, 0, 0];
   for (const upload of [unsigned, ...captured.values()]) {
     if (performance.now() > until || link.closed) break;
-    for (const request of [
-      { type: "ReplaceDir", oldImage: null, ...upload },
-      { type: "AppendDir", ...upload },
-    ] as const) {
+    for (const type of ["ReplaceDir", "AppendDir"] as const) {
       tries += 1;
-      const answer = await link.ask(request);
-      if (answer?.type !== request.type) continue;
-      if (answer.accepted) known += 1;
-      else refused += 1;
+      const answer = await link.offer(type, upload);
+      if (answer === "accepted") known += 1;
+      else if (answer !== null && answer !== "error") refused += 1;
     }
   }
-  if (link.closed) ended = 1;
+  const ended = link.closed ? 1 : 0;
   link.close();
   return { tries, seen: { refused, known, ended } };
 }
 
-/** Many sockets whose header never ends; at last it does, and who is still connected is answered. */
+/** Many sockets whose header never ends; at last it does, and those that are still connected are answered. */
 async function occupy(target: string, until: number): Promise<Sent> {
   const begun = "GET / HTTP/1.1\r\nHost: x\r\nX-Slow: ";
   const answered = new Set<Socket>();
@@ -213,19 +195,10 @@ async function occupy(target: string, until: number): Promise<Sent> {
 
 async function listing(target: string): Promise<void> {
   const link = await Link.to(target, port);
-  const answer = await link.ask({ type: "GetBaseDir", path: BASE });
+  const uploads = await link.listing(BASE);
   link.close();
-  if (answer?.type !== "GetBaseDir" || captured.size > CAPTURED_MAX) return;
-  for (const [name, { image, signatures }] of answer.listing) {
-    const timestamp = signatures[0]?.timestamp ?? 0;
-    const bytes = signatures.map((each) => each.bytes);
-    captured.set(`${name} ${image}`, {
-      path: `${BASE}/${name}` as VPath,
-      image,
-      timestamp,
-      signatures: bytes,
-    });
-  }
+  if (captured.size <= CAPTURED_MAX)
+    for (const each of uploads) captured.set(`${each.path} ${each.image}`, each);
 }
 
 async function pageOf(target: string): Promise<Page | null> {

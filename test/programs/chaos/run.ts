@@ -12,6 +12,7 @@ import { MEBIBYTES_MAX, type Summary, UPLOADS_A_MINUTE } from "./report.ts";
 import type { ChaosServer } from "./server.ts";
 import { begin } from "./trouble.ts";
 import { PATHS } from "./uploads.ts";
+import { pause } from "../../rig/process.ts";
 
 const MINUTE_MS = 60_000;
 const UPLOAD_EVERY_MS = 1_500;
@@ -20,8 +21,6 @@ const QUIET_MS = MINUTE_MS;
 const LOOKS_MIN = 3;
 const SETTLE_MS_MAX = 180_000;
 const SETTLE_LOOK_MS = 3_000;
-
-const pause = (ms: number) => new Promise((done) => setTimeout(done, ms));
 
 export async function runChaos(
   { minutes, seed, plant }: { readonly minutes: number; readonly seed: number; readonly plant: Plant | null },

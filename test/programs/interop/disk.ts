@@ -1,7 +1,7 @@
 /** What a server keeps of an image in its database, read from the files that both kinds share. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
-import { asArray, asHex, asMap, decode, encode, map } from "./cbor.ts";
+import { asArray, asHex, asMap, decode, encode, map } from "../../rig/speaker/cbor.ts";
 import { imageOf, isSignedBy, type Key, payload, sign } from "./image.ts";
 import { differs, type Tree, writeTree } from "./tree.ts";
 

@@ -122,3 +122,8 @@ export function killed(at: string, node: number): Plant {
 export function configured(what: string, act: (scene: Scene) => void, says: RegExp): Plant {
   return { at: "configured", what, act, says };
 }
+
+/** The row does something else itself, where it sees `scene.planted`. */
+export function otherwise(at: string, what: string, says: RegExp): Plant {
+  return { at, what, act: () => undefined, says };
+}

@@ -2,7 +2,8 @@
 import * as ed25519 from "@noble/ed25519";
 import { blake2b } from "@noble/hashes/blake2.js";
 import { sha512 } from "@noble/hashes/sha2.js";
-import { encode } from "./cbor.ts";
+import { encode } from "../../rig/speaker/cbor.ts";
+import type { Key } from "../../rig/servers.ts";
 import type { Tree } from "./tree.ts";
 
 const BLOCK = 32_768;
@@ -68,13 +69,7 @@ function escaped(text: string): string {
   ).join("");
 }
 
-export type Key = {
-  /** File of the private key, as OpenSSH writes it. */
-  readonly file: string;
-  /** A line of `authorized_keys`. */
-  readonly publicLine: string;
-  readonly privateText: string;
-};
+export type { Key };
 
 /** The signed bytes of an upload. */
 export function payload(path: string, id: string, timestamp: number): Buffer {

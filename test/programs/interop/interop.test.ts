@@ -4,21 +4,17 @@ import { build } from "../../adapters/built.ts";
 import { make } from "./first-release.ts";
 import { type Options, parseOptions } from "./options.ts";
 import { lineOf, summaryOf } from "./report.ts";
+import type { Row } from "./row.ts";
 import { ROWS } from "./rows.ts";
 import { type Result, runRows, skipReason } from "./run.ts";
+import { wrong } from "./wrong.ts";
 
 beforeAll(build);
 
-function optionsOf(...args: readonly string[]): Options {
-  const parsed = parseOptions(args);
-  if (parsed.kind !== "run") throw new Error(`no options: ${JSON.stringify(parsed)}`);
-  return parsed.options;
-}
+const optionsOf = (...args: readonly string[]): Options => parseOptions(args);
 
-async function run(ids: readonly string[], options: Options): Promise<readonly Result[]> {
-  const rows = ROWS.filter(({ id }) => ids.includes(id));
-  expect(rows.length).toBe(ids.length);
-  return runRows(rows, options, () => undefined);
+function rowOf(id: string): Row {
+  return ROWS.find((row) => row.id === id) ?? wrong(`there is no row ${id}`);
 }
 
 test("every row has a name of its own, which scripts can write", () => {
@@ -27,17 +23,41 @@ test("every row has a name of its own, which scripts can write", () => {
   for (const { id } of ROWS) expect(id).toMatch(/^[a-z0-9-]{4,36}$/);
 });
 
-test("rows are green with ours in every role", async () => {
-  const results = await run(["append-odd-names", "replace-to-other", "replace-unless-server"], optionsOf());
-  for (const { outcome } of results) expect(outcome).toEqual({ kind: "green" });
-});
+/** Both kinds are ours here: a row that asks each server alone needs only one. */
+const ALONE = /^(reject-|destination-wrong)/;
+const IN_SUITE = [
+  "append-odd-names",
+  "replace-to-other",
+  "sync-dead-cluster",
+  "edit-two-clusters",
+  ...["no-config", "level", "signature", "exists", "append-only", "other-than-old"].map(
+    (id) => `reject-${id}`,
+  ),
+  "source-missing",
+  "destination-wrong",
+  "killed-client-when-safe",
+];
+
+async function isGreen(id: string): Promise<void> {
+  const row = rowOf(id);
+  const [result] = await runRows(
+    [ALONE.test(id) ? { ...row, cluster: "s" } : row],
+    optionsOf(),
+    () => undefined,
+  );
+  expect(result?.outcome).toEqual({ kind: "green" });
+}
+
+test.each(IN_SUITE)("%s is green with ours in every role", isGreen, 180_000);
+
+test("a server that is killed in the middle of a download goes on with what it has", () =>
+  isGreen("killed-in-download-other"));
 
 test("a planted fault is found, and one that the row cannot see is not", async () => {
   const options = optionsOf("--plant");
-  const [found] = await run(["append-to-server"], options);
+  const row = rowOf("append-to-server");
+  const [found] = await runRows([row], options, () => undefined);
   expect(found?.outcome).toEqual({ kind: "green" });
-  const row = ROWS.find(({ id }) => id === "append-to-server");
-  if (row === undefined) throw new Error("there is no such row");
   const harmless = { ...row, plant: { ...row.plant, what: "nothing happens", act: () => undefined } };
   const results = await runRows([harmless], options, () => undefined);
   expect(results[0]?.outcome).toMatchObject({ kind: "red", why: "stays green although nothing happens" });
@@ -46,10 +66,8 @@ test("a planted fault is found, and one that the row cannot see is not", async (
 
 test("a server that is no server makes the row red, with what it said", async () => {
   const places = "{config} {db} {ip} {port} {machine_id}";
-  const [result] = await run(
-    ["append-to-server"],
-    optionsOf("--server", `sh -c 'echo no >&2; exit 7' ${places}`),
-  );
+  const options = optionsOf("--server", `sh -c 'echo no >&2; exit 7' ${places}`);
+  const [result] = await runRows([rowOf("append-to-server")], options, () => undefined);
   expect(result?.outcome).toMatchObject({
     kind: "red",
     why: "server 1 (server) ended with 7 at its start",
@@ -62,7 +80,7 @@ test("a row that needs one of our features is skipped for a foreign command, cou
     ...ROWS[0],
     id: "needy",
     needs: [{ role: "client", feature: "wings" }],
-  } as (typeof ROWS)[number];
+  } as Row;
   expect(skipReason(row, optionsOf().commands)).toBeNull();
   expect(skipReason(row, optionsOf("--client", "ciruela").commands)).toBe("the foreign client has no wings");
   expect(skipReason(row, optionsOf("--client", "x", "--ours", "client").commands)).toBeNull();
@@ -106,5 +124,5 @@ test.each([
   [["--client", "ciruela {wings}"], /\{wings\} means nothing/],
   [["--server", "x {config} {db} {ip} {port}"], /\{machine_id\} is missing/],
 ])("%j is refused", (args, says) => {
-  expect(parseOptions(args)).toMatchObject({ kind: "wrong", what: expect.stringMatching(says) });
+  expect(() => parseOptions(args)).toThrow(says);
 });

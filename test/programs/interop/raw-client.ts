@@ -1,52 +1,58 @@
-/** A connection made by hand: requests, answers, notices, and what it is asked for. */
-import { WebSocket } from "ws";
-import { asArray, asHex, asMap, decode, encode, type Fields, map } from "./cbor.ts";
-import { type Image, type Key, imageOf, payload, sign } from "./image.ts";
+/** A client made by hand: it signs uploads, and gives their indexes and blocks. */
+import { asHex, type Fields, type Members } from "../../rig/speaker/cbor.ts";
+import {
+  type Answer,
+  Link,
+  type Reply,
+  socketTo,
+  type UploadType,
+  uploadOf,
+} from "../../rig/speaker/link.ts";
+import { type Image, imageOf, type Key, payload, sign } from "./image.ts";
 import type { Scene } from "./scene.ts";
 import type { Tree } from "./tree.ts";
-import { wrong } from "./wrong.ts";
+import { same, wrong } from "./wrong.ts";
 
 const ANSWER_MS = 30_000;
 const PING_MS = 1_000; // a daemon of 0.6.12 ends a connection that is silent for five seconds
 
-export type Answer =
-  | { readonly kind: "response"; readonly fields: Fields }
-  | { readonly kind: "error"; readonly text: string };
+export type Offer = {
+  readonly path: string;
+  readonly content: Tree;
+  /** Instead of the key of the scene. */
+  readonly key?: Key;
+  readonly timestamp?: number;
+  /** The path that is signed, if that is another one. */
+  readonly signedPath?: string;
+  readonly old?: string;
+};
 
-export class RawClient {
-  readonly #socket: WebSocket;
-  readonly #waiting = new Map<number, (answer: Answer) => void>();
-  readonly #images = new Map<string, Image>();
-  readonly #pretended = new Map<string, Buffer>();
-  #next = 1;
-  /** Notifications, in the order in which they came. */
-  readonly notices: { readonly type: string; readonly fields: Fields }[] = [];
-  /** Hashes of the blocks that it was asked for. */
-  readonly asked: string[] = [];
-  indexesAsked = 0;
-  /** Types of all that it was asked. */
-  readonly questions = new Set<string>();
+export class RawClient extends Link {
   /** The features in the answer to its handshake. */
   offered: unknown;
   /** Bytes of the pongs that came. */
   readonly pongs: string[] = [];
-  /** Answers to blocks wait until it is opened. */
-  #shut = false;
+  /** Is sent instead of every index. */
+  falseIndex: Buffer | null = null;
+  /** Is sent instead of a block; null for the block. */
+  spoil: () => Buffer | null = () => null;
+  readonly #scene: Scene;
+  readonly #images = new Map<string, Image>();
+  #isHeld: (file: string) => boolean = () => false;
   readonly #held: (() => void)[] = [];
-  closed = false;
 
-  private constructor(socket: WebSocket) {
-    this.#socket = socket;
+  private constructor(scene: Scene, node: number, headers: Readonly<Record<string, string>>) {
+    super(socketTo(scene.addressOf(node), scene.port, { origin: "http://ciruela/", ...headers }));
+    this.#scene = scene;
+    this.reply = (type, fields) => this.#reply(type, fields);
+    const { socket } = this;
     const timer = setInterval(() => {
-      if (socket.readyState === WebSocket.OPEN) socket.ping("tk-http-ping"); // on a busy machine it may still connect
+      if (socket.readyState === socket.OPEN) socket.ping("tk-http-ping"); // on a busy machine it may still connect
     }, PING_MS);
-    socket.on("close", () => {
-      this.closed = true;
-      clearInterval(timer);
-    });
-    socket.on("error", () => undefined);
+    socket.on("close", () => clearInterval(timer));
     socket.on("pong", (bytes: Buffer) => this.pongs.push(bytes.toString()));
-    socket.on("message", (bytes: Buffer) => this.#hear(bytes));
+    socket.once("upgrade", ({ headers: found }) => (this.offered = found["ciruela-features"]));
+    scene.onClose(() => this.close());
   }
 
   static connect(
@@ -54,145 +60,75 @@ export class RawClient {
     node: number,
     headers: Readonly<Record<string, string>> = {},
   ): Promise<RawClient> {
-    const url = `ws://${scene.addressOf(node)}:${scene.port}/`;
-    const socket = new WebSocket(url, { perMessageDeflate: false, origin: "http://ciruela/", headers });
-    scene.onClose(() => socket.terminate());
-    return new Promise((done, fail) => {
-      // What it hears right after the handshake must not be lost.
-      const client = new RawClient(socket);
-      socket.once("upgrade", (response) => {
-        client.offered = response.headers["ciruela-features"];
-      });
-      socket.once("open", () => done(client));
-      socket.once("error", fail);
-    });
+    return new RawClient(scene, node, headers).opened();
   }
 
-  /** Has the index and the blocks of a tree, and gives them to who asks. */
-  serve(content: Tree): Image {
-    const image = imageOf(content);
-    this.#images.set(image.id, image);
-    this.notify("PublishImage", { id: Buffer.from(image.id, "hex") });
-    return image;
+  /** An append for whose blocks the server waits until `open`. */
+  static async holding(scene: Scene, node: number, offer: Offer): Promise<RawClient> {
+    const client = await RawClient.connect(scene, node);
+    client.shut();
+    await client.append(offer);
+    await scene.until(`server ${node} asks for blocks`, () =>
+      client.count("GetBlock") > 0 ? null : "not yet",
+    );
+    return client;
   }
 
-  /** Gives another index than that of an image. */
-  pretend(id: string, index: Buffer): void {
-    this.#pretended.set(id, index);
+  /** How many requests of a type have come. */
+  count(type: string): number {
+    return this.asked.filter((each) => each.type === type).length;
   }
 
-  /** From here on nobody gets a block. */
-  shut(): void {
-    this.#shut = true;
+  /** From here on requests for blocks wait: all, or those of some files. */
+  shut(isHeld: (file: string) => boolean = () => true): void {
+    this.#isHeld = isHeld;
   }
-  /** Gives what was asked for meanwhile. */
   open(): void {
-    this.#shut = false;
+    this.#isHeld = () => false;
     for (const give of this.#held.splice(0)) give();
   }
 
-  notify(type: string, fields: Readonly<Record<string, unknown>>): void {
-    this.raw(encode([0, type, map(fields)]));
-  }
-
-  raw(bytes: Buffer): void {
-    this.#socket.send(bytes);
-  }
-  text(text: string): void {
-    this.#socket.send(text);
-  }
-  ping(payload_: string): void {
-    this.#socket.ping(payload_);
-  }
-  close(): void {
-    this.#socket.terminate();
-  }
-
-  async ask(type: string, fields: Readonly<Record<string, unknown>>): Promise<Answer> {
-    const id = this.#next++;
-    this.raw(encode([1, type, id, map(fields)]));
-    const answer = await new Promise<Answer | null>((done) => {
-      this.#waiting.set(id, done);
-      setTimeout(() => done(null), ANSWER_MS).unref();
-      this.#socket.once("close", () => done(null));
-    });
-    return answer ?? wrong(`no answer to ${type}`);
+  override async ask(type: string, members: Members): Promise<Answer> {
+    return (await super.ask(type, members, ANSWER_MS)) ?? wrong(`no answer to ${type}`);
   }
 
   /** The fields of a response; an error is wrong. */
-  async get(type: string, fields: Readonly<Record<string, unknown>>): Promise<Fields> {
-    const answer = await this.ask(type, fields);
+  async get(type: string, members: Members): Promise<Fields> {
+    const answer = await this.ask(type, members);
     return answer.kind === "response"
       ? answer.fields
       : wrong(`${type} was answered with an error: ${answer.text}`);
   }
 
-  /** A signed upload; null when it is accepted, else the reason. */
-  async upload(type: "AppendDir" | "ReplaceDir", offer: Offer): Promise<string | null> {
-    const timestamp = offer.timestamp ?? Date.now();
-    const id = Buffer.from(offer.image ?? imageOf(offer.content).id, "hex");
-    const signature = sign(offer.key, payload(offer.signedPath ?? offer.path, id.toString("hex"), timestamp));
-    const old = offer.old === undefined ? null : Buffer.from(offer.old, "hex");
-    const fields = await this.get(type, {
-      path: offer.path,
-      image: id,
-      ...(type === "ReplaceDir" ? { old_image: old } : {}),
-      timestamp: BigInt(timestamp),
-      signatures: [["ssh-ed25519", signature]],
-    });
+  /** Announces a tree and uploads it; null when it is accepted, else the reason. */
+  async upload(type: UploadType, offer: Offer): Promise<string | null> {
+    const { path, signedPath = path, key = this.#scene.key, timestamp = Date.now() } = offer;
+    const image = imageOf(offer.content);
+    this.#images.set(image.id, image);
+    this.announce(image.id);
+    const signatures = [sign(key, payload(signedPath, image.id, timestamp))];
+    const fields = await this.get(type, uploadOf(type, { ...offer, image: image.id, timestamp, signatures }));
     if (fields.get("accepted") === true) return null;
     const reason = fields.get("reject_reason");
     return typeof reason === "string" ? reason : wrong(`${type} was refused without a reason`);
   }
 
-  #hear(bytes: Buffer): void {
-    const [kind, type, third, fourth] = asArray(decode(bytes));
-    const name = String(type);
-    if (kind === 0) this.notices.push({ type: name, fields: asMap(third) });
-    if (kind === 1) this.#answer(name, Number(third), asMap(fourth));
-    if (kind !== 2) return;
-    const answer: Answer =
-      name === "Error"
-        ? { kind: "error", text: String(fourth) }
-        : { kind: "response", fields: asMap(fourth) };
-    this.#waiting.get(Number(third))?.(answer);
+  /** An append that has to be accepted. */
+  async append(offer: Offer): Promise<void> {
+    same("upload", await this.upload("AppendDir", offer), null);
   }
 
-  #answer(type: string, id: number, fields: Fields): void {
-    this.questions.add(type);
+  async #reply(type: string, fields: Fields): Promise<Reply> {
     if (type === "GetIndex") {
-      this.indexesAsked += 1;
-      const image = asHex(fields.get("id"));
-      const index = this.#pretended.get(image) ?? this.#images.get(image)?.index;
-      return this.#say(type, id, index, "IndexNotFound");
+      const data = this.falseIndex ?? this.#images.get(asHex(fields.get("id")))?.index;
+      return data === undefined ? "IndexNotFound" : { data };
     }
-    if (type !== "GetBlock") return;
-    const hash = asHex(fields.get("hash"));
-    this.asked.push(hash);
-    const give = (): void => {
-      const found = [...this.#images.values()].flatMap(({ blocks }) => blocks.get(hash) ?? [])[0];
-      this.#say(type, id, this.spoil(hash) ?? found?.bytes, "CantReadBlock");
-    };
-    if (this.#shut) this.#held.push(give);
-    else give();
-  }
-
-  /** What is sent instead of a block; null for the block. */
-  spoil: (hash: string) => Buffer | null = () => null;
-
-  #say(type: string, id: number, data: Buffer | undefined, error: string): void {
-    this.raw(data === undefined ? encode([2, "Error", id, error]) : encode([2, type, id, map({ data })]));
+    if (type !== "GetBlock") return null;
+    const [block] = [...this.#images.values()].flatMap(
+      ({ blocks }) => blocks.get(asHex(fields.get("hash"))) ?? [],
+    );
+    if (block === undefined) return "CantReadBlock";
+    if (this.#isHeld(block.file)) await new Promise<void>((give) => this.#held.push(give));
+    return { data: this.spoil() ?? block.bytes };
   }
 }
-
-export type Offer = {
-  readonly key: Key;
-  readonly path: string;
-  readonly content: Tree;
-  /** Instead of the tree's. */
-  readonly image?: string;
-  readonly timestamp?: number;
-  /** What the signature is of, instead of the path. */
-  readonly signedPath?: string;
-  readonly old?: string;
-};

@@ -5,7 +5,7 @@
 import { readdirSync, writeFileSync } from "node:fs";
 import { pause } from "../../rig/process.ts";
 import { closeServer } from "../../rig/closed.ts";
-import { killed, removed } from "./faults.ts";
+import { killed, otherwise, removed } from "./faults.ts";
 import { client, type Row } from "./row.ts";
 import type { Scene } from "./scene.ts";
 import { program, type Tree, tree } from "./tree.ts";
@@ -245,6 +245,6 @@ export const BESIDE: readonly Row[] = [
     cluster: "sos",
     needs: [{ role: "server", feature: "a cluster key" }],
     run: goesBack,
-    plant: { at: "back", what: "the others are not reloaded", act: () => undefined, says: /server \d has/ },
+    plant: otherwise("back", "the others are not reloaded", /server \d has/),
   },
 ];

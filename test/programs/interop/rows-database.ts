@@ -71,11 +71,7 @@ function halfDone(id: string, title: string, from: Role, to: Role): Row {
     cluster: from === "server" ? "s" : "o",
     async run(scene) {
       await scene.startAll();
-      const client = await RawClient.connect(scene, 1);
-      client.serve(V1);
-      client.shut();
-      same("upload", await client.upload("AppendDir", { key: scene.key, path: PATH, content: V1 }), null);
-      await scene.until("it asks for blocks", () => (client.asked.length > 0 ? null : "not yet"));
+      await RawClient.holding(scene, 1, { path: PATH, content: V1 });
       holds("the download is in the database", existsSync(runningFile(scene.dbOf(1), PATH)));
       await scene.stop(1);
       scene.setup(1).role = to;

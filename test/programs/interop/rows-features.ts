@@ -5,6 +5,7 @@ import { client, type Row, servers } from "./row.ts";
 import { tree } from "./tree.ts";
 import { site } from "./trees.ts";
 import { same } from "./wrong.ts";
+import { otherwise } from "./faults.ts";
 
 const PATH = "/site/current";
 const WITHOUT = FEATURES.flatMap((feature) => ["--disable-feature", feature]);
@@ -40,31 +41,24 @@ export const FEATURE_ROWS: readonly Row[] = [
   },
   {
     id: "features-baseline",
-    title: "a side that offers no feature is answered without the header, and asked what 0.6.12 asks",
+    title: "a client that offers no feature is answered without the header, and asked what 0.6.12 asks",
     cluster: "so",
-    needs: servers("features"), // else the plant would be seen by nobody
+    needs: servers("features"), // else the plant would not be seen
     async run(scene) {
       scene.apart();
       await scene.startAll();
       await scene.at("there");
       for (const node of scene.all) {
         const raw = await RawClient.connect(scene, node, scene.planted ? OFFER : {});
-        raw.serve(SMALL_FILES);
-        await raw.upload("AppendDir", { key: scene.key, path: PATH, content: SMALL_FILES });
+        const questions = () => [...new Set(raw.asked.map(({ type }) => type))].toSorted();
+        await raw.upload("AppendDir", { path: PATH, content: SMALL_FILES });
         await scene.until(`server ${node} has ${PATH}`, () =>
-          [...raw.questions].some((type) => !BASELINE.includes(type))
-            ? null
-            : scene.lacks(node, PATH, SMALL_FILES),
+          questions().some((type) => !BASELINE.includes(type)) ? null : scene.lacks(node, PATH, SMALL_FILES),
         );
-        same(`what server ${node} asks`, [...raw.questions].toSorted(), BASELINE);
+        same(`what server ${node} asks`, questions(), BASELINE);
         same(`what server ${node} offers`, raw.offered, undefined);
       }
     },
-    plant: {
-      at: "there",
-      what: "the client offers them",
-      act: () => undefined,
-      says: /what server 1 asks/,
-    },
+    plant: otherwise("there", "the client offers them", /what server 1 asks/),
   },
 ];

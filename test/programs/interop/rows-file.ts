@@ -1,12 +1,13 @@
-/** One file of what stands at a path: `edit` and `put-file`. */
+/** One file of the image at a path: `edit` and `put-file`. */
 import { existsSync, writeFileSync } from "node:fs";
-import { flipped, killed, removed } from "./faults.ts";
+import { flipped, killed, otherwise, removed } from "./faults.ts";
 import { client, type Need, type Plant, type Row } from "./row.ts";
 import { pause } from "../../rig/process.ts";
-import { POLL_MS, type Scene } from "./scene.ts";
+import { resultOf } from "../../rig/rig.ts";
+import { POLL_MS, type Scene, uploadsOf } from "./scene.ts";
 import { site } from "./trees.ts";
 import { EMPTY, noise, program, tree, type Leaf, type Tree } from "./tree.ts";
-import { wrong } from "./wrong.ts";
+import { holds, same, wrong } from "./wrong.ts";
 
 const PATH = "/site/current";
 const SHORT = ["-t", "15s"];
@@ -75,6 +76,37 @@ function puts(
   };
 }
 
+/** The first cluster is read, and each is changed on condition that it has the version that was read. */
+async function editTwoClusters(scene: Scene): Promise<void> {
+  scene.setupAll((setup, node) => (setup.peers = node < 3 ? [1, 2] : [3, 4]));
+  await scene.startAll();
+  const words = ["--append", `${scene.source(BEFORE)}:${PATH}`];
+  scene.ends(await scene.client("sync", words, scene.hosts(1, 3)).ended, 0);
+  const write = async (
+    text: string,
+    status: number,
+    entries: readonly number[],
+    nodes: readonly number[],
+  ) => {
+    const env = editor(scene, `printf ${text} > "$1"`);
+    const asked = ["--json", "-d", PATH, "-f", "/index.html", "-t", "20s"];
+    const ended = await scene.client("edit", asked, scene.hosts(...entries), { env }).ended;
+    scene.ends(ended, status);
+    await scene.haveAll(PATH, changed(BEFORE, { "/index.html": text }), nodes);
+    return ended;
+  };
+  await write("two", 0, [1, 3], scene.all);
+  await write("theirs", 0, [3], [3, 4]);
+  const ended = await write("three", 3, [1, 3], [1, 2]);
+  await scene.at("ended");
+  const told = uploadsOf(ended).map(({ cluster, ok }) => `${cluster} ${ok}`);
+  const expected = [`${scene.addressOf(1)} true`, `${scene.addressOf(3)} false`];
+  same("the result", [resultOf(ended)["partial"], told.toSorted()], [true, expected]);
+  for (const word of ["replace_doesnt_match_index", "text_kept"])
+    holds(`the client says ${word}`, ended.stdout.includes(word));
+  await scene.haveAll(PATH, changed(BEFORE, { "/index.html": "theirs" }), [3, 4]);
+}
+
 const UNLIKE_0612 = client("files of whole blocks and above one block in edit and put-file");
 const KEEPS_TREE = client("empty folders and programs kept by edit and put-file");
 const WITH_CORNERS = tree({ "/tool": program("#!/bin/sh\n"), "/empty/inside": EMPTY, "/data": "1\n" });
@@ -93,6 +125,14 @@ export const FILES: readonly Row[] = [
     flipped("ended", 1, PATH, "/data/same"),
   ),
   {
+    id: "edit-two-clusters",
+    title: "one edit changes two clusters; a cluster with another version keeps it, and is named",
+    cluster: "soso",
+    needs: client("an edit of several clusters"),
+    run: editTwoClusters,
+    plant: flipped("ended", 4, PATH, "/index.html"),
+  },
+  {
     id: "edit-unchanged",
     title: "an editor that changes nothing ends with 0, and nothing is uploaded",
     cluster: "so",
@@ -103,7 +143,7 @@ export const FILES: readonly Row[] = [
       scene.ends(await edit(scene, "/index.html", script, 2).ended, 0);
       await scene.haveAll(PATH, BEFORE);
     },
-    plant: { at: "there", what: "the editor changes a byte", act: () => undefined, says: /has other bytes/ },
+    plant: otherwise("there", "the editor changes a byte", /has other bytes/),
   },
   {
     id: "edit-given-up",
@@ -117,11 +157,11 @@ export const FILES: readonly Row[] = [
       if (status === 0) wrong("the client ended with 0");
       await scene.haveAll(PATH, BEFORE);
     },
-    plant: { at: "there", what: "the editor does not fail", act: () => undefined, says: /ended with 0/ },
+    plant: otherwise("there", "the editor does not fail", /ended with 0/),
   },
   {
     id: "edit-second-writer",
-    title: "a client that edits what another has replaced meanwhile is told, and changes nothing",
+    title: "an edit of a version that was replaced meanwhile is refused, and changes nothing",
     cluster: "so",
     async run(scene) {
       const after = site("two");
@@ -138,7 +178,7 @@ export const FILES: readonly Row[] = [
       await pause(POLL_MS);
       await scene.haveAll(PATH, after);
     },
-    plant: { at: "editing", what: "nobody replaces it", act: () => undefined, says: /ended with 0/ },
+    plant: otherwise("editing", "nobody replaces it", /ended with 0/),
   },
   puts(
     "put-file-over",
@@ -178,7 +218,7 @@ export const FILES: readonly Row[] = [
       if (status === 0) wrong("the client ended with 0");
       await scene.haveAll(PATH, BEFORE);
     },
-    plant: { at: "there", what: "there is no file in its way", act: () => undefined, says: /ended with 0/ },
+    plant: otherwise("there", "there is no file in its way", /ended with 0/),
   },
   ...[0, 32_768, 65_536, 1_000_000].map((size) =>
     puts(

@@ -1,7 +1,7 @@
 /** The datagrams of 0.6.12, as either kind sends them to a peer that the suite plays by hand, and takes them from it. */
-import { asArray, asHex, asMap, encode } from "./cbor.ts";
+import { asArray, asHex, asMap, bytesOf, encode } from "../../rig/speaker/cbor.ts";
 import { hash, imageOf, payload, sign } from "./image.ts";
-import { configHash, RawPeer, serveByHand } from "./raw-peer.ts";
+import { configHash, RawPeer } from "./raw-peer.ts";
 import type { Plant, Row } from "./row.ts";
 import { listingHash } from "./rows-page.ts";
 import { pause } from "../../rig/process.ts";
@@ -12,7 +12,6 @@ import { same } from "./wrong.ts";
 
 const PATH = "/site/current";
 const [V1, V2] = [site("one"), site("two")];
-const bytesOf = (hex: string) => Buffer.from(hex, "hex");
 
 export const GOSSIPS: readonly Row[] = [
   gossip(
@@ -75,7 +74,7 @@ export const GOSSIPS: readonly Row[] = [
         const path = scene.planted ? "/site/elsewhere" : PATH;
         await scene.until(`server ${node} acknowledges`, () => {
           peer.beat(node, null);
-          peer.say(node, null, "Complete", { path, image: bytesOf("ee".repeat(32)) });
+          peer.say(node, null, ["Complete", { path, image: bytesOf("ee".repeat(32)) }]);
           const told = peer.heard(node, "CompleteAck").map(({ body }) => body.get("path"));
           return told.includes(PATH) ? null : `it acknowledges ${told.length} others`;
         });
@@ -102,7 +101,7 @@ export const GOSSIPS: readonly Row[] = [
           ]),
         ],
       ]);
-      await serveByHand(scene, (type, fields) => {
+      await peer.serve((type, fields) => {
         if (type === "GetBaseDir")
           return { config_hash: Buffer.alloc(32), keep_list_hash: Buffer.alloc(32), dirs };
         if (type === "GetIndex") return { data: image.index };
@@ -115,7 +114,7 @@ export const GOSSIPS: readonly Row[] = [
           path !== "/site/pulled" ||
           typeof offset !== "number"
         )
-          return null;
+          return "not here";
         return { data: block.bytes };
       });
       const listing = bytesOf(hash(encode(dirs)));
@@ -126,7 +125,7 @@ export const GOSSIPS: readonly Row[] = [
         });
     },
     {
-      what: "its signature is of a key that nobody has",
+      what: "its signature is of a key that no server has",
       act: () => undefined,
       says: /server 1 has \/site\/pulled: ENOENT/,
     },

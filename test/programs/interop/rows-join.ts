@@ -1,12 +1,14 @@
 /** Servers that come late, go, and come back: each gets what it misses, whichever kind it is. */
-import { configured, flipped, killed, removed, stateGone } from "./faults.ts";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { until } from "../../rig/process.ts";
+import { configured, flipped, killed, otherwise, removed, stateGone } from "./faults.ts";
 import { imageOf } from "./image.ts";
 import { RawClient } from "./raw-client.ts";
-import { type Row, servers } from "./row.ts";
+import { client as ours, type Row, servers } from "./row.ts";
 import type { Scene } from "./scene.ts";
 import { ODD, site } from "./trees.ts";
-import type { Tree } from "./tree.ts";
-import { same } from "./wrong.ts";
+import { noise, tree, type Tree } from "./tree.ts";
+import { holds } from "./wrong.ts";
 
 const PATH = "/site/current";
 const [V1, V2] = [site("one"), site("two")];
@@ -145,7 +147,7 @@ export const JOINS: readonly Row[] = [
   ),
   {
     id: "join-unlisted",
-    title: "a server that no peer lists, but that lists a peer, gets what it misses",
+    title: "an unlisted server that lists another one gets what it misses",
     cluster: "so",
     needs: servers("answers to servers that it does not list"),
     async run(scene) {
@@ -207,13 +209,8 @@ export const JOINS: readonly Row[] = [
         [2, smaller],
       ] as const) {
         const client = await RawClient.connect(scene, node);
-        client.serve(content);
         const at = scene.planted && node === 2 ? timestamp + 1 : timestamp;
-        same(
-          "upload",
-          await client.upload("AppendDir", { key: scene.key, path: PATH, content, timestamp: at }),
-          null,
-        );
+        await client.append({ path: PATH, content, timestamp: at });
         await scene.haveAll(PATH, content, [node]);
         client.close();
         await scene.at("first of two");
@@ -221,12 +218,7 @@ export const JOINS: readonly Row[] = [
       await meet(scene);
       await scene.haveAll(PATH, greater);
     },
-    plant: {
-      at: "first of two",
-      what: "the second is a millisecond newer",
-      act: () => undefined,
-      says: /has other bytes/,
-    },
+    plant: otherwise("first of two", "the second is a millisecond newer", /has other bytes/),
   },
   {
     id: "killed-in-download-other",
@@ -242,32 +234,62 @@ export const JOINS: readonly Row[] = [
     run: (scene) => killedInDownload(scene, 1),
     plant: killed("restarted", 2),
   },
+  {
+    id: "killed-client-when-safe",
+    title: "all servers finish when the client is killed after it was told that it may go",
+    cluster: "sos",
+    needs: [...ours("`safe to disconnect`"), ...servers("reports of the blocks that they hold")],
+    run: killedWhenSafe,
+    plant: configured(
+      "server 3 has another key",
+      (scene) => (scene.setup(3).masterKeys = [scene.stranger]),
+      /server 3 has|the client/,
+    ),
+  },
 ];
 
-/** The uploader gives the blocks only when the server that was killed is back; it is then connected to the other alone. */
+/**
+ * The uploader gives one file only when the killed server is back; it is then connected to the other server alone. A server
+ * of ours does not fetch again what it had written.
+ */
 async function killedInDownload(scene: Scene, victim: number): Promise<void> {
   await scene.startAll();
+  const [given, held] = [noise("given", 2_000_000), noise("held", 100_000)];
+  const content = tree({ "/given": given, "/held": held });
   const both = await Promise.all(scene.all.map((node) => RawClient.connect(scene, node)));
+  const areOurs = !scene.isForeign("server") && !scene.isForeign("other-server");
   for (const client of both) {
-    client.serve(V1);
-    client.shut();
-    same(
-      "upload",
-      await client.upload("AppendDir", {
-        key: scene.key,
-        path: PATH,
-        content: V1,
-        timestamp: 1_700_000_000_000,
-      }),
-      null,
-    );
+    client.shut((file) => file === "/held" || !areOurs);
+    await client.append({ path: PATH, content, timestamp: 1_700_000_000_000 });
   }
-  await scene.until("both ask for blocks", () =>
-    both.every(({ asked }) => asked.length > 0) ? null : "not yet",
-  );
+  const root = scene.rootOf(victim);
+  const isWritten = (file: string): boolean => existsSync(file) && readFileSync(file).equals(given);
+  await scene.until("both download", () => {
+    if (!areOurs) return both.every((client) => client.count("GetBlock") > 0) ? null : "not yet";
+    return readdirSync(root).some((stage) => isWritten(`${root}/${stage}/given`)) ? null : "not yet";
+  });
   await scene.stop(victim);
+  holds("a part of an image is not shown", !existsSync(scene.folderOf(victim, PATH)));
+  const served = async (): Promise<number> => (areOurs ? scene.bytesOf(3 - victim, "served") : 0);
+  const before = await served();
   await scene.start(victim);
   await scene.at("restarted");
   for (const client of both) client.open();
-  await scene.haveAll(PATH, V1);
+  await scene.haveAll(PATH, content);
+  const again = (await served()) - before - held.length;
+  holds(`server ${victim} fetches ${again} bytes again`, again <= given.length * 0.05);
+}
+
+async function killedWhenSafe(scene: Scene): Promise<void> {
+  await scene.startAll();
+  const content = tree({ "/data": noise("safe", 4_000_000) });
+  const running = scene.client("sync", ["--replace", `${scene.source(content)}:${PATH}`], scene.hosts(1));
+  await until(
+    "the client may go",
+    () => running.log().includes("safe to disconnect") || running.end() !== null,
+    60_000,
+  );
+  await running.stop("SIGKILL");
+  holds(`the client was told that it may go: ${running.log()}`, running.log().includes("safe to disconnect"));
+  await scene.haveAll(PATH, content);
 }

@@ -4,7 +4,6 @@
  */
 import { killed } from "./faults.ts";
 import { client, type Row, servers } from "./row.ts";
-import type { Scene } from "./scene.ts";
 import { noise, tree, type Tree } from "./tree.ts";
 import { site } from "./trees.ts";
 import { holds } from "./wrong.ts";
@@ -31,13 +30,6 @@ type Mix = Pick<Row, "id" | "title" | "cluster"> & {
   readonly client?: "first-client";
 };
 
-const fetchedBy = async (scene: Scene, node: number): Promise<number> => {
-  const { transfer } = (await scene.page(node, "/status/")) as {
-    readonly transfer: { readonly fetched: { readonly bytes: number } };
-  };
-  return transfer.fetched.bytes;
-};
-
 function mixed({ id, title, cluster, without = {}, finders, entry, client: program }: Mix): Row {
   const hasFirst = cluster.includes("f") || program !== undefined;
   return {
@@ -58,10 +50,10 @@ function mixed({ id, title, cluster, without = {}, finders, entry, client: progr
       await replace("append", FIRST);
       await scene.at("appended");
       await replace("replace", SECOND);
-      const had = await Promise.all(finders.map((node) => fetchedBy(scene, node)));
+      const had = await Promise.all(finders.map((node) => scene.bytesOf(node, "fetched")));
       await replace("replace", INSERTED);
       for (const [at, node] of finders.entries()) {
-        const fetched = (await fetchedBy(scene, node)) - (had[at] ?? 0);
+        const fetched = (await scene.bytesOf(node, "fetched")) - (had[at] ?? 0);
         holds(`server ${node} fetches ${fetched} bytes for an insertion of 1000`, fetched < LARGE / 10);
       }
       for (const node of scene.all) {

@@ -1,9 +1,9 @@
 /** Every status page of 0.6.12, from either kind, as a script of an operator reads it. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { readState, stateFile } from "./disk.ts";
-import { configured } from "./faults.ts";
+import { configured, otherwise } from "./faults.ts";
 import { hash, imageOf, isSignedBy, payload } from "./image.ts";
-import { encode } from "./cbor.ts";
+import { encode } from "../../rig/speaker/cbor.ts";
 import { RawClient } from "./raw-client.ts";
 import { configHash, RawPeer } from "./raw-peer.ts";
 import type { Plant, Row } from "./row.ts";
@@ -21,19 +21,14 @@ function fieldsOf(value: unknown): Page {
 }
 
 /** The page of every server, once it says what it must: null, or what is the matter. */
-function shows(
+async function shows(
   scene: Scene,
   page: string,
   matter: (body: unknown, node: number) => string | null,
   nodes = scene.all,
 ): Promise<void> {
-  return nodes.reduce<Promise<void>>(
-    (before, node) =>
-      before.then(() =>
-        scene.until(`${page} of server ${node}`, async () => matter(await scene.page(node, page), node)),
-      ),
-    Promise.resolve(),
-  );
+  for (const node of nodes)
+    await scene.until(`${page} of server ${node}`, async () => matter(await scene.page(node, page), node));
 }
 
 /** Null when both are the same as JSON. */
@@ -60,18 +55,14 @@ function page(id: string, title: string, matter: (scene: Scene) => Promise<void>
 }
 
 /** A page while an upload waits for its blocks at server 1, or at both. */
-function during(id: string, title: string, matter: (scene: Scene) => Promise<void>, plant?: Plant): Row {
+function during(id: string, title: string, matter: (scene: Scene) => Promise<void>): Row {
   return {
     id,
     title,
     cluster: "so",
     async run(scene) {
       await scene.startAll();
-      const client = await RawClient.connect(scene, 1);
-      client.serve(V1);
-      client.shut();
-      same("upload", await client.upload("AppendDir", { key: scene.key, path: PATH, content: V1 }), null);
-      await scene.until("server 1 asks for blocks", () => (client.asked.length > 0 ? null : "not yet"));
+      const client = await RawClient.holding(scene, 1, { path: PATH, content: V1 });
       await scene.at("running");
       if (scene.planted) {
         client.open();
@@ -80,12 +71,11 @@ function during(id: string, title: string, matter: (scene: Scene) => Promise<voi
       }
       await matter(scene);
     },
-    plant: plant ?? {
-      at: "running",
-      what: "the download ends and the uploader goes",
-      act: () => undefined,
-      says: /page|\/(downloading|watching|watched)/,
-    },
+    plant: otherwise(
+      "running",
+      "the download ends and the uploader goes",
+      /page|\/(downloading|watching|watched)/,
+    ),
   };
 }
 
@@ -112,28 +102,21 @@ function byHand(
           return unlike(fieldsOf(await scene.page(node, name))[peer.machine], [[PATH, image]]);
         });
     },
-    plant: {
-      at: "started",
-      what: "the peer says another image",
-      act: () => undefined,
-      says: /it shows \[\["\/site\/current","eeee/,
-    },
+    plant: otherwise("started", "the peer says another image", /it shows \[\["\/site\/current","eeee/),
   };
 }
-
-const named = (what: string, act: (scene: Scene) => void, says: RegExp) => configured(what, act, says);
 
 export const PAGES: readonly Row[] = [
   page(
     "page-status",
-    "/status/: the server's identity and version",
+    "/status/: its names and its version",
     (scene) =>
       shows(scene, "/status/", (body, node) => {
         const { machine_id, hostname, version } = fieldsOf(body);
         if (typeof version !== "string" || version === "") return "there is no version";
         return unlike([machine_id, hostname], [String(node).padStart(32, "0"), `n${node}`]);
       }),
-    named(
+    configured(
       "one server has another host name",
       (scene) => (scene.setup(2).hostname = "liar"),
       /it shows .*liar/,
@@ -148,7 +131,7 @@ export const PAGES: readonly Row[] = [
         return unlike([append_only, num_levels, auto_clean], [false, 1, false]);
       });
     },
-    named(
+    configured(
       "one cleans up",
       (scene) => (scene.setup(1).directories = { site: { more: "auto-clean: true\n" } }),
       /it shows \[false,1,true\]/,
@@ -231,7 +214,7 @@ export const PAGES: readonly Row[] = [
         const { hash: found, configs } = fieldsOf(fieldsOf(body)[String(3 - node).padStart(32, "0")]);
         return unlike([found, configs], [configHash(["/site"]), ["/site"]]);
       }),
-    named(
+    configured(
       "one has a directory more",
       (scene) => (scene.setup(2).directories = { site: {}, more: {} }),
       /cluster\/configs.* of server 1/,
@@ -247,7 +230,7 @@ export const PAGES: readonly Row[] = [
           ? null
           : unlike(found, ["..."]);
       }),
-    named(
+    configured(
       "one has another machine id",
       (scene) => (scene.setup(2).machine = "f".repeat(32)),
       /cluster\/dirs.* of server 1/,
@@ -331,12 +314,11 @@ export const PAGES: readonly Row[] = [
         holds(`a page of server ${node} is JSON`, type.startsWith("application/json"));
       }
     },
-    plant: {
-      at: "started",
-      what: "a page that is there is asked for",
-      act: () => undefined,
-      says: /\/status\/ of server 1: expected 404, found 200/,
-    },
+    plant: otherwise(
+      "started",
+      "a page that is there is asked for",
+      /\/status\/ of server 1: expected 404, found 200/,
+    ),
   },
 ];
 

@@ -1,5 +1,9 @@
 /** Every reason for which a server refuses an upload, from either kind, by hand and through the client. */
-import { configured } from "./faults.ts";
+import { existsSync } from "node:fs";
+import { readTree } from "../../../adapters/demo/tree.ts";
+import type { Ended } from "../../rig/process.ts";
+import { rowsOf } from "../../rig/rig.ts";
+import { configured, otherwise } from "./faults.ts";
 import { imageOf, type Key } from "./image.ts";
 import { type Offer, RawClient } from "./raw-client.ts";
 import { type Need, type Plant, type Row, servers } from "./row.ts";
@@ -14,7 +18,7 @@ const FIVE_MINUTES_MS = 300_000;
 
 type Ask = {
   readonly type: "AppendDir" | "ReplaceDir";
-  readonly offer: Omit<Offer, "key"> & { readonly key?: Key };
+  readonly offer: Offer;
 };
 type Refusal = {
   readonly id: string;
@@ -24,8 +28,8 @@ type Refusal = {
   /** Committed on each server before. */
   readonly before?: readonly (readonly [string, typeof V1])[];
   readonly asks: (scene: Scene) => readonly Ask[];
-  /** The same through the client: words of `sync`, or null where it cannot be asked for that. */
-  readonly words?: (scene: Scene) => readonly string[];
+  /** The same through the client, where it can be asked for that: words of `sync`. */
+  readonly words?: (scene: Scene) => readonly string[] | null;
   readonly strange?: boolean;
   readonly needs?: readonly Need[];
   readonly plant: Plant;
@@ -71,22 +75,68 @@ function refused({
       }
       await scene.at("there");
       for (const node of scene.all) {
+        const stored = storedOn(scene, node);
         const client = await RawClient.connect(scene, node);
         for (const { type, offer } of asks(scene)) {
-          client.serve(offer.content);
           const found = await client.upload(type, { key, ...offer });
           same(`${type} of ${offer.path} to server ${node}`, found, reason);
         }
-        if (words !== undefined) {
-          const running = scene.client("sync", [...words(scene), "-t", "5s"], scene.hosts(node), { key });
-          scene.ends(await running.ended, 3);
-          holds(`the client says ${reason}`, running.log().includes(reason));
-        }
+        const asked = words?.(scene) ?? null;
+        if (asked !== null) await throughClient(scene, node, asked, key, reason);
         for (const [path, content] of before) await scene.haveAll(path, content, [node]);
+        if (!scene.isForeign(scene.setup(node).role))
+          same(`the disk of server ${node}`, storedOn(scene, node), stored);
       }
     },
     plant,
   };
+}
+
+/** Images, states and indexes. The files of a database itself are counters and notes, which a server writes now and then. */
+function storedOn(scene: Scene, node: number): readonly string[] {
+  const folders = [
+    scene.rootOf(node),
+    ...["signatures", "indexes"].map((name) => `${scene.dbOf(node)}/${name}`),
+  ];
+  return folders.filter((folder) => existsSync(folder)).map((folder) => readTree(folder).digest);
+}
+
+/** Our client also names the server, and the keys that it has tried; it prints nothing but objects that were asked for. */
+async function throughClient(
+  scene: Scene,
+  node: number,
+  words: readonly string[],
+  key: Key,
+  reason: string,
+): Promise<void> {
+  const sync = async (...more: readonly string[]): Promise<Ended> => {
+    const ended = await scene.client(
+      "sync",
+      [...words, "-t", scene.isForeign("client") ? "5s" : "20s", ...more],
+      scene.hosts(node),
+      { key },
+    ).ended;
+    scene.ends(ended, 3);
+    return ended;
+  };
+  const { stdout, stderr } = await sync();
+  holds(`the client says ${reason}`, `${stdout}${stderr}`.includes(reason));
+  if (scene.isForeign("client")) return;
+  same("its stdout", stdout, "");
+  const isNamed = stderr
+    .split("\n")
+    .some((line) => line.includes(reason) && line.includes(scene.addressOf(node)));
+  holds(`it names the server: ${stderr}`, isNamed);
+  if (key === scene.stranger)
+    holds("it names the key", stderr.includes(key.publicLine.split(" ", 2).join(" ")));
+  if (reason !== "dir_is_append_only") return; // objects are the same for every reason
+  const rows = rowsOf(await sync("--json"));
+  const rejected = rows.find(({ type }) => type === "rejected");
+  same(
+    "its objects",
+    [rejected?.["path"], rejected?.["reason"], rows.at(-1)?.["type"]],
+    [PATH, reason, "result"],
+  );
 }
 
 const says = (reason: string) => new RegExp(`expected "${reason}", found (?!"${reason}")`);
@@ -99,6 +149,8 @@ export const REFUSALS: readonly Row[] = [
     title: "no_config: no directory of that name",
     reason: "no_config",
     asks: () => [append("/nowhere/current"), replace("/nowhere/current"), append("/nowhere/too/deep")],
+    words: (scene) =>
+      scene.isForeign("client") ? null : ["--replace", `${scene.source(V1)}:/nowhere/current`],
     plant: unless(
       (scene) => (scene.setup(2).directories = { site: {}, nowhere: {} }),
       "it is configured",
@@ -139,12 +191,7 @@ export const REFUSALS: readonly Row[] = [
     title: "signature_mismatch: a signature of another path",
     reason: "signature_mismatch",
     asks: (scene) => [append(PATH, V1, { signedPath: scene.planted ? PATH : "/site/other" })],
-    plant: {
-      at: "there",
-      what: "it is of this path",
-      act: () => undefined,
-      says: says("signature_mismatch"),
-    },
+    plant: otherwise("there", "it is of this path", says("signature_mismatch")),
   }),
   refused({
     id: "reject-exists",
@@ -209,7 +256,7 @@ export const REFUSALS: readonly Row[] = [
     needs: servers("a comparison of timestamps"),
     before: [[PATH, V1]],
     asks: (scene) => [replace(PATH, V2, { timestamp: scene.planted ? Date.now() : 1_600_000_000_000 })],
-    plant: { at: "there", what: "it was signed now", act: () => undefined, says: says("older_than_present") },
+    plant: otherwise("there", "it was signed now", says("older_than_present")),
   }),
   refused({
     id: "reject-future",
@@ -219,7 +266,7 @@ export const REFUSALS: readonly Row[] = [
     asks: (scene) => [
       append(PATH, V2, { timestamp: Date.now() + (scene.planted ? 0 : 3 * FIVE_MINUTES_MS) }),
     ],
-    plant: { at: "there", what: "it is of now", act: () => undefined, says: says("timestamp_in_future") },
+    plant: otherwise("there", "it is of now", says("timestamp_in_future")),
   }),
   refused({
     id: "reject-reserved-name",
@@ -228,12 +275,7 @@ export const REFUSALS: readonly Row[] = [
     needs: servers("a check of names"),
     asks: (scene) =>
       (scene.planted ? ["/site/x-new"] : ["/site/.x", "/site/x.new"]).map((path) => append(path)),
-    plant: {
-      at: "there",
-      what: "the name is no such name",
-      act: () => undefined,
-      says: says("reserved_name"),
-    },
+    plant: otherwise("there", "the name is no such name", says("reserved_name")),
   }),
   refused({
     id: "reject-long-name",
@@ -241,7 +283,7 @@ export const REFUSALS: readonly Row[] = [
     reason: "name_too_long",
     needs: servers("a check of names"),
     asks: (scene) => [append(`/site/${"n".repeat(scene.planted ? 20 : 250)}`)],
-    plant: { at: "there", what: "the name is short", act: () => undefined, says: says("name_too_long") },
+    plant: otherwise("there", "the name is short", says("name_too_long")),
   }),
   {
     id: "reject-during-upload",
@@ -251,25 +293,19 @@ export const REFUSALS: readonly Row[] = [
       scene.apart();
       await scene.startAll();
       for (const node of scene.all) {
-        const first = await begin(scene, node);
+        const first = await RawClient.holding(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        second.serve(V2);
         await scene.at("on its way");
         if (scene.planted) await finish(scene, first, node);
         same(
           `append to server ${node}`,
-          await second.upload("AppendDir", { key: scene.key, path: PATH, content: V2 }),
+          await second.upload("AppendDir", { path: PATH, content: V2 }),
           "already_uploading_different_version",
         );
         await finish(scene, first, node);
       }
     },
-    plant: {
-      at: "on its way",
-      what: "it has arrived",
-      act: () => undefined,
-      says: says("already_uploading_different_version"),
-    },
+    plant: otherwise("on its way", "it has arrived", says("already_uploading_different_version")),
   },
   {
     id: "reject-other-old-during-upload",
@@ -279,25 +315,19 @@ export const REFUSALS: readonly Row[] = [
       scene.apart();
       await scene.startAll();
       for (const node of scene.all) {
-        const first = await begin(scene, node);
+        const first = await RawClient.holding(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        second.serve(V2);
         await scene.at("on its way");
         const old = imageOf(scene.planted ? V1 : V3).id;
         same(
           `replace at server ${node}`,
-          await second.upload("ReplaceDir", { key: scene.key, path: PATH, content: V2, old }),
+          await second.upload("ReplaceDir", { path: PATH, content: V2, old }),
           "replace_doesnt_match_index",
         );
         await finish(scene, first, node);
       }
     },
-    plant: {
-      at: "on its way",
-      what: "that image was meant",
-      act: () => undefined,
-      says: says("replace_doesnt_match_index"),
-    },
+    plant: otherwise("on its way", "that image was meant", says("replace_doesnt_match_index")),
   },
   {
     id: "replace-during-upload",
@@ -308,33 +338,17 @@ export const REFUSALS: readonly Row[] = [
       scene.apart();
       await scene.startAll();
       for (const node of scene.all) {
-        await begin(scene, node);
+        await RawClient.holding(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        second.serve(V2);
         await scene.at("on its way");
         if (scene.planted) second.shut();
-        same("replace", await second.upload("ReplaceDir", { key: scene.key, path: PATH, content: V2 }), null);
+        same("replace", await second.upload("ReplaceDir", { path: PATH, content: V2 }), null);
         await scene.haveAll(PATH, V2, [node]);
       }
     },
-    plant: {
-      at: "on its way",
-      what: "the newer one gives no block",
-      act: () => undefined,
-      says: /server 1 has .*ENOENT/,
-    },
+    plant: otherwise("on its way", "the newer one gives no block", /server 1 has .*ENOENT/),
   },
 ];
-
-/** An upload whose blocks are held back. */
-async function begin(scene: Scene, node: number): Promise<RawClient> {
-  const client = await RawClient.connect(scene, node);
-  client.serve(V1);
-  client.shut();
-  same("upload", await client.upload("AppendDir", { key: scene.key, path: PATH, content: V1 }), null);
-  await scene.until("the server asks for blocks", () => (client.asked.length > 0 ? null : "not yet"));
-  return client;
-}
 
 async function finish(scene: Scene, client: RawClient, node: number): Promise<void> {
   client.open();

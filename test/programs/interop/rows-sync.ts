@@ -1,10 +1,13 @@
 /** What `sync` and the old `upload` do besides one upload: several sources, several clusters, keys, and when it is enough. */
-import { renameSync } from "node:fs";
-import { configured, flipped, killed, removed } from "./faults.ts";
-import type { Row } from "./row.ts";
-import type { Scene } from "./scene.ts";
+import { readdirSync, renameSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
+import { resultOf, rowsOf } from "../../rig/rig.ts";
+import { configured, flipped, killed, otherwise, removed } from "./faults.ts";
+import { client, type Row } from "./row.ts";
+import { type Scene, uploadsOf } from "./scene.ts";
+import { tree } from "./tree.ts";
 import { site } from "./trees.ts";
-import { holds } from "./wrong.ts";
+import { holds, same } from "./wrong.ts";
 
 const V1 = site("one");
 const V2 = site("two");
@@ -54,6 +57,55 @@ function old(
     },
     plant: flipped("ended", before ? 1 : 2, PATH, "/index.html"),
   };
+}
+
+/** The client ends with 1; ours says why, and sends nothing. */
+async function isUnusable(scene: Scene, words: readonly string[], says: string): Promise<void> {
+  const ended = await scene.client("sync", words, scene.hosts(1)).ended;
+  scene.ends(ended, 1);
+  if (scene.isForeign("client")) return;
+  holds(`the client says ${says}: ${ended.stderr}`, ended.stderr.includes(says));
+  same("its stdout, and the images", [ended.stdout, readdirSync(scene.rootOf(1))], ["", []]);
+}
+
+/** Eight directories to two clusters, of which one is dead: server 3 is gone, and 4 hangs. */
+async function besideDeadCluster(scene: Scene): Promise<void> {
+  scene.setupAll((setup, node) => (setup.peers = node < 3 ? [1, 2] : [3, 4]));
+  await scene.startAll([1, 2, 4]);
+  process.kill(scene.pidOf(4), "SIGSTOP");
+  const sent = Array.from(
+    { length: 8 },
+    (_, at) => [`/site/part-${at}`, tree({ "/file": `${at}` })] as const,
+  );
+  const words = sent.flatMap(([path, content]) => ["--replace", `${scene.source(content)}:${path}`]);
+  const hosts = scene.hosts(1, 2, 3, 4).map((host) => `${host}:${scene.port}`);
+  const [good, dead] = [hosts.slice(0, 2), hosts.slice(2)];
+  const ended = await scene.client("sync", ["--json", ...words, "-m"], ["--", ...good, "--", ...dead]).ended;
+  scene.ends(ended, 3);
+  const { ok, partial, status } = resultOf(ended);
+  same("the result, and stderr", [ok, partial, status, ended.stderr], [false, true, 3, ""]);
+  const told = uploadsOf(ended).map((each) =>
+    [each.path, each.cluster, each.ok, each.reason, each.accepted.length > 0, each.received.length].join(),
+  );
+  const expected = sent.flatMap(([path]) => [
+    `${path},${good.join(" ")},true,received,true,2`,
+    `${path},${dead.join(" ")},false,unreachable,false,0`,
+  ]);
+  same("the uploads", told.toSorted(), expected.toSorted());
+  const hasRow = (row: object): boolean =>
+    rowsOf(ended).some((each) => isDeepStrictEqual({ ...each, ...row }, each));
+  holds(
+    "a row names the server that is gone",
+    hasRow({ type: "error", reason: "unreachable", host: dead[0] }),
+  );
+  for (const [path, content] of sent) {
+    for (const node of [1, 2])
+      holds(
+        `a row names server ${node}`,
+        hasRow({ type: "received", path, machine_id: scene.setup(node).machine }),
+      );
+    await scene.haveAll(path, content, [1, 2]);
+  }
 }
 
 export const SYNCS: readonly Row[] = [
@@ -110,6 +162,14 @@ export const SYNCS: readonly Row[] = [
       await scene.haveAll(PATH, V1);
     },
     plant: strangers("one of the clusters has another key", 3, /the client ended with 3/),
+  },
+  {
+    id: "sync-dead-cluster",
+    title: "of two clusters the one that lives gets all, and objects tell which server did what",
+    cluster: "soso",
+    needs: client("--json"),
+    run: besideDeadCluster,
+    plant: strangers("the living cluster has another key, too", 2, /the uploads|the result/),
   },
   {
     id: "sync-unconfigured-neighbour",
@@ -292,7 +352,7 @@ export const SYNCS: readonly Row[] = [
       const source = scene.source(V1);
       await scene.at("scanned");
       const words = ["--append", `${source}-gone:${PATH}`, ...SHORT];
-      scene.ends(await scene.client("sync", words, scene.hosts(1)).ended, 1);
+      await isUnusable(scene, words, `${source}-gone`);
     },
     plant: {
       at: "scanned",
@@ -307,8 +367,13 @@ export const SYNCS: readonly Row[] = [
     cluster: "so",
     async run(scene) {
       await scene.startAll();
-      const word = `${scene.source(V1)}:/`;
-      scene.ends(await scene.client("sync", ["--append", word, ...SHORT], scene.hosts(1)).ended, 1);
+      const wrongs = [
+        ["/", '"/"'],
+        ["/site/../etc", "/site/../etc"],
+        ["/site/.well-known/v1", '"/site/.well-known/v1" cannot be used: a part starts with a dot'],
+      ] as const;
+      for (const [path, says] of wrongs.slice(0, scene.isForeign("client") ? 1 : undefined))
+        await isUnusable(scene, ["--append", `${scene.source(V1)}:${path}`, ...SHORT], says);
       await scene.at("refused");
       for (const node of scene.all) await scene.page(node, "/status/");
     },
@@ -331,11 +396,6 @@ export const SYNCS: readonly Row[] = [
         holds(`${word} says something`, `${ended.stdout}${ended.stderr}`.trim() !== "");
       }
     },
-    plant: {
-      at: "begun",
-      what: "it is asked for an option that is none",
-      act: () => undefined,
-      says: /the client ended with/,
-    },
+    plant: otherwise("begun", "it is asked for an option that is none", /the client ended with/),
   },
 ];

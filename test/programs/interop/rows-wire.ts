@@ -1,7 +1,7 @@
 /** Frames, answers and notices of 0.6.12, as either kind gives them to a connection that is made by hand. */
 import { writeFileSync } from "node:fs";
 import { request } from "node:http";
-import { asHex, asMap, encode, map } from "./cbor.ts";
+import { asHex, asMap, bytesOf, encode, map } from "../../rig/speaker/cbor.ts";
 import { indexFile } from "./disk.ts";
 import { hash, imageOf } from "./image.ts";
 import { RawClient } from "./raw-client.ts";
@@ -11,6 +11,7 @@ import type { Scene } from "./scene.ts";
 import { listingHash } from "./rows-page.ts";
 import { site } from "./trees.ts";
 import { holds, same, wrong } from "./wrong.ts";
+import { otherwise } from "./faults.ts";
 
 const PATH = "/site/current";
 const [V1, V2] = [site("one"), site("two")];
@@ -49,7 +50,6 @@ const replaced = (node: number, says: RegExp): Plant => ({
   act: (scene) => scene.upload("replace", V2, PATH, scene.hosts(node)),
   says,
 });
-const unseen = (what: string, says: RegExp): Plant => ({ at: "there", what, act: () => undefined, says });
 
 function upgrade(
   scene: Scene,
@@ -78,7 +78,6 @@ function upgrade(
 
 const KEY = { "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ==" };
 const VERSION = { "Sec-WebSocket-Version": "13" };
-const sample = (image: string) => Buffer.from(image, "hex");
 const blockOf = (file: string) =>
   [...imageOf(V1).blocks].find(([, block]) => block.file === file) ?? wrong("no such block");
 
@@ -107,48 +106,52 @@ export const WIRES: readonly Row[] = [
         400,
       );
     },
-    unseen("another key is sent", /the accepted key/),
+    otherwise("there", "another key is sent", /the accepted key/),
   ),
   asks(
     "wire-ping",
     "a ping is answered with its bytes",
     async (scene, client) => {
-      client.ping("are you there");
+      client.socket.ping("are you there");
       await scene.until("the pong comes", () =>
         client.pongs.includes(scene.planted ? "nobody" : "are you there") ? null : client.pongs.join(),
       );
     },
-    unseen("other bytes are waited for, as a server would send that mixes them up", /the pong comes/),
+    otherwise(
+      "there",
+      "other bytes are waited for, as a server would send that mixes them up",
+      /the pong comes/,
+    ),
   ),
   asks(
     "wire-noise",
     "text, unknown messages and bytes that are no CBOR get no answer, and the connection lives",
     async (scene, client, node) => {
-      client.text("a text frame");
-      client.raw(Buffer.from("ff00ff", "hex"));
-      client.raw(encode([1, "NoSuchRequest", 77, map({})]));
-      client.raw(encode([7, "GetBaseDir", 78, map({})]));
+      client.socket.send("a text frame");
+      client.socket.send(Buffer.from("ff00ff", "hex"));
+      client.socket.send(encode([1, "NoSuchRequest", 77, map({})]));
+      client.socket.send(encode([7, "GetBaseDir", 78, map({})]));
       if (scene.planted) client.close();
       const listing = await client.get("GetBaseDir", { path: "/site" });
       same(`names at server ${node}`, [...asMap(listing.get("dirs")).keys()], ["current"]);
     },
-    unseen("the connection ends", /no answer to GetBaseDir/),
+    otherwise("there", "the connection ends", /no answer to GetBaseDir/),
   ),
   asks(
     "wire-get-index",
     "GetIndex gives the bytes of the index, and an error for what is not there",
     async (_, client) => {
       const { id, index } = imageOf(V1);
-      const found = await client.get("GetIndex", { id: sample(id), hint: PATH });
+      const found = await client.get("GetIndex", { id: bytesOf(id), hint: PATH });
       same("the hash of the index", hash(found.get("data") as Buffer), hash(index));
       same(
         "without a hint",
-        hash((await client.get("GetIndex", { id: sample(id), hint: null })).get("data") as Buffer),
+        hash((await client.get("GetIndex", { id: bytesOf(id), hint: null })).get("data") as Buffer),
         hash(index),
       );
       same(
         "of no image",
-        (await client.ask("GetIndex", { id: sample("ee".repeat(32)), hint: PATH })).kind,
+        (await client.ask("GetIndex", { id: bytesOf("ee".repeat(32)), hint: PATH })).kind,
         "error",
       );
     },
@@ -183,9 +186,9 @@ export const WIRES: readonly Row[] = [
     "GetBlock gives the bytes that its hint means, and an error without a hint",
     async (_, client) => {
       const [digest, { file, offset, bytes }] = blockOf(FILE);
-      const found = await client.get("GetBlock", { hash: sample(digest), hint: [PATH, file, offset] });
+      const found = await client.get("GetBlock", { hash: bytesOf(digest), hint: [PATH, file, offset] });
       same("the hash of the block", hash(found.get("data") as Buffer), hash(bytes));
-      const answer = await client.ask("GetBlock", { hash: sample(digest), hint: null });
+      const answer = await client.ask("GetBlock", { hash: bytesOf(digest), hint: null });
       same("without a hint", answer, {
         kind: "error",
         text: "Hint is required for fetching blocks from server",
@@ -201,11 +204,11 @@ export const WIRES: readonly Row[] = [
       const file = scene.planted ? FILE : "/../../../config/master.key";
       same(
         "an escape",
-        (await client.ask("GetBlock", { hash: sample(digest), hint: [PATH, file, 0] })).kind,
+        (await client.ask("GetBlock", { hash: bytesOf(digest), hint: [PATH, file, 0] })).kind,
         "error",
       );
     },
-    unseen("the path leads nowhere else", /an escape: expected "error", found "response"/),
+    otherwise("there", "the path leads nowhere else", /an escape: expected "error", found "response"/),
     servers("hints that are held against the index"),
   ),
   asks(
@@ -234,8 +237,7 @@ export const WIRES: readonly Row[] = [
     "wire-received-present",
     "a client that uploads the image that is there already hears ReceivedImage, before the answer or after it",
     async (scene, client, node) => {
-      client.serve(V1);
-      same("upload", await client.upload("AppendDir", { key: scene.key, path: PATH, content: V1 }), null);
+      await client.append({ path: PATH, content: V1 });
       await scene.until("a notice comes", () => (client.notices.length > 0 ? null : "there is none"));
       const [first] = client.notices;
       same("the first notice", first?.type, "ReceivedImage");
@@ -259,8 +261,7 @@ export const WIRES: readonly Row[] = [
       await scene.startAll();
       await scene.at("started");
       const client = await RawClient.connect(scene, 1);
-      client.serve(V1);
-      same("upload", await client.upload("AppendDir", { key: scene.key, path: PATH, content: V1 }), null);
+      await client.append({ path: PATH, content: V1 });
       await scene.until("server 2 is forwarded", () => {
         const told = client.notices
           .filter(({ fields }) => fields.get("forwarded") === true)
@@ -292,17 +293,11 @@ export const WIRES: readonly Row[] = [
         let left = 1; // of three lies at once ours would rest for half a minute
         await scene.at("started");
         client.spoil = () => (left-- > 0 || scene.planted ? Buffer.from("poison") : null);
-        client.serve(V1);
-        same("upload", await client.upload("AppendDir", { key: scene.key, path: PATH, content: V1 }), null);
+        await client.append({ path: PATH, content: V1 });
         await scene.haveAll(PATH, V1, [node]);
       }
     },
-    plant: {
-      at: "started",
-      what: "all that is sent is poisoned",
-      act: () => undefined,
-      says: /server 1 has .*ENOENT/,
-    },
+    plant: otherwise("started", "all that is sent is poisoned", /server 1 has .*ENOENT/),
   },
   {
     id: "wire-index-poisoned",
@@ -315,21 +310,15 @@ export const WIRES: readonly Row[] = [
       await scene.at("started");
       for (const node of scene.all) {
         const client = await RawClient.connect(scene, node);
-        client.serve(V1);
-        if (!scene.planted) client.pretend(imageOf(V1).id, imageOf(V2).index);
-        same("upload", await client.upload("AppendDir", { key: scene.key, path: PATH, content: V1 }), null);
+        if (!scene.planted) client.falseIndex = imageOf(V2).index;
+        await client.append({ path: PATH, content: V1 });
         await scene.until("it asks for the index", () =>
-          client.indexesAsked > 1 || scene.planted ? null : "not yet",
+          client.count("GetIndex") > 1 || scene.planted ? null : "not yet",
         );
         await pause(1_000);
         holds(`server ${node} has taken nothing`, scene.lacks(node, PATH, V1) !== null);
       }
     },
-    plant: {
-      at: "started",
-      what: "it is the right one",
-      act: () => undefined,
-      says: /server 1 has taken nothing/,
-    },
+    plant: otherwise("started", "it is the right one", /server 1 has taken nothing/),
   },
 ];

@@ -5,6 +5,7 @@
 import { join } from "node:path";
 import { HAND, type Place } from "../../rig/place.ts";
 import { type Ended, pause, type Running, start } from "../../rig/process.ts";
+import { resultOf } from "../../rig/rig.ts";
 import { closeServer } from "../../rig/closed.ts";
 import { type DirectoryOptions, machineOf } from "../../rig/server.ts";
 import { type Key, Servers } from "../../rig/servers.ts";
@@ -257,6 +258,12 @@ export class Scene extends Servers {
     return lacks(this.dbOf(node), this.folderOf(node, path), path, content, keys);
   }
 
+  /** Payload bytes that a server of ours has moved, by its status page. */
+  async bytesOf(node: number, what: "fetched" | "served"): Promise<number> {
+    const { transfer } = (await this.page(node)) as { transfer: Record<string, { bytes: number }> };
+    return transfer[what]?.bytes ?? Number.NaN;
+  }
+
   /** Ends when the row does, whatever it is. */
   onClose(act: () => void): void {
     this.#closing.push(act);
@@ -304,4 +311,10 @@ export class Scene extends Servers {
   protected override fail(what: string): never {
     return wrong(what);
   }
+}
+
+/** The uploads in the result of our client with `--json`. */
+export function uploadsOf(ended: Ended) {
+  type Texts = Record<"cluster" | "path" | "reason", string> & Record<"accepted" | "received", string[]>;
+  return resultOf(ended)["uploads"] as readonly (Texts & { ok: boolean })[];
 }

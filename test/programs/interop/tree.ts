@@ -38,9 +38,7 @@ export function tree(entries: Readonly<Record<string, Leaf>>): Tree {
 
 /** Bytes that look like nothing else, the same for the same words. */
 export function noise(about: string, length: number): Buffer {
-  const parts: Buffer[] = [];
-  for (let at = 0; at < length; at += 64) parts.push(createHash("sha512").update(`${about} ${at}`).digest());
-  return Buffer.concat(parts).subarray(0, length);
+  return createHash("shake256", { outputLength: length }).update(about).digest();
 }
 
 export function writeTree(folder: string, content: Tree): string {

@@ -8,19 +8,21 @@ const codec = new Encoder({
   mapsAsObjects: false,
 });
 
+/** A map as it was read, and one as it is to be written. */
 export type Fields = ReadonlyMap<unknown, unknown>;
+export type Members = Readonly<Record<string, unknown>>;
 
 export function encode(value: unknown): Buffer {
   return Buffer.from(codec.encode(value));
 }
 
-/** Throws on what is no CBOR. */
+/** Throws on bytes that are no CBOR. */
 export function decode(bytes: Uint8Array): unknown {
   return codec.decode(bytes);
 }
 
 /** A map in the order in which it is written here. */
-export function map(fields: Readonly<Record<string, unknown>>): Map<string, unknown> {
+export function map(fields: Members): Map<string, unknown> {
   return new Map(Object.entries(fields));
 }
 
@@ -35,4 +37,8 @@ export function asArray(value: unknown): readonly unknown[] {
 /** Byte strings as hex digits; anything else as nothing. */
 export function asHex(value: unknown): string {
   return value instanceof Uint8Array ? Buffer.from(value).toString("hex") : "";
+}
+
+export function bytesOf(hex: string): Buffer {
+  return Buffer.from(hex, "hex");
 }

@@ -1,0 +1,170 @@
+/** Connections of the protocol, made by hand. This folder uses no code of the product, which it is there to judge. */
+import { connect, type Socket } from "node:net";
+import { WebSocket } from "ws";
+import { asArray, asHex, asMap, bytesOf, decode, encode, type Fields, map, type Members } from "./cbor.ts";
+
+const ANSWER_MS = 5_000;
+const HEARD_MS = 60_000; // many messages may be before the question
+
+export type Said = { readonly type: string; readonly fields: Fields };
+export type Answer =
+  | { readonly kind: "response"; readonly fields: Fields }
+  | { readonly kind: "error"; readonly text: string };
+/** The members of a response, the text of an error, or null for silence. */
+export type Reply = Members | string | null;
+export type Replier = (type: string, fields: Fields) => Reply | Promise<Reply>;
+
+/** An image at a path, with its signatures. */
+export type Signed = {
+  readonly path: string;
+  readonly image: string;
+  readonly timestamp: number;
+  readonly signatures: readonly Uint8Array[];
+  /** The condition of a replace. */
+  readonly old?: string;
+};
+export type UploadType = "AppendDir" | "ReplaceDir";
+
+export class Link {
+  readonly socket: WebSocket;
+  /** Notifications and requests of the other side, in the order in which they came. */
+  readonly notices: Said[] = [];
+  readonly asked: Said[] = [];
+  reply: Replier;
+  closed = false;
+  readonly #waiting = new Map<number, (answer: Answer | null) => void>();
+
+  constructor(socket: WebSocket, reply: Replier = () => null) {
+    this.socket = socket;
+    this.reply = reply;
+    socket.on("error", () => undefined);
+    socket.on("message", (bytes: Buffer) => void this.#hear(bytes));
+    socket.on("close", () => {
+      this.closed = true;
+      for (const done of this.#waiting.values()) done(null);
+    });
+  }
+
+  static to(
+    host: string,
+    port: number,
+    reply?: Replier,
+    headers: Readonly<Record<string, string>> = {},
+  ): Promise<Link> {
+    return new Link(socketTo(host, port, headers), reply).opened();
+  }
+
+  opened(): Promise<this> {
+    return new Promise((done, fail) => this.socket.once("open", () => done(this)).once("error", fail));
+  }
+
+  announce(image: string): void {
+    this.socket.send(notificationOf("PublishImage", { id: bytesOf(image) }));
+  }
+
+  /** Null when there is no answer in time, or the connection ends. */
+  ask(type: string, members: Members, waitMs = ANSWER_MS): Promise<Answer | null> {
+    if (this.closed) return Promise.resolve(null);
+    const id = this.#waiting.size + 1;
+    this.socket.send(requestOf(type, members, id));
+    return new Promise((done) => {
+      this.#waiting.set(id, done);
+      setTimeout(() => done(null), waitMs).unref();
+    });
+  }
+
+  /** `accepted`, the reason of a refusal, or `error`; null without an answer. */
+  async offer(type: UploadType, signed: Signed, waitMs = ANSWER_MS): Promise<string | null> {
+    const answer = await this.ask(type, uploadOf(type, signed), waitMs);
+    if (answer?.kind !== "response") return answer?.kind ?? null;
+    return answer.fields.get("accepted") === true ? "accepted" : String(answer.fields.get("reject_reason"));
+  }
+
+  /** The uploads that are in force in a base directory; none without an answer. */
+  async listing(path: string): Promise<readonly Signed[]> {
+    const answer = await this.ask("GetBaseDir", { path });
+    return [...asMap(answer?.kind === "response" && answer.fields.get("dirs"))].map(([name, state]) => {
+      const signings = asArray(asMap(state).get("signatures")).map(asArray);
+      return {
+        path: `${path}/${String(name)}`,
+        image: asHex(asMap(state).get("image")),
+        timestamp: Number(signings[0]?.[0]),
+        signatures: signings.map(([, pair]) => bytesOf(asHex(asArray(pair)[1]))),
+      };
+    });
+  }
+
+  /**
+   * Whether all earlier messages have reached the server: it answers a request behind them, or it has ended the
+   * connection. Null when it does neither, which proves nothing.
+   */
+  async heard(): Promise<"answered" | "ended" | null> {
+    if ((await this.ask("GetBaseDir", { path: "/site" }, HEARD_MS)) !== null) return "answered";
+    return this.closed ? "ended" : null;
+  }
+
+  close(): void {
+    this.socket.terminate();
+  }
+
+  async #hear(bytes: Buffer): Promise<void> {
+    const [kind, name, third, fourth] = asArray(decode(bytes));
+    const [type, fields] = [String(name), asMap(kind === 0 ? third : fourth)];
+    if (kind === 0) this.notices.push({ type, fields });
+    if (kind === 2)
+      this.#waiting.get(Number(third))?.(
+        type === "Error" ? { kind: "error", text: String(fourth) } : { kind: "response", fields },
+      );
+    if (kind !== 1) return;
+    this.asked.push({ type, fields });
+    const reply = await this.reply(type, fields);
+    if (reply !== null)
+      this.socket.send(
+        encode(typeof reply === "string" ? [2, "Error", third, reply] : [2, type, third, map(reply)]),
+      );
+  }
+}
+
+export function socketTo(host: string, port: number, headers: Readonly<Record<string, string>>): WebSocket {
+  return new WebSocket(`ws://${host}:${port}/`, { headers, perMessageDeflate: false });
+}
+
+export function notificationOf(type: string, members: Members): Buffer {
+  return encode([0, type, map(members)]);
+}
+
+export function requestOf(type: string, members: Members, id = 1): Buffer {
+  return encode([1, type, id, map(members)]);
+}
+
+export function uploadOf(type: UploadType, { path, image, timestamp, signatures, old }: Signed): Members {
+  return {
+    path,
+    image: bytesOf(image),
+    ...(type === "ReplaceDir" ? { old_image: old === undefined ? null : bytesOf(old) } : {}),
+    timestamp: BigInt(timestamp),
+    signatures: signatures.map((each) => ["ssh-ed25519", each]),
+  };
+}
+
+/** The answer to `GetIndex` of a liar: its last line names the image, and its entries are others. */
+export function falseIndex(asked: Fields): Members {
+  const text = `DIRSIGNATURE.v1 blake2b/256 block_size=32768\n/\n  evil f 0\n${asHex(asked.get("id"))}\n`;
+  return { data: Buffer.from(text) };
+}
+
+/** A bare connection that has sent some bytes, or has been closed. */
+export function dial(
+  host: string,
+  port: number,
+  first: string | Uint8Array,
+  localAddress?: string,
+): Promise<Socket> {
+  const socket = connect(localAddress === undefined ? { host, port } : { host, port, localAddress });
+  socket.on("error", () => undefined);
+  socket.resume();
+  return new Promise((done) => {
+    socket.once("connect", () => socket.write(first, () => done(socket)));
+    socket.once("close", () => done(socket));
+  });
+}
