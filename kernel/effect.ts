@@ -1,5 +1,6 @@
 /** Everything a node or an uploader can want. An effect is a wish until its event returns. */
 import type { Hook } from "./config.ts";
+import type { HookEvent } from "./hook-events.ts";
 import type { Address, ConnId, ImageId, OpId } from "./ids.ts";
 import type { LogLine, TraceFields } from "./log-events.ts";
 import type { Report } from "./report.ts";
@@ -96,7 +97,7 @@ export type BlockCode =
 export type Mark = Extract<Effect, { kind: "trace" }>["mark"];
 
 export type HookRun = {
-  readonly event: "check" | "after";
+  readonly event: HookEvent;
   readonly hook: Hook;
   readonly place: Place;
   /** Of the complete tree that has no name yet; null for the tree at its name. */

@@ -1,13 +1,22 @@
 /** What the hooks of a server have said of a version: a part of its receipt. A server without hooks has none. */
+import { byEvent, type EventWords, HOOK_EVENTS, type HookEvent, wordsOfEvent } from "./hook-events.ts";
+
+/** An event has null where the server has no such hook. */
 export type HookReport = {
-  /** Null: the server has no such hook. */
-  readonly check: "passed" | "refused" | null;
-  readonly after: "done" | "failed" | null;
+  readonly [Event in HookEvent]: EventWords<Event>["succeeded" | "failed"] | null;
+} & {
   /** How the one ended that did not succeed, such as `exit code 1`; empty when all did. */
   readonly how: string;
   /** The last lines that it printed. */
   readonly output: string;
 };
+
+export const NO_REPORT: HookReport = { ...byEvent(() => null), how: "", output: "" };
+
+/** The event whose command did not succeed; null when all did. */
+export function failedEvent(report: HookReport): HookEvent | null {
+  return HOOK_EVENTS.find((event) => report[event] === wordsOfEvent(event).failed) ?? null;
+}
 
 /** How a command ended. */
 export type HookEnd = {

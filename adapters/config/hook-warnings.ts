@@ -1,6 +1,7 @@
 /** Commands of `server.yaml` that cannot start now. A server starts all the same: they may be installed later. */
 import { isAbsolute, join } from "node:path";
 import type { Hook } from "../../kernel/config.ts";
+import { HOOK_EVENTS, type HookEvent } from "../../kernel/hook-events.ts";
 import { folderTrouble, programTrouble } from "../program-trouble.ts";
 import { type Folder, placeIn } from "./folder.ts";
 import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
@@ -13,9 +14,9 @@ export function hookWarnings(
   const file = join(path, "server.yaml");
   const found = new Map<string, Problem>(); // directories may share a line
   /** @param key  of the directory; null: of all */
-  const look = (key: string | null, option: "check" | "after", hook: Hook | null): void => {
+  const look = (key: string | null, event: HookEvent, hook: Hook | null): void => {
     if (hook === null) return;
-    const warn = (what: string, mend: string, at: string = option): void => {
+    const warn = (what: string, mend: string, at: string = event): void => {
       const place =
         key === null ? placeIn(places, file, [at]) : placeIn(places, file, ["directories", key, at], [at]);
       found.set(`${place.line}:${what}`, { ...place, what, mend });
@@ -32,7 +33,7 @@ export function hookWarnings(
     }
     const [program = ""] = command;
     if (UNEXPANDED.test(program) && programTrouble(program, directory ?? path) !== null) {
-      warn(`${option} ${shown(program)} cannot be started: ${NOT_EXPANDED}`, "write the whole path");
+      warn(`${event} ${shown(program)} cannot be started: ${NOT_EXPANDED}`, "write the whole path");
       return;
     }
     if (
@@ -41,20 +42,15 @@ export function hookWarnings(
       !isAbsolute(program) &&
       programTrouble(program, path) === null
     ) {
-      const what = `${option} ${shown(program)} is taken from each upload, not from the configuration folder`;
+      const what = `${event} ${shown(program)} is taken from each upload, not from the configuration folder`;
       warn(what, "write the whole path");
       return;
     }
     const trouble = program.includes("{}") ? null : programTrouble(program, directory); // it comes with the version
     if (trouble !== null)
-      warn(
-        `${option} ${shown(program)} cannot be started: ${trouble}`,
-        "install it, or name another program",
-      );
+      warn(`${event} ${shown(program)} cannot be started: ${trouble}`, "install it, or name another program");
   };
-  for (const [key, { check, after }] of [[null, settings.everywhere] as const, ...settings.directories]) {
-    look(key, "check", check);
-    look(key, "after", after);
-  }
+  for (const [key, hooks] of [[null, settings.everywhere] as const, ...settings.directories])
+    for (const event of HOOK_EVENTS) look(key, event, hooks[event]);
   return [...found.values()];
 }

@@ -2,12 +2,13 @@
 import { resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
 import type { DirectorySettings, Hook, ServerSettings } from "../../kernel/config.ts";
+import { type ByEvent, byEvent, HOOK_EVENTS, type HookEvent } from "../../kernel/hook-events.ts";
 import { accepted, type Result, refused } from "../../kernel/result.ts";
 import { parseDuration } from "./duration.ts";
 import { doubtOff, isOff, type Report, readersOf, spellingsOf, type Values } from "./options-file.ts";
 import { shown } from "./problem.ts";
 
-export const IMAGE_OPTIONS = ["check", "after", "hook-timeout", "hook-directory", "keep-versions"] as const;
+export const IMAGE_OPTIONS = [...HOOK_EVENTS, "hook-timeout", "hook-directory", "keep-versions"] as const;
 type Option = (typeof IMAGE_OPTIONS)[number];
 const KNOWN = spellingsOf(IMAGE_OPTIONS);
 
@@ -22,13 +23,17 @@ export type ImageSettings = Pick<ServerSettings, "everywhere" | "directories">;
 
 /** As it is written: the options of hooks count also for commands that another level names. */
 type Said = {
-  readonly check: readonly string[] | null;
-  readonly after: readonly string[] | null;
+  readonly commands: ByEvent<readonly string[] | null>;
   readonly timeoutMs: number;
   readonly directory: string | null;
   readonly keepVersions: number;
 };
-const NOTHING: Said = { check: null, after: null, timeoutMs: TIMEOUT_MS, directory: null, keepVersions: 0 };
+const NOTHING: Said = {
+  commands: byEvent(() => null),
+  timeoutMs: TIMEOUT_MS,
+  directory: null,
+  keepVersions: 0,
+};
 
 /** @param folder  where relative paths begin */
 export function readImageSettings<Other extends string>(
@@ -54,10 +59,10 @@ export function readImageSettings<Other extends string>(
   return { everywhere: settingsFrom(everywhere), directories };
 }
 
-function settingsFrom({ check, after, timeoutMs, directory, keepVersions }: Said): DirectorySettings {
+function settingsFrom({ commands, timeoutMs, directory, keepVersions }: Said): DirectorySettings {
   const hookOf = (command: readonly string[] | null): Hook | null =>
     command === null ? null : { command, timeoutMs, ...(directory === null ? {} : { directory }) };
-  return { check: hookOf(check), after: hookOf(after), keepVersions };
+  return { ...byEvent((event) => hookOf(commands[event])), keepVersions };
 }
 
 /** @param others  what counts where an option is missing */
@@ -75,24 +80,23 @@ function readSaid<Other extends string>(
     report(offset, "an argument is not a single value", "write it in quotes");
     return "";
   };
-  const commandAt = (option: "check" | "after"): readonly string[] | null => {
-    const value = values.get(option);
-    if (value === undefined) return others[option];
+  const commandAt = (event: HookEvent): readonly string[] | null => {
+    const value = values.get(event);
+    if (value === undefined) return others.commands[event];
     const items = value.itemsOf();
-    const words = items.length > 0 ? items.map(wordAt) : wordsOf(option, textAt(option), report);
+    const words = items.length > 0 ? items.map(wordAt) : wordsOf(event, textAt(event), report);
     const [program] = words;
     if (program === undefined || program === "none") return null;
     // A list names a program, so that `[false]` still refuses every version.
     if (words.length === 1 && isOff(program) && (items.length === 0 || program !== "false")) return null;
     if (program === "" || words.some((word) => word.includes("\0")))
-      report(value.offset, `${option} names no program`, `write ${option}: [PROGRAM, ARGUMENT]`);
+      report(value.offset, `${event} names no program`, `write ${event}: [PROGRAM, ARGUMENT]`);
     return words;
   };
   const directory = textAt("hook-directory")?.text ?? null;
   if (directory !== "none") doubtOff(values, "hook-directory", "folder", doubt, "to have none, write none");
   return {
-    check: commandAt("check"),
-    after: commandAt("after"),
+    commands: byEvent(commandAt),
     timeoutMs: number("hook-timeout", parseTimeout) ?? others.timeoutMs,
     directory:
       directory === null ? others.directory : directory === "none" ? null : resolve(folder, directory),

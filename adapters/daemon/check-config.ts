@@ -5,13 +5,8 @@
 import { X509Certificate } from "node:crypto";
 import { accessSync, constants, statSync } from "node:fs";
 import { basename, join, relative } from "node:path";
-import {
-  type DirectoryConfig,
-  type KeyRing,
-  type ServerSettings,
-  type Hook,
-  settingsOf,
-} from "../../kernel/config.ts";
+import { type DirectoryConfig, type KeyRing, type ServerSettings, settingsOf } from "../../kernel/config.ts";
+import { HOOK_EVENTS, type HookEvent, wordsOfEvent } from "../../kernel/hook-events.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { Folder } from "../config/folder.ts";
 import { keepListProblems } from "../config/keep-list.ts";
@@ -134,15 +129,17 @@ function linesOfDirectory(directory: DirectoryConfig, settings: ServerSettings):
 }
 
 function linesOfVersions(key: string, settings: ServerSettings): readonly string[] {
-  const { check, after, keepVersions } = settingsOf(settings, key);
-  const told = (what: string, { command, timeoutMs, directory }: Hook): string => {
+  const { keepVersions, ...hooks } = settingsOf(settings, key);
+  const told = (event: HookEvent): readonly string[] => {
+    if (hooks[event] === null) return [];
+    const { command, timeoutMs, directory } = hooks[event];
+    const { when } = wordsOfEvent(event);
     const where = directory === undefined ? "" : ` in ${directory}`;
-    return `/${key}: ${what} \`${command.join(" ")}\` runs${where}, for at most ${printMs(timeoutMs)}`;
+    return [`/${key}: ${when} \`${command.join(" ")}\` runs${where}, for at most ${printMs(timeoutMs)}`];
   };
   return [
-    ...(check === null ? [] : [told("before a version is used", check)]),
-    ...(after === null ? [] : [told("after that", after)]),
-    ...([check, after].some((hook) => hook !== null && hook.directory === undefined)
+    ...HOOK_EVENTS.flatMap(told),
+    ...(Object.values(hooks).some((hook) => hook !== null && hook.directory === undefined)
       ? [
           `/${key}: commands run in the upload: if one loads code from there, uploaders have the rights of the server (see hook-directory)`,
         ]

@@ -4,6 +4,7 @@ import { getEntry } from "../catalog/catalog.ts";
 import { compareVersions, type Rank } from "../catalog/version.ts";
 import { type DirectoryConfig, type DirectorySettings, settingsOf } from "../config.ts";
 import { type Download, placeOf } from "../fetch/state.ts";
+import { HOOK_EVENTS } from "../hook-events.ts";
 import { type ImageId, keyOf, type VPath } from "../ids.ts";
 import { type NodeState, type Waiting, disk } from "../node/state.ts";
 import { type HookMark, NO_MARK, saysNothing } from "../wire/hook-file.ts";
@@ -29,10 +30,14 @@ export function markFor(node: NodeState, { path, promised }: Download): HookMark
   return saysNothing(mark) && saysNothing(before) ? null : mark;
 }
 
+export function hasHooks(node: NodeState, key: string): boolean {
+  const settings = settingsOf(node.config.settings, key);
+  return HOOK_EVENTS.some((event) => settings[event] !== null);
+}
+
 /** Of a directory whose hooks the operator has taken away nothing is read, and nothing waits for it. */
 export function areMarksKnown(node: NodeState, path: VPath): boolean {
-  const { check, after } = hooksAt(node, path);
-  return (check === null && after === null) || node.hooks.keys.get(keyOf(path)) === "known";
+  return !hasHooks(node, keyOf(path)) || node.hooks.keys.get(keyOf(path)) === "known";
 }
 
 /** Whether a complete tree waits for a check, or for other servers. An image that is at its path already has passed it. */

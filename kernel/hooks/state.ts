@@ -3,6 +3,7 @@ import type { ImageId, OpId, VPath } from "../ids.ts";
 import type { HookMark, Owed } from "../wire/hook-file.ts";
 import type { Floor } from "../wire/floor-file.ts";
 import type { Download } from "../fetch/state.ts";
+import type { HookEvent } from "../hook-events.ts";
 import type { HookEnd, HookReport } from "../hook-report.ts";
 
 export type HooksState = {
@@ -21,10 +22,15 @@ export type HooksState = {
 /** `trouble`: why the version is not here; null where it is, or was. */
 export type Reported = Floor & { readonly report: HookReport; readonly trouble: string | null };
 
-export type Due =
+/** A command that is to run, with what its event needs to know. The event is its `kind`, as recordings of older releases have it. */
+export type Due<Event extends HookEvent = HookEvent> = {
+  [Each in Event]: { readonly kind: Each; readonly path: VPath } & Occasions[Each];
+}[Event];
+type Occasions = {
   /** `stage`: of the download that waits for it. */
-  | { readonly kind: "check"; readonly path: VPath; readonly stage: string }
-  | ({ readonly kind: "after"; readonly path: VPath } & Owed);
+  readonly check: { readonly stage: string };
+  readonly after: Owed;
+};
 
 export type Running = {
   readonly due: Due;

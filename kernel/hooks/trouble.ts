@@ -1,10 +1,15 @@
 /** What the operator is told of commands that did not succeed: as long as the server lacks a version for it, or shows the one that failed. */
 import { getEntry } from "../catalog/catalog.ts";
 import { compareVersions } from "../catalog/version.ts";
+import type { HookEnd } from "../hook-report.ts";
 import type { VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { NO_MARK, type Trouble } from "../wire/hook-file.ts";
+
+/** Of what a command has printed, in a problem; the log and clients have more. */
+const LINES_TOLD = 2;
+const CHARACTERS_TOLD = 300;
 
 /** By what is written down, so that a restart tells the same. */
 export function tellTrouble(node: NodeState, path: VPath): void {
@@ -24,4 +29,11 @@ export function refusedSentence({ image, why }: Trouble): string {
 function failedSentence({ image, why }: Trouble): string {
   const words = why === undefined ? "" : `: ${why}`;
   return `\`after\` has failed for ${image.slice(0, 8)}${words}; when the version is wrong, upload a corrected one; when the server is mended, \`ciruela release retry\` runs it again`;
+}
+
+/** How a command has ended, for a problem and a mark. */
+export function wordsOf({ how, output }: HookEnd): string {
+  // The last line alone often says only that there were mistakes.
+  const last = output.trimEnd().split("\n").slice(-LINES_TOLD).join("; ");
+  return last === "" ? how : `${how}: ${last.slice(-CHARACTERS_TOLD)}`;
 }

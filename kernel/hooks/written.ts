@@ -11,7 +11,7 @@ import { scrubFirst } from "../scrub/scrub.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { namesOf } from "../storage/words.ts";
 import type { ByteString } from "../text.ts";
-import { checkEnded, heldBy } from "./running.ts";
+import { checkEnded, downloadOf } from "./check.ts";
 
 export function treeLookedAt(
   node: NodeState,
@@ -22,7 +22,7 @@ export function treeLookedAt(
   const { files, others } =
     result.ok && result.value.kind === "written" ? result.value : { files: [], others: [] };
   const names = [...files, ...others];
-  if (end !== null && heldBy(node, { kind: "check", path, stage: promised.stage }) === download) {
+  if (end !== null && downloadOf(node, { path, stage: promised.stage }) === download) {
     // Where the disk could not say, the commit compares the tree itself.
     const isTouched = names.length > 0 || (!result.ok && end.kind === "ok");
     download.phase = { kind: "held", since, isTouched };

@@ -1,17 +1,15 @@
 /** What hooks have said, as a member of receipts and of gossip. */
+import { byEvent, HOOK_EVENTS, wordsOfEvent } from "../hook-events.ts";
 import type { HookReport } from "../hook-report.ts";
 import { utf8Decode, utf8Encode } from "../text.ts";
 import type { Cbor } from "./cbor.ts";
 import { HOOK_OUTPUT_LENGTH_MAX } from "./limits.ts";
 import { readMembers, readText, short } from "./shape.ts";
 
-export function cborOfHooks({ check, after, how, output }: HookReport): Cbor {
-  return new Map<string, Cbor>([
-    ["check", check],
-    ["after", after],
-    ["how", how],
-    ["output", output],
-  ]);
+export function cborOfHooks(report: HookReport): Cbor {
+  return new Map<string, Cbor>(
+    [...HOOK_EVENTS, ...(["how", "output"] as const)].map((name) => [name, report[name]]),
+  );
 }
 
 /** A copy, since a part that V8 cuts out of a text keeps the whole of it. */
@@ -23,11 +21,10 @@ function endOf(text: string): string {
 export function readHooks(value: unknown): HookReport | null {
   const members = readMembers(value);
   if (members === null) return null;
-  const [check, after] = [members.get("check"), members.get("after")];
-  return {
-    check: check === "passed" || check === "refused" ? check : null,
-    after: after === "done" || after === "failed" ? after : null,
-    how: short(readText(members.get("how")) ?? ""),
-    output: endOf(readText(members.get("output")) ?? ""),
-  };
+  const ends = byEvent((event) => {
+    const { succeeded, failed } = wordsOfEvent(event);
+    return [succeeded, failed].find((word) => word === members.get(event)) ?? null;
+  });
+  const [how, output] = [readText(members.get("how")), readText(members.get("output"))];
+  return { ...ends, how: short(how ?? ""), output: endOf(output ?? "") } as HookReport;
 }

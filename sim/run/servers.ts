@@ -1,5 +1,6 @@
 /** The servers of a script: each with the files that its operator gives it at its beginning. */
 import { DEFAULT_SETTINGS, type Hook, type ServerSettings } from "../../kernel/config.ts";
+import { byEvent, type HookEvent } from "../../kernel/hook-events.ts";
 import { featuresWithout } from "../../kernel/features/feature.ts";
 import { keyed, next } from "../../kernel/prng.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -98,12 +99,11 @@ export function settingsOf(
   hooks: HookRules | null,
 ): ServerSettings {
   const timeoutMs = (hooks?.timeout ?? HOOK_TIMEOUT) / MILLISECOND;
-  const hookOf = (event: "check" | "after"): Hook | null =>
+  const hookOf = (event: HookEvent): Hook | null =>
     hooks === null || hooks[event] === null ? null : { command: [event], timeoutMs };
-  const { everywhere } = DEFAULT_SETTINGS;
   return {
     ...DEFAULT_SETTINGS,
-    everywhere: { ...everywhere, check: hookOf("check"), after: hookOf("after"), keepVersions: versions },
+    everywhere: { ...byEvent(hookOf), keepVersions: versions },
     zone: zoneOf(zones, name),
     uploadRate: uploadRate ?? null,
     downloadRate: downloadRate ?? null,

@@ -3,6 +3,7 @@
  * `docs/scripting.md`, which a test compares with these tables, describes all of them. Names and meanings of members
  * stay the same in every release; new ones may be added.
  */
+import { byEvent } from "../../../kernel/hook-events.ts";
 import { jsonLine } from "../../printable.ts";
 
 /** What follows `?` is left out where it means nothing. */
@@ -17,7 +18,7 @@ const PLACE = { "address?": "string or null", "hostname?": "string or null" } as
 /** Objects within objects. */
 export const PARTS = {
   problem: { about: "string", what: "string" },
-  hooks: { check: "string or null", after: "string or null", how: "string", output: "string" },
+  hooks: { ...byEvent(() => "string or null" as const), how: "string", output: "string" },
   holder: {
     machine_id: "string or null",
     address: "string or null",

@@ -4,6 +4,7 @@
  * `fetched from` (the servers that have the image), `rejected by` and `N servers left` (`docs/compatibility.md`).
  */
 import { join } from "node:path";
+import { failedEvent } from "../../../kernel/hook-report.ts";
 import type { Report } from "../../../kernel/report.ts";
 import { labelOf } from "../words/entry-points.ts";
 import type { Facts, UploadFacts } from "./facts.ts";
@@ -96,12 +97,12 @@ export function rejectedSentence(
 /** What a hook has printed that did not succeed, line by line; nothing of others. */
 export function hookSentences(report: Extract<Report, { type: "received" | "aborted" }>): readonly string[] {
   const { hooks, host, address = null, hostname = null } = report;
-  if (!hooks || (hooks.check !== "refused" && hooks.after !== "failed")) return [];
+  const event = hooks ? failedEvent(hooks) : null;
+  if (!hooks || event === null) return [];
   const name = nameOfServer({ address, hostname: hostname ?? (address === null ? host : null) });
-  const which = hooks.check === "refused" ? "check" : "after";
   const lines = hooks.output.split("\n").filter((line) => line.trim() !== "");
   return [
-    `${nameOf(report)}: \`${which}\` on ${name}: ${printable(hooks.how)}`,
+    `${nameOf(report)}: \`${event}\` on ${name}: ${printable(hooks.how)}`,
     ...lines.map((line) => `    ${printable(line)}`),
   ];
 }
@@ -249,13 +250,14 @@ export function failureSentence({
   rejected,
   aborted,
 }: UploadFacts): string {
-  for (const [machine, { check, after, how, output }] of hooks) {
-    if (check !== "refused" && after !== "failed") continue;
+  for (const [machine, report] of hooks) {
+    const event = failedEvent(report);
+    if (event === null) continue;
     const server = [...holders, ...missing].find((each) => each.machine === machine);
-    const last = output.trimEnd().split("\n").slice(-2).join("; ");
+    const last = report.output.trimEnd().split("\n").slice(-2).join("; ");
     const said = last === "" ? "" : `: ${printable(last)}`;
     const where = server === undefined ? "a server" : nameOfServer(server);
-    return `\`${check === "refused" ? "check" : "after"}\` on ${where}: ${printable(how)}${said}`;
+    return `\`${event}\` on ${where}: ${printable(report.how)}${said}`;
   }
   const [reason] = [...rejected.values(), ...aborted.values()];
   const words = reason === undefined ? null : (wordsOf(reason) ?? reason);

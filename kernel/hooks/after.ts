@@ -1,0 +1,49 @@
+/**
+ * The event `after`: the command runs once for each version that has taken its name and is still there.
+ *
+ *   owed (on the disk before the version is visible) -> after -> reported
+ */
+import { assert } from "../assert.ts";
+import { getEntry } from "../catalog/catalog.ts";
+import { type HookEnd, NO_REPORT } from "../hook-report.ts";
+import { type ImageId, keyOf, type VPath } from "../ids.ts";
+import { type NodeState, trace } from "../node/state.ts";
+import { NO_MARK } from "../wire/hook-file.ts";
+import type { Handler } from "./handler.ts";
+import { isSame, keepReport, putMark, remember, reportOf } from "./owed.ts";
+import type { Due } from "./state.ts";
+import { tellHooks } from "./telling.ts";
+import { tellTrouble, wordsOf } from "./trouble.ts";
+
+export const AFTER: Handler<"after"> = {
+  subjectOf: ({ catalog }, due) =>
+    isSame(getEntry(catalog, due.path).committed, due)
+      ? { image: due.image, old: due.old, stage: null }
+      : null,
+  ended: afterEnded,
+};
+
+function afterEnded(node: NodeState, due: Due<"after">, end: HookEnd | null): void {
+  const { path, image, timestamp } = due;
+  const isDone = end === null || end.kind === "ok";
+  const failed = isDone ? null : { timestamp, image, why: wordsOf(end) };
+  if (end !== null) {
+    const before = reportOf(node, path, image) ?? NO_REPORT;
+    const { how, output } = isDone ? { how: "", output: "" } : end;
+    keepReport(node, path, due, { ...before, after: isDone ? "done" : "failed", how, output });
+    if (!isDone) trace(node, "hook_failed", { hook: "after", path, image, how, output });
+  }
+  const { owed, refused } = node.hooks.marks.get(path) ?? NO_MARK;
+  const mark = { owed: owed.filter((each) => !isSame(due, each)), refused, failed };
+  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  assert(directory !== undefined, "hooks of a directory that has gone are forgotten");
+  remember(node, path, mark);
+  tellTrouble(node, path);
+  putMark(node, { path, image, stage: null }, mark, directory);
+  // The version before may be back sooner than the disk answers.
+  if (failed !== null) tellEnd(node, path, image);
+}
+
+export function tellEnd(node: NodeState, path: VPath, image: ImageId): void {
+  if (getEntry(node.catalog, path).committed?.image === image) tellHooks(node, path, image);
+}
