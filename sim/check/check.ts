@@ -1,5 +1,6 @@
 /** One script judged: run, run again where that is asked, and made smaller when it goes wrong. Plain data comes out. */
 import type { Crypto } from "../digest/crypto.ts";
+import { countOf } from "./counts.ts";
 import { firstDifference, SHUFFLE } from "./difference.ts";
 import { type Failure, type Outcome, runScript } from "../run/run.ts";
 import type { Cast } from "../run/participants.ts";
@@ -83,12 +84,6 @@ function ownOf({ own, speaks }: Cast): Pick<Finding, "own"> {
   if (own === undefined || speaks) return {};
   const promises = (["check", "atEnd"] as const).filter((name) => own[name] !== undefined);
   return { own: { promises, hasUploads: own.hasUploads } };
-}
-
-function countOf(words: readonly string[]): Counts {
-  const counts: Record<string, number> = {};
-  for (const word of words) counts[word] = (counts[word] ?? 0) + 1;
-  return counts;
 }
 
 const EVENTS_SHOWN = 12;

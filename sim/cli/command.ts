@@ -1,4 +1,4 @@
-/** What a command of the simulator is: its usage, the options it knows, how they are read, and what it does. */
+/** A command of the simulator is one table: its help, the reading of its command line and the type of its values follow from it. */
 
 /** A wrong command line, or one that is understood and cannot be done. */
 export class Usage extends Error {}
@@ -13,69 +13,129 @@ export const EXIT = {
   interrupted: 130,
 } as const;
 
-/** What stands on the command line, by the options that the command knows. */
-export type Given = {
-  readonly options: ReadonlyMap<string, string>;
-  readonly flags: ReadonlySet<string>;
-  readonly words: readonly string[];
+export function say(text: string): void {
+  process.stdout.write(`${text}\n`);
+}
+
+/** @throws Usage, with the name of the option, where the text is no such value */
+export type Read<Value> = (option: string, text: string) => Value;
+
+export type Option<Value> = {
+  /** Its value in the help; null for an option that takes none. */
+  readonly shown: string | null;
+  readonly about: string | undefined;
+  readonly isNeeded?: true;
+  /** @param text  undefined when the option is not given */
+  readonly read: (option: string, text: string | undefined) => Value;
 };
 
-export type CommandSpec<Asked> = {
-  /** The command line, and what it does, as `--help` prints them. */
-  readonly usage: string;
-  /** Options with a value, and options without. */
-  readonly values?: readonly string[];
-  readonly flags?: readonly string[];
-  /** The fewest and the most words that are no options. */
-  readonly words?: readonly [least: number, most: number];
-  /** @throws Usage where a value is none, or two do not go together */
-  parse(given: Given): Asked;
-  /** @returns the exit status */
-  run(asked: Asked): Promise<number>;
+export function flag(about?: string): Option<boolean> {
+  return { shown: null, about, read: (_, text) => text !== undefined };
+}
+
+export function optional<Value>(shown: string, read: Read<Value>, about?: string): Option<Value | null> {
+  return { shown, about, read: (option, text) => (text === undefined ? null : read(option, text)) };
+}
+
+/** The help shows the value that counts when the option is not given. */
+export function usually<Value>(shown: string, read: Read<Value>, about?: string): Option<Value> {
+  return { shown, about, read: (option, text) => read(option, text ?? shown) };
+}
+
+export function needed<Value>(shown: string, read: Read<Value>, about: string): Option<Value> {
+  const refuse = (option: string): never => {
+    throw new Usage(`${option} ${shown} is needed: ${about}`);
+  };
+  return { shown, about, isNeeded: true, read: (option, text) => read(option, text ?? refuse(option)) };
+}
+
+type Options = Readonly<Record<`--${string}`, Option<unknown>>>;
+
+/** The value of `--first` is `first`; `words` are no options. */
+export type Values<Table extends Options> = {
+  readonly [Key in keyof Table as Key extends `--${infer Name}` ? Name : never]: Table[Key] extends Option<
+    infer Value
+  >
+    ? Value
+    : never;
+} & { readonly words: readonly string[] };
+
+type Spec<Table extends Options> = {
+  readonly about: string;
+  /** As the help shows them, and the fewest and the most. */
+  readonly words?: readonly [shown: string, least: number, most: number];
+  readonly options: Table;
 };
 
 export type Command = {
-  readonly usage: string;
+  readonly usage: (name: string) => string;
   /** @throws Usage */
-  prepare(words: readonly string[], name: string): Prepared;
+  readonly prepare: (line: readonly string[], name: string) => Prepared;
 };
 
 export type Prepared = { readonly asked: unknown; run(): Promise<number> };
 
-export function command<Asked>(spec: CommandSpec<Asked>): Command {
+export function command<Table extends Options, More extends object = object>(
+  spec: Spec<Table> & {
+    /** Values that follow from several options. @throws Usage where they do not go together */
+    readonly derive?: (values: Values<Table>) => More;
+    /** @returns the exit status */
+    readonly run: (asked: Values<Table> & More) => Promise<number> | number;
+  },
+): Command {
   return {
-    usage: spec.usage,
-    prepare(words, name) {
-      const asked = spec.parse(given(spec, words, name));
-      return { asked, run: () => spec.run(asked) };
+    usage: (name) => usageOf(spec, name),
+    prepare(line, name) {
+      const values = valuesOf(spec, line, name) as Values<Table>;
+      const asked = { ...values, ...(spec.derive?.(values) as More) };
+      return { asked, run: async () => await spec.run(asked) };
     },
   };
 }
 
-type Known = Pick<CommandSpec<never>, "values" | "flags" | "words">;
-
-function given(
-  { values = [], flags: known = [], words = [0, 0] }: Known,
+function valuesOf(
+  { options, words: [, least, most] = ["", 0, 0] }: Spec<Options>,
   line: readonly string[],
   name: string,
-): Given {
-  const options = new Map<string, string>();
-  const flags = new Set<string>();
-  const rest: string[] = [];
+): object {
+  const known = new Map(Object.entries(options));
+  const given = new Map<string, string>();
+  const words: string[] = [];
   for (let at = 0; at < line.length; at++) {
     const word = line[at] ?? "";
     const [option = "", ...joined] = word.split("=");
-    if (known.includes(word)) flags.add(word);
-    else if (values.includes(option)) {
-      if (options.has(option)) throw new Usage(`${option} is given twice`);
+    if (known.get(word)?.shown === null) given.set(word, "");
+    else if (known.get(option)?.shown != null) {
+      if (given.has(option)) throw new Usage(`${option} is given twice`);
       const value = joined.length > 0 ? joined.join("=") : line[++at];
       if (value === undefined || value === "") throw new Usage(`${option} needs a value`);
-      options.set(option, value);
-    } else if (word.startsWith("-") && word !== "-") {
-      throw new Usage(`${word} is no option of ${name}`);
-    } else rest.push(word);
+      given.set(option, value);
+    } else if (word.startsWith("-") && word !== "-") throw new Usage(`${word} is no option of ${name}`);
+    else words.push(word);
   }
-  const [least, most] = words;
-  if (rest.length < least || rest.length > most) throw new Usage(`${name} takes ${least} to ${most} words`);
-  return { options, flags, words: rest };
+  if (words.length < least || words.length > most) throw new Usage(`${name} takes ${least} to ${most} words`);
+  const values = Array.from(
+    known,
+    ([option, { read }]) => [option.slice(2), read(option, given.get(option))] as const,
+  );
+  return { ...Object.fromEntries(values), words };
+}
+
+const COLUMNS = 110;
+
+function usageOf({ about, words, options }: Spec<Options>, name: string): string {
+  const all = Object.entries(options).map(([option, each]) => ({
+    ...each,
+    written: each.shown === null ? option : `${option} ${each.shown}`,
+  }));
+  const lines = [words === undefined ? name : `${name} ${words[0]}`];
+  for (const { written, isNeeded } of all) {
+    const last = lines.pop() ?? "";
+    const part = isNeeded === true ? written : `[${written}]`;
+    lines.push(...(last.length + part.length < COLUMNS ? [`${last} ${part}`] : [last, `    ${part}`]));
+  }
+  const explained = all.filter((each) => each.about !== undefined);
+  const width = Math.max(...explained.map(({ written }) => written.length));
+  const notes = explained.map((each) => `    ${each.written.padEnd(width)}  ${each.about}`);
+  return [...lines, about.replace(/^/gm, "  "), ...notes].join("\n");
 }

@@ -3,38 +3,42 @@ import { DEFAULT_LIMITS, type Limits } from "../../kernel/config.ts";
 import type { Finding } from "../check/check.ts";
 import { comparePairs, type Paired } from "../measure/paired.ts";
 import { NODES_MAX } from "../script/script.ts";
-import { command, EXIT, Usage } from "./command.ts";
+import { command, EXIT, needed, optional, say, Usage, usually } from "./command.ts";
+import { findingsOf } from "./findings.ts";
 import { FAILED, type Measure, measuresOf, rowsOf, writeRows } from "./measures.ts";
-import { huntersOf, seedsOf, type Seeds, wholeNumber } from "./options.ts";
-import { rowOf } from "./table.ts";
-import { findingsOf } from "./work.ts";
+import { asList, asSeeds, asText, asWhole, JOBS, type Seeds } from "./options.ts";
+import { tableOf } from "./table.ts";
+import { tasksOf, workOf } from "./work.ts";
 
 const LIMIT_MAX = 2 ** 40;
 
-export const compareCommand = command({
-  usage: `compare [--a NAME=VALUE,...] --b NAME=VALUE,... [--seeds A..B] [--marks MARK,...] [--rows FILE] [--jobs N]
-  The same seeds under two sets of parameters, so that chance is the same for both: the share of failing seeds, seconds
-  until all agree after the last fault, datagrams and bytes sent. Without --a: as it is. A parameter is a limit of
-  kernel/config.ts, nodes=N servers, mutant=NAME, kernel=DIR for the kernel of another checkout, or cast=FILE for another
-  protocol.
-    --marks MARK,...  also how often these trace marks were seen
-    --rows FILE       a row a seed with all measures, for a plot: CSV when FILE ends with .csv, else JSON lines
-    compare --a gossipIntervalMs=1000 --b gossipIntervalMs=500 --seeds 1..100`,
-  values: ["--a", "--b", "--seeds", "--marks", "--rows", "--jobs"],
-  parse(given): Compare {
-    const { options } = given;
-    const b = options.get("--b");
-    if (b === undefined) throw new Usage("--b names what is compared, as gossipIntervalMs=500");
-    return {
-      a: variantOf("--a", options.get("--a") ?? ""),
-      b: variantOf("--b", b),
-      seeds: seedsOf("--seeds", options.get("--seeds") ?? "1..100"),
-      marks: options.get("--marks")?.split(",") ?? [],
-      rows: options.get("--rows") ?? null,
-      jobs: huntersOf(given).jobs,
-    };
+export const compare = command({
+  about: `The same seeds under two sets of parameters, so that chance is the same for both: the share of failing seeds, seconds
+until all agree after the last fault, datagrams and bytes sent. A parameter is a limit of kernel/config.ts, nodes=N servers,
+mutant=NAME, kernel=DIR for the kernel of another checkout, or cast=FILE for another protocol.
+  compare --a gossipIntervalMs=1000 --b gossipIntervalMs=500 --seeds 1..100`,
+  options: {
+    "--a": optional("NAME=VALUE,...", variantOf, "the first set; without it, all is as it is"),
+    "--b": needed("NAME=VALUE,...", variantOf, "the second set, as gossipIntervalMs=500"),
+    "--seeds": usually("1..100", asSeeds),
+    "--marks": optional("MARK,...", asList(asText), "also how often these trace marks were seen"),
+    "--rows": optional(
+      "FILE",
+      asText,
+      "a row a seed with all measures, for a plot: CSV when FILE ends with .csv, else JSON lines",
+    ),
+    ...JOBS,
   },
-  run: compare,
+  async run({ a, b, seeds, marks, rows, jobs }) {
+    const variants = [a ?? variantOf("--a", ""), b] as const;
+    // Without a seed both are packed: a variant that does not fit is refused at once.
+    for (const variant of variants) await findingsOf(variant, []);
+    const found = [await measure(variants[0], seeds, jobs), await measure(b, seeds, jobs)] as const;
+    const measures = measuresOf(marks ?? []);
+    say(describeComparison(variants, found, seeds, measures));
+    if (rows !== null) await writeRows(rows, rowsOf(found, seeds.from, measures));
+    return found.flat().every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
+  },
 });
 
 export type Variant = {
@@ -45,14 +49,6 @@ export type Variant = {
   readonly kernel: string | null;
   readonly cast: string | null;
 };
-type Compare = {
-  readonly a: Variant;
-  readonly b: Variant;
-  readonly seeds: Seeds;
-  readonly marks: readonly string[];
-  readonly rows: string | null;
-  readonly jobs: number | null;
-};
 
 /** @throws Usage */
 export function variantOf(option: string, text: string): Variant {
@@ -62,9 +58,10 @@ export function variantOf(option: string, text: string): Variant {
   for (const part of text === "" ? [] : text.split(",")) {
     const [name = "", value = "", more] = part.split("=");
     if (value === "" || more !== undefined) throw new Usage(`${option} ${part} is not NAME=VALUE`);
-    if (name === "nodes") nodes = wholeNumber(`${option} nodes`, value, 1, NODES_MAX);
+    if (name === "nodes") nodes = asWhole(1, NODES_MAX)(`${option} nodes`, value);
     else if (isNamed(name)) named[name] = value;
-    else if (isLimit(name)) limits[name] = wholeNumber(`${option} ${name}`, value, 0, LIMIT_MAX);
+    else if (Object.hasOwn(DEFAULT_LIMITS, name))
+      limits[name] = asWhole(0, LIMIT_MAX)(`${option} ${name}`, value);
     else {
       const known = ["nodes", ...NAMED, ...Object.keys(DEFAULT_LIMITS)].join(", ");
       throw new Usage(`${option} ${name} is none of ${known}`);
@@ -85,41 +82,11 @@ function isNamed(name: string): name is Named {
   return (NAMED as readonly string[]).includes(name);
 }
 
-function isLimit(name: string): boolean {
-  return Object.hasOwn(DEFAULT_LIMITS, name);
-}
-
-async function compare({ a, b, seeds, marks, rows, jobs }: Compare): Promise<number> {
-  // Without a seed both are packed: what does not fit is refused at once.
-  for (const variant of [a, b]) await measure(variant, { kind: "seeds", from: 1, to: 0 }, jobs);
-  const [left, right] = [await measure(a, seeds, jobs), await measure(b, seeds, jobs)];
-  const measures = measuresOf(marks);
-  process.stdout.write(`${describeComparison([a, b], [left, right], seeds, measures)}\n`);
-  if (rows !== null) await writeRows(rows, rowsOf([left, right], seeds.from, measures));
-  return [...left, ...right].every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
-}
-
-async function measure(
-  variant: Variant,
-  { from, to }: Seeds,
-  jobs: number | null,
-): Promise<readonly Finding[]> {
-  const { limits, nodes, mutant, kernel, cast } = variant;
-  return await findingsOf(
-    { mutant, kernel, cast, jobs },
-    {
-      count: to - from + 1,
-      task: (at) => ({
-        of: { seed: from + at },
-        twice: false,
-        shrinkRunsMax: 0,
-        sent: true,
-        limits,
-        ...(nodes === null ? {} : { nodes }),
-      }),
-      all: true,
-    },
-  );
+async function measure(variant: Variant, seeds: Seeds, jobs: number | null): Promise<readonly Finding[]> {
+  const { limits, nodes } = variant;
+  const work = await workOf(seeds);
+  const tasks = tasksOf(work, () => ({ sent: true, limits, nodes }));
+  return await findingsOf({ ...variant, jobs }, tasks, { count: work.count, all: true });
 }
 
 type Both<T> = readonly [a: T, b: T];
@@ -149,13 +116,10 @@ export function describeComparison(
     cellsOf(`${FAILED.name}, of ${all.length}`, comparePairs(all)),
     ...measures.map(({ name, of }) => cellsOf(name, comparePairs(pairs.map(([a, b]) => [of(a), of(b)])))),
   ];
-  const widths = titles.map((title, at) =>
-    Math.max(...[title, ...rows.map((row) => row[at] ?? "")].map((cell) => cell.length)),
-  );
   return [
     ...head,
     `means of a run, but for the first row of the ${pairs.length} seeds that are all well under both:`,
-    ...[titles, ...rows].map((row) => rowOf(row, widths)),
+    tableOf(titles, rows),
   ].join("\n");
 }
 

@@ -6,59 +6,56 @@ import { planScript } from "../plan/plan.ts";
 import { printTime } from "../script/print-time.ts";
 import { printScript, type Script } from "../script/script.ts";
 import { codeOf } from "./code.ts";
-import { command, EXIT, Usage } from "./command.ts";
-import { type Hunters, huntersOf, seedsOf, type Seeds, timeOf, type What, whatOf } from "./options.ts";
-import { findingsOf, readScript } from "./work.ts";
+import { command, EXIT, needed, optional, say, Usage } from "./command.ts";
+import { findingsOf } from "./findings.ts";
+import {
+  asSeeds,
+  asText,
+  asTime,
+  FILE,
+  JOBS,
+  MUTANT,
+  ONE_RUN,
+  type Seeds,
+  type What,
+  whatOf,
+} from "./options.ts";
+import { readScript } from "./work.ts";
 
 const FUTURES: Seeds = { kind: "seeds", from: 1, to: 32 };
 
-export const forkCommand = command({
-  usage: `fork (--seed N | FILE) --at TIME [--lines 'LINE; LINE' | --futures A..B] [--mutant NAME] [--jobs N]
-  The run up to a moment, and then something else: the lines given, at that moment where they name no other, or the
-  faults of other seeds, with the uploads of the run itself. Without --lines: futures 1..32. Prints the digest of what
-  they have in common, how many fail and how, and the script of the first of each kind.
-    fork --seed 7 --at 2s --lines 'crash n1 disk=weak; at 4s start n1'`,
-  values: ["--seed", "--script", "--at", "--lines", "--futures", "--mutant", "--jobs"],
-  words: [0, 1],
-  parse(given): Fork {
-    const { options } = given;
-    const at = options.get("--at");
-    if (at === undefined) throw new Usage("--at names the moment, as 2s or 1500ms");
-    const lines = options.get("--lines") ?? null;
-    const futures = options.get("--futures");
-    if (lines !== null && futures !== undefined) throw new Usage("one of --lines and --futures");
-    return {
-      what: whatOf(given),
-      at: timeOf("--at", at),
-      lines,
-      futures: futures === undefined ? FUTURES : seedsOf("--futures", futures),
-      ...huntersOf(given),
-    };
-  },
-  run: fork,
-});
-
-type Fork = Hunters & {
-  readonly what: What;
-  /** Virtual microseconds. */
-  readonly at: number;
-  readonly lines: string | null;
-  readonly futures: Seeds;
-};
 type Future = { readonly name: string; readonly script: Script };
 
-async function fork({ what, at, lines, futures: seeds, ...hunters }: Fork): Promise<number> {
-  const script = await scriptOf(what);
-  const futures = lines === null ? plannedOf(script, at, seeds) : [givenOf(script, at, lines)];
-  const texts = futures.map((future) => printScript(future.script));
-  const findings = await findingsOf(hunters, {
-    count: futures.length,
-    task: (nth) => ({ of: { script: texts[nth] ?? "" }, twice: false, shrinkRunsMax: 0, past: at }),
-    all: true,
-  });
-  process.stdout.write(`${describeFork(futures, findings, at)}\n`);
-  return findings.every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
-}
+export const fork = command({
+  about: `The run up to a moment, and then something else. Prints the digest of what the futures have in common, how many fail and
+how, and the script of the first of each kind.
+  fork --seed 7 --at 2s --lines 'crash n1 disk=weak; at 4s start n1'`,
+  words: FILE,
+  options: {
+    ...ONE_RUN,
+    "--at": needed("TIME", asTime, "the moment, as 2s or 1500ms"),
+    "--lines": optional("'LINE; LINE'", asText, "these lines, at that moment where they name no other"),
+    "--futures": optional(
+      "A..B",
+      asSeeds,
+      "or the faults of these seeds, with the uploads of the run itself; without both: 1..32",
+    ),
+    ...MUTANT,
+    ...JOBS,
+  },
+  derive(values) {
+    if (values.lines !== null && values.futures !== null) throw new Usage("one of --lines and --futures");
+    return { what: whatOf(values) };
+  },
+  async run({ what, at, lines, futures: seeds, ...hunters }) {
+    const script = await scriptOf(what);
+    const futures = lines === null ? plannedOf(script, at, seeds ?? FUTURES) : [givenOf(script, at, lines)];
+    const tasks = futures.map((future) => ({ of: { script: printScript(future.script) }, past: at }));
+    const findings = await findingsOf(hunters, tasks, { count: tasks.length, all: true });
+    say(describeFork(futures, findings, at));
+    return findings.every(({ trouble }) => trouble === null) ? EXIT.ok : EXIT.violation;
+  },
+});
 
 async function scriptOf(what: What): Promise<Script> {
   if (what.kind === "seeds") return planScript(what.from);

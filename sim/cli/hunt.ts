@@ -1,94 +1,150 @@
-/** `hunt`: seeds until the time is over or one fails. */
-import { command, EXIT, Usage } from "./command.ts";
+/** Commands for many seeds: `hunt` runs them, `merge` joins the results of shards, `map` shows which faults have met which phases. */
+import { sumOf } from "../check/counts.ts";
+import { CELLS, canMeet, FAULT_NAMES } from "../script/kinds.ts";
+import { PHASES } from "../script/phases.ts";
+import { exitOf } from "./code.ts";
+import { command, EXIT, flag, optional, type Read, say, Usage } from "./command.ts";
+import { findingsOf, type Hunters } from "./findings.ts";
 import { describeHunt, huntObject } from "./hunt-text.ts";
 import { keptAndSeeds, seedsAlone } from "./hunted.ts";
-import { type Campaign, campaignOf, seedOf, type Seeds, seedsOf } from "./options.ts";
+import {
+  asSeed,
+  asSeeds,
+  asText,
+  CAMPAIGN,
+  JOBS,
+  MACHINES,
+  refuse,
+  type Seeds,
+  WORDS_MAX,
+} from "./options.ts";
 import type { Reach } from "./reach.ts";
-import { resultOf } from "./result.ts";
-import { writeLines } from "./results.ts";
+import { type Result, resultOf } from "./result.ts";
+import { mergeResults, readResults, writeLines } from "./results.ts";
+import { tableOf } from "./table.ts";
 import { describeTrouble } from "./text.ts";
-import { findingsOf } from "./work.ts";
+import { tasksOf, workOf } from "./work.ts";
+import type { Task } from "./worker.ts";
 
 const TWICE_EACH = 50;
 const SEEDS_MAX = 1_000_000;
+const SHRINK_RUNS_MAX = 150;
 
-export const huntCommand = command({
-  usage: `hunt [--minutes N | --seeds A..B] [--first SEED] [--json] [--mutant NAME] [--cast FILE] [--shard I/N] [--out FILE] [--jobs N]
-  New seeds and the scripts of \`test/sim/scripts\`, where mended failures are kept, in turn, until the time is over or one
-  fails. The seeds get at least half of the processor time. Prints how many, how the time was shared, simulated time of all
-  servers, faults by kind, the upper bound of the rate of failures that is left at 95 %, and by name every mark, fault and
-  phase that was not seen, every function of the kernel that was never entered, and every kind of script line that never
-  changed anything.
-    --seeds A..B    these seeds alone, however long they take
-    --json          all of it as one JSON object, with the branches of the kernel that were never taken; seeds
-                    take longer`,
-  values: ["--minutes", "--first", "--seeds", "--mutant", "--cast", "--jobs", "--shard", "--out"],
-  flags: ["--json"],
-  parse(given) {
-    const { options, flags } = given;
-    const minutes = options.get("--minutes") ?? "1";
-    if (!/^\d{1,5}(\.\d+)?$/.test(minutes)) throw new Usage(`--minutes ${minutes} is no number`);
-    const seeds = options.get("--seeds");
-    if (seeds !== undefined && (options.has("--minutes") || options.has("--first")))
-      throw new Usage("--seeds names all seeds: --minutes and --first do not go with it");
-    const from = seedOf("--first", options.get("--first") ?? "1");
-    return {
-      minutes: seeds === undefined ? Number(minutes) : Infinity,
-      seeds:
-        seeds === undefined ? { kind: "seeds", from, to: from + SEEDS_MAX - 1 } : seedsOf("--seeds", seeds),
-      isWhole: seeds !== undefined,
-      json: flags.has("--json"),
-      ...campaignOf(given),
-    };
+const asMinutes: Read<number> = (option, text) =>
+  /^\d{1,5}(\.\d+)?$/.test(text) ? Number(text) : refuse(option, text, "no number");
+
+export const hunt = command({
+  about: `New seeds and the scripts of \`test/sim/scripts\`, where mended failures are kept, in turn, until the time is over or one
+fails. The seeds get at least half of the processor time. Prints how many, how the time was shared, simulated time of all
+servers, faults by kind, the upper bound of the rate of failures that is left at 95 %, and by name every mark, fault and
+phase that was not seen, every function of the kernel that was never entered, and every kind of script line that never
+changed anything.`,
+  options: {
+    "--minutes": optional("N", asMinutes),
+    "--first": optional("SEED", asSeed),
+    "--seeds": optional("A..B", asSeeds, "these seeds alone, however long they take"),
+    "--json": flag(
+      "all of it as one JSON object, with the branches of the kernel that were never taken; seeds take longer",
+    ),
+    ...CAMPAIGN,
   },
-  run: hunt,
+  derive({ minutes, first, seeds }) {
+    if (seeds !== null && (minutes !== null || first !== null))
+      throw new Usage("--seeds names all seeds: --minutes and --first do not go with it");
+    const from = first ?? 1;
+    const range: Seeds = seeds ?? { kind: "seeds", from, to: from + SEEDS_MAX - 1 };
+    return { range, lengthMs: seeds === null ? (minutes ?? 1) * 60_000 : Infinity };
+  },
+  async run(asked) {
+    const { json, out } = asked;
+    // Kept scripts are of the kernel, and say nothing about another protocol.
+    const work = await (asked.seeds !== null || asked.cast !== null ? seedsAlone : keptAndSeeds)(
+      asked.range,
+      asked.shard,
+    );
+    const began = performance.now();
+    // After a long script at the end the seeds get their share, too.
+    const goesOn = (): boolean =>
+      performance.now() - began < asked.lengthMs || work.shares().seeds < work.shares().kept;
+    function* tasks(): Iterable<Task> {
+      const hashed = json || out !== null;
+      for (let at = 0; at < work.count && goesOn(); at++)
+        yield { of: work.of(at), twice: at % TWICE_EACH === 0, hashed, shrinkRunsMax: SHRINK_RUNS_MAX };
+    }
+    let reach: Reach | null = null;
+    const findings = await findingsOf(asked, tasks(), {
+      spent: work.spent,
+      reached: (of) => (reach = of),
+      branches: json,
+    });
+    const seconds = (performance.now() - began) / 1000;
+    const results = findings.map((finding, at) => ({
+      ...resultOf(work.nameOf(at), finding),
+      ...(work.isKept(at) ? { isKept: true as const } : {}),
+    }));
+    const summary = [results, seconds, reach, work.shares()] as const;
+    say(json ? JSON.stringify(huntObject(...summary)) : describeHunt(...summary));
+    if (out !== null) await writeLines(out, { results, reach });
+    const last = findings.length - 1;
+    const bad = findings[last];
+    if (bad?.trouble != null && !json)
+      say(`\n${describeTrouble(work.nameOf(last), bad, { ...asked, what: work.wordsOf(last) })}`);
+    return exitOf(bad);
+  },
 });
 
-type Hunt = Campaign & {
-  readonly minutes: number;
-  readonly seeds: Seeds;
-  readonly isWhole: boolean;
-  readonly json: boolean;
-};
+export const merge = command({
+  about: `The results of shards as one: in any order, of any number, also more than once. Files of \`hunt\` also have the functions of
+the kernel that it has entered: a function counts as entered when one of them has.`,
+  words: ["FILE...", 1, WORDS_MAX],
+  options: { "--out": optional("FILE", asText) },
+  async run({ words: files, out }) {
+    const { results, reach } = await readResults(files);
+    const merged = mergeResults(results);
+    if (out !== null) await writeLines(out, { results: merged, reach });
+    say(describeHunt(merged, null, reach));
+    return merged.some(({ trouble }) => trouble !== null) ? EXIT.violation : EXIT.ok;
+  },
+});
 
-async function hunt({ minutes, seeds, isWhole, json, shard, out, ...hunters }: Hunt): Promise<number> {
-  // Kept scripts are of the kernel, and say nothing about another protocol.
-  const isSeedsAlone = isWhole || (hunters.cast ?? null) !== null;
-  const work = await (isSeedsAlone ? seedsAlone(seeds, shard) : keptAndSeeds(seeds, shard));
-  const began = performance.now();
-  let reach: Reach | null = null;
-  const findings = await findingsOf(hunters, {
-    count: work.count,
-    task: (at) => ({
-      of: work.of(at),
-      twice: at % TWICE_EACH === 0,
-      hashed: json || out !== null,
-      shrinkRunsMax: 150,
+export const map = command({
+  about: `How often each kind of fault has met each phase of a server, in seeds that are run or in files that --out of \`run\`
+and \`hunt\` has written, and by name the cells that never were. A dot is a cell that cannot be.`,
+  words: ["[FILE...]", 0, WORDS_MAX],
+  options: { "--seeds": optional("A..B", asSeeds), ...MACHINES, ...JOBS },
+  derive({ seeds, words: files }) {
+    if ((seeds === null) === (files.length === 0)) throw new Usage("one of --seeds and files is needed");
+    return { files };
+  },
+  async run({ seeds, files, ...hunters }) {
+    say(
+      describeMap(
+        seeds === null ? mergeResults((await readResults(files)).results) : await resultsOf(seeds, hunters),
+      ),
+    );
+    return EXIT.ok;
+  },
+});
+
+async function resultsOf(seeds: Seeds, hunters: Hunters): Promise<readonly Result[]> {
+  const work = await workOf(seeds);
+  const findings = await findingsOf(hunters, tasksOf(work), { count: work.count, all: true });
+  return findings.map((finding, at) => resultOf(work.nameOf(at), finding));
+}
+
+export function describeMap(results: readonly Result[]): string {
+  const counts = sumOf(results.map(({ cells }) => cells));
+  const rows = FAULT_NAMES.map((kind) => [
+    kind,
+    ...PHASES.map((phase) => {
+      const count = counts[`${kind} ${phase}`];
+      return canMeet(kind, phase) ? String(count ?? 0) : count === undefined ? "." : `${count}!`;
     }),
-    // After a long script at the end the seeds get their share, too.
-    more: () => performance.now() - began < minutes * 60_000 || work.shares().seeds < work.shares().kept,
-    spent: work.spent,
-    quiet: true,
-    reached: (of) => (reach = of),
-    branches: json,
-  });
-  const last = findings.length - 1;
-  const bad = findings[last];
-  const seconds = (performance.now() - began) / 1000;
-  const results = findings.map((finding, at) => ({
-    ...resultOf(work.nameOf(at), finding),
-    ...(work.isKept(at) ? { isKept: true as const } : {}),
-  }));
-  process.stdout.write(
-    json
-      ? `${JSON.stringify(huntObject(results, seconds, reach, work.shares()))}\n`
-      : `${describeHunt(results, seconds, reach, work.shares())}\n`,
-  );
-  if (out !== null) await writeLines(out, { results, reach });
-  if (bad === undefined || bad.trouble === null) return EXIT.ok;
-  if (json) return EXIT[bad.trouble.kind];
-  process.stdout.write(
-    `\n${describeTrouble(work.nameOf(last), bad, { what: work.wordsOf(last), ...hunters })}\n`,
-  );
-  return EXIT[bad.trouble.kind];
+  ]);
+  const never = CELLS.filter((cell) => counts[cell] === undefined);
+  return [
+    tableOf(["", ...PHASES], rows),
+    `${results.length} seeds; ${CELLS.length - never.length} of ${CELLS.length} cells seen`,
+    `never: ${never.length === 0 ? "none" : never.join(", ")}`,
+  ].join("\n");
 }

@@ -9,8 +9,7 @@ import { fileURLToPath } from "node:url";
 import { assert } from "../../kernel/assert.ts";
 import { parseScript } from "../script/parse.ts";
 import { printScript, type Script } from "../script/script.ts";
-import { KEPT } from "./keep.ts";
-import type { Seeds, Shard } from "./options.ts";
+import { type Seeds, type Shard, WHOLE } from "./options.ts";
 import { type Work, workOf } from "./work.ts";
 
 export type Hunted = Work & {
@@ -25,9 +24,11 @@ export type Shares = { readonly seeds: number; readonly kept: number };
 type Kept = { readonly file: string; readonly script: Script };
 type Runs = Pick<Work, "of" | "nameOf" | "wordsOf">;
 
+/** Failures that were mended. */
+export const KEPT = new URL("../../test/sim/scripts/", import.meta.url);
 const FIRST_SECONDS = 1; // what a kept script is expected to take before one has ended
 
-export async function seedsAlone(seeds: Seeds, shard: Shard): Promise<Hunted> {
+export async function seedsAlone(seeds: Seeds, shard: Shard | null): Promise<Hunted> {
   return inTurns(await workOf(seeds, shard), null);
 }
 
@@ -36,7 +37,8 @@ export async function keptScripts(): Promise<readonly (readonly [file: string, t
   return (await readKept()).map(({ file, script }) => [file, printScript(script)]);
 }
 
-export async function keptAndSeeds(seeds: Seeds, shard: Shard): Promise<Hunted> {
+export async function keptAndSeeds(seeds: Seeds, part: Shard | null): Promise<Hunted> {
+  const shard = part ?? WHOLE;
   const [planned, all] = [await workOf(seeds, shard), await readKept()];
   const runAt = (at: number): Kept => {
     const place = shard.at + at * shard.of;

@@ -1,5 +1,6 @@
 /** Kinds of script lines, so that a campaign can tell which of them never changed anything: `fail sync io`, `pause`. */
 import type { Finding } from "../check/check.ts";
+import { countOf } from "../check/counts.ts";
 import type { Counts } from "../run/tally.ts";
 
 /** How often each kind of line was in a script, and how often it met nothing it could change. */
@@ -8,13 +9,7 @@ export type LineCounts = { readonly done: Counts; readonly idle: Counts };
 /** Nothing of a run that failed: it ended before its lines had their time. */
 export function lineCountsOf({ script, idle, trouble }: Finding): LineCounts {
   if (trouble !== null) return { done: {}, idle: {} };
-  return { done: countOf(script.split("\n")), idle: countOf(idle) };
-}
-
-function countOf(lines: readonly string[]): Counts {
-  const counts: Record<string, number> = {};
-  for (const kind of lines.flatMap(kindsOf)) counts[kind] = (counts[kind] ?? 0) + 1;
-  return counts;
+  return { done: countOf(script.split("\n").flatMap(kindsOf)), idle: countOf(idle.flatMap(kindsOf)) };
 }
 
 /** Of a line that waits for a phase two: the phase, and what is to be done there. */

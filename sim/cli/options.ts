@@ -1,6 +1,6 @@
-/** Options that several commands know, each read to a value or refused in words. */
+/** Kinds of values, and options that several commands have. */
 import { parseTime } from "../script/parse-words.ts";
-import { type Given, Usage } from "./command.ts";
+import { optional, type Read, Usage, type Values } from "./command.ts";
 
 export type Seeds = { readonly kind: "seeds"; readonly from: number; readonly to: number };
 /** A script has a seed of its own; `seeds`, where they are given, take its place: the same lines, and other luck. */
@@ -14,112 +14,98 @@ export type What = Seeds | ScriptFile;
 /** Seeds `at`, `at + of`, and so on. */
 export type Shard = { readonly at: number; readonly of: number };
 
-/** The kernel that is tested, and the processes that test it. */
-export type Hunters = {
-  readonly mutant: string | null;
-  /** Processes side by side; null is one a processor. */
-  readonly jobs: number | null;
-  /** A file whose `cast` is run instead of the kernel. */
-  readonly cast?: string | null;
-  /** Another checkout, for its kernel. */
-  readonly kernel?: string | null;
-};
-export type Campaign = Hunters & { readonly shard: Shard; readonly out: string | null };
-
 export const WHOLE: Shard = { at: 0, of: 1 };
+/** Files or names on one command line. */
+export const WORDS_MAX = 10_000;
+/** Of a cluster without faults. */
+export const SERVERS_MAX = 10_000;
 const SEED_MAX = Number.MAX_SAFE_INTEGER;
 const JOBS_MAX = 256;
 const SHARDS_MAX = 1_000_000;
 
-export function huntersOf({ options }: Given): Hunters {
-  const jobs = options.get("--jobs");
-  return {
-    mutant: options.get("--mutant") ?? null,
-    cast: options.get("--cast") ?? null,
-    jobs: jobs === undefined ? null : wholeNumber("--jobs", jobs, 1, JOBS_MAX),
-  };
+export const asText: Read<string> = (_, text) => text;
+
+export function asWhole(least: number, most: number): Read<number> {
+  return (option, text) =>
+    whole(text, least, most) ?? refuse(option, text, `no whole number from ${least} to ${most}`);
 }
 
-export function campaignOf(given: Given): Campaign {
-  const { options } = given;
-  return {
-    ...huntersOf(given),
-    shard: shardOf(options.get("--shard")),
-    out: options.get("--out") ?? null,
-  };
+export const asSeed = asWhole(0, SEED_MAX);
+
+/** `3,10,30`, in this order. */
+export function asList<Value>(read: Read<Value>): Read<readonly Value[]> {
+  return (option, text) => text.split(",").map((each) => read(option, each));
 }
 
-/** A seed, seeds or a script; a command that takes no seeds does not know the option. */
-export function whatOf({ options, words: [file] }: Given): What {
-  const script = options.get("--script") ?? file;
-  const seeds = givenSeeds(options);
-  const cast = options.has("--cast") ? { hasCast: true as const } : {};
-  if (script !== undefined && !(options.has("--script") && file !== undefined))
-    return { kind: "script", file: script, ...cast, ...(seeds === null ? {} : { seeds }) };
-  if (script !== undefined || seeds === null) throw new Usage("a seed or one script is needed");
-  return seeds;
-}
-
-function givenSeeds(options: Given["options"]): Seeds | null {
-  const [one, many] = [options.get("--seed"), options.get("--seeds")];
-  if (one !== undefined && many !== undefined) throw new Usage("--seed and --seeds do not go together");
-  if (many !== undefined) return seedsOf("--seeds", many);
-  if (one === undefined) return null;
-  const seed = seedOf("--seed", one);
-  return { kind: "seeds", from: seed, to: seed };
-}
-
-/** More than one run. */
-export function isMany(what: What): boolean {
-  const seeds = what.kind === "seeds" ? what : what.seeds;
-  return seeds !== undefined && seeds.from !== seeds.to;
-}
-
-export function seedOf(option: string, text: string): number {
-  return wholeNumber(option, text, 0, SEED_MAX);
+export function asOneOf<const Word extends string>(words: readonly Word[]): Read<Word> {
+  return (option, text) =>
+    words.find((word) => word === text) ?? refuse(option, text, `none of ${words.join(", ")}`);
 }
 
 /** `1..300`. */
-export function seedsOf(option: string, text: string): Seeds {
+export const asSeeds: Read<Seeds> = (option, text) => {
   const [first = "", last = "", more] = text.split("..");
-  const from = whole(first, 0, SEED_MAX);
-  const to = whole(last, 0, SEED_MAX);
-  if (from === null || to === null || more !== undefined || to < from) {
-    throw new Usage(`${option} ${text} is no range like 1..300`);
-  }
+  const [from, to] = [whole(first, 0, SEED_MAX), whole(last, 0, SEED_MAX)];
+  if (from === null || to === null || more !== undefined || to < from)
+    return refuse(option, text, "no range like 1..300");
   return { kind: "seeds", from, to };
-}
+};
 
 /** `2s`, `1500ms`, `7us`, in virtual microseconds. */
-export function timeOf(option: string, text: string): number {
-  const micros = parseTime(text);
-  if (micros === null) throw new Usage(`${option} ${text} is no time like 2s or 1500ms`);
-  return micros;
-}
+export const asTime: Read<number> = (option, text) =>
+  parseTime(text) ?? refuse(option, text, "no time like 2s or 1500ms");
 
 /** `2/3`: the second of three. */
-function shardOf(text: string | undefined): Shard {
-  if (text === undefined) return WHOLE;
+const asShard: Read<Shard> = (option, text) => {
   const [at = "", of = "", more] = text.split("/");
   const count = whole(of, 1, SHARDS_MAX);
   const nth = count === null ? null : whole(at, 1, count);
-  if (nth === null || count === null || more !== undefined)
-    throw new Usage(`--shard ${text} is no part like 2/3`);
+  if (nth === null || count === null || more !== undefined) return refuse(option, text, "no part like 2/3");
   return { at: nth - 1, of: count };
-}
+};
 
-export function wholeNumber(option: string, text: string, least: number, most: number): number {
-  const value = whole(text, least, most);
-  if (value === null) throw new Usage(`${option} ${text} is no whole number from ${least} to ${most}`);
-  return value;
-}
-
-/** `3,10,30`: whole numbers, in the order in which they stand there. */
-export function numbersOf(option: string, text: string, least: number, most: number): readonly number[] {
-  return text.split(",").map((each) => wholeNumber(option, each, least, most));
+export function refuse(option: string, text: string, what: string): never {
+  throw new Usage(`${option} ${text} is ${what}`);
 }
 
 function whole(text: string, least: number, most: number): number | null {
   const value = Number(text);
   return /^\d{1,16}$/.test(text) && value >= least && value <= most ? value : null;
+}
+
+export const JOBS = { "--jobs": optional("N", asWhole(1, JOBS_MAX)) };
+export const MUTANT = { "--mutant": optional("NAME", asText) };
+export const MACHINES = { ...MUTANT, "--cast": optional("FILE", asText) };
+export const CAMPAIGN = {
+  ...MACHINES,
+  "--shard": optional("I/N", asShard, "2/3 is the second of three parts, for --out and `merge`"),
+  "--out": optional("FILE", asText, "a line for each seed"),
+  ...JOBS,
+};
+
+/** A script may be the one word, or follow `--script`; `-` is standard input. */
+export const FILE = ["[FILE]", 0, 1] as const;
+export const SCRIPT = { "--script": optional("FILE", asText) };
+export const ONE_RUN = { "--seed": optional("N", asSeed), ...SCRIPT };
+
+type Named = Values<typeof SCRIPT> & {
+  readonly seed?: number | null;
+  readonly seeds?: Seeds | null;
+  readonly cast?: string | null;
+};
+
+/** A seed, seeds or a script, as far as the command has these options. */
+export function whatOf({ words: [word], script, seed = null, seeds: many = null, cast = null }: Named): What {
+  if (seed !== null && many !== null) throw new Usage("--seed and --seeds do not go together");
+  const seeds: Seeds | null = seed === null ? many : { kind: "seeds", from: seed, to: seed };
+  const file = script ?? word;
+  if (file === undefined && seeds !== null) return seeds;
+  if (file === undefined || (script !== null && word !== undefined))
+    throw new Usage("a seed or one script is needed");
+  return {
+    kind: "script",
+    file,
+    ...(cast === null ? {} : { hasCast: true }),
+    ...(seeds === null ? {} : { seeds }),
+  };
 }

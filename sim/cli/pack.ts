@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { build, type BuildFailure, type BuildOptions, type Plugin } from "esbuild";
+import type { Switches } from "./bugs/switches.ts";
 import { Usage } from "./command.ts";
 import { type Change, mutate } from "./mutant.ts";
 
@@ -40,16 +41,12 @@ export type Own = {
   readonly cast?: string | null;
   /** A checkout whose `kernel/` is used, or that folder itself. */
   readonly kernel?: string | null;
+  /** Functions in several versions, with bugs that can be switched on. */
+  readonly switches?: Switches;
 };
 
-/** Texts that this process has made already: a command that asks several times waits once. */
-const texts = new Map<string, Promise<string>>();
-
 export async function pack(entry: URL, mutant: Planted, own: Own = {}): Promise<Packed> {
-  const name = JSON.stringify([entry.href, mutant, own]);
-  const text = texts.get(name) ?? bundled(entry, mutant, own.cast == null ? PROGRAM : mapped(), own);
-  texts.set(name, text);
-  return unpacked(await text);
+  return unpacked(await bundled(entry, mutant, own.cast == null ? PROGRAM : mapped(), own));
 }
 
 /** With a source map, for the places of exceptions. It names sources from a folder beside that of `unpacked`. */
@@ -139,11 +136,17 @@ function firstOf(error: unknown): string {
 }
 
 /** Each source believes that it stands where it stood; some have a bug in them. */
-function sources(mutant: Planted, { cast = null, kernel = null }: Own): Plugin {
+function sources(mutant: Planted, { cast = null, kernel = null, switches }: Own): Plugin {
   const other = kernel === null ? null : kernelIn(kernel);
   const bugs = mutant === null ? [] : [mutant].flat();
   // esbuild reads all other files by itself, in a fifth of the time.
-  const changed = ["sim/cli/.*", "adapters/.*", relative(PROJECT, PLAYED), ...bugs.map(({ file }) => file)];
+  const changed = [
+    "sim/cli/.*",
+    "adapters/.*",
+    relative(PROJECT, PLAYED),
+    ...bugs.map(({ file }) => file),
+    ...(switches?.files ?? []),
+  ];
   const filter = new RegExp(other === null ? `/(${changed.join("|")})$` : "\\.ts$");
   return {
     name: "sources",
@@ -163,10 +166,11 @@ function sources(mutant: Planted, { cast = null, kernel = null }: Own): Plugin {
         }
         const text = await readFile(path, "utf8");
         const place = other === null || !path.startsWith(other) ? path : join(KERNEL, relative(other, path));
-        const hits = bugs.filter(({ file }) => file === relative(PROJECT, place));
+        const file = relative(PROJECT, place);
+        const planted = bugs.filter((bug) => bug.file === file).reduce(mutate, text);
+        const switched = switches?.files.includes(file) === true ? switches.rewrite(file, planted) : planted;
         const own = JSON.stringify(pathToFileURL(path).href);
-        const contents = hits.reduce(mutate, text).replace(/\bimport\.meta\.url\b/g, own);
-        return { contents, loader: "ts" };
+        return { contents: switched.replace(/\bimport\.meta\.url\b/g, own), loader: "ts" };
       });
     },
   };

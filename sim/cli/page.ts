@@ -24,18 +24,17 @@ const PAGE = new URL("../page/page.ts", import.meta.url);
 const STYLE = new URL("../page/page.css", import.meta.url);
 const BROWSER = { format: "iife", platform: "browser", minify: true } as const;
 
-/**
- * @returns the bytes of the page
- * @throws Usage when the file cannot be written
- */
-export async function writePage(file: string, page: PageOf): Promise<number> {
+/** @throws Usage when the file cannot be written */
+export async function writePage(file: string, page: PageOf): Promise<void> {
   const text = await pageOf(page);
   try {
     await writeFile(file, text);
   } catch (error) {
     throw new Usage(`${file} cannot be written: ${error instanceof Error ? error.message : String(error)}`);
   }
-  return Buffer.byteLength(text);
+  process.stderr.write(
+    `${file}: ${Math.ceil(Buffer.byteLength(text) / 1000)} kB, opens in a browser without a server\n`,
+  );
 }
 
 /** Leaves out what processes knew and disks held when the page would be too large: it computes that itself. */

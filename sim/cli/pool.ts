@@ -1,80 +1,50 @@
-/** Tasks spread over processes. The findings come in the order of the tasks, whichever process was faster. */
+/** The processes that run one packed worker. Each gets one task at a time, and waits for the next with its code compiled. */
 import { type ChildProcess, fork } from "node:child_process";
-import type { Finding } from "../check/check.ts";
 import { Usage } from "./command.ts";
-import { COUNTED, COVERAGE, type Covered } from "./covered.ts";
-import { PACKED_FLAGS } from "./pack.ts";
+import { COVERAGE, type Covered } from "./covered.ts";
+import { type Packed, PACKED_FLAGS } from "./pack.ts";
 import type { Answer, Task } from "./worker.ts";
 
-export type PoolOptions = {
-  /** Number of tasks, and each by its place. */
-  readonly count: number;
-  readonly task: (at: number) => Task;
-  /** Also what comes after the first trouble. */
-  readonly all?: boolean;
-  /** False: no further task begins. */
-  readonly more: () => boolean;
-  /** The packed program of a worker. */
-  readonly worker: URL;
-  /** It has a source map, for the stacks of errors. */
-  readonly isMapped?: boolean;
-  readonly jobs: number;
-  /** `seconds`: the processor time that it took. */
-  readonly found: (at: number, finding: Finding, seconds: number) => void;
-  /** Told once by each worker what it has run of its program; without it nothing is counted. */
-  readonly covered?: (covered: Covered) => void;
-  /** Branches are counted as well: seeds take longer. */
-  readonly branches?: boolean;
+export type Pool = {
+  /** By a free process, or by a new one. Rejects when the worker fails. */
+  run(task: Task): Promise<Extract<Answer, { readonly ok: true }>>;
+  /** What each process has run of its program; all must be free. */
+  covered(): Promise<readonly Covered[]>;
+  /** Ends the free processes. */
+  rest(): void;
+  /** Ends all processes, and removes the program. */
+  end(): void;
 };
 
 export class WorkerEnded extends Error {}
 
-/** The findings up to the first with trouble, or all without any. Rejects when a worker fails. */
-export async function runTasks({
-  count,
-  task,
-  all = false,
-  more,
-  worker,
-  isMapped = false,
-  jobs,
-  found,
-  covered,
-  branches = false,
-}: PoolOptions): Promise<readonly Finding[]> {
-  const findings: Finding[] = [];
-  let next = 0;
-  let end = count; // what comes after the first trouble is not asked for
-  const workers: ChildProcess[] = [];
-
-  const work = async (): Promise<void> => {
-    if (next >= end) return;
-    const child = fork(
-      worker,
-      covered === undefined ? [] : [branches ? COUNTED.branches : COUNTED.functions],
-      { execArgv: [...PACKED_FLAGS, ...(isMapped ? ["--enable-source-maps"] : [])] },
-    );
-    workers.push(child);
-    while (next < end && more()) {
-      const at = next;
-      next += 1;
-      const answer = (await ask(child, task(at))) as Answer;
-      if (!answer.ok && answer.isMistake === true)
-        throw new Usage(`the file of --cast is wrong: ${answer.error}`);
-      if (!answer.ok) throw new Error(`the simulator failed: ${answer.error}`);
-      findings[at] = answer.finding;
-      if (!all && answer.finding.trouble !== null) end = Math.min(end, at + 1);
-      found(at, answer.finding, answer.seconds);
-    }
-    covered?.((await ask(child, COVERAGE)) as Covered);
+/** @param words  of the worker's command line; `flags` are those of Node */
+export function createPool(
+  { program, remove }: Packed,
+  words: readonly string[] = [],
+  flags: readonly string[] = [],
+): Pool {
+  const all: ChildProcess[] = [];
+  const free: ChildProcess[] = [];
+  return {
+    async run(task) {
+      const child = free.pop() ?? fork(program, words, { execArgv: [...PACKED_FLAGS, ...flags] });
+      if (!all.includes(child)) all.push(child);
+      const answer = (await ask(child, task)) as Answer;
+      free.push(child);
+      if (answer.ok) return answer;
+      if (answer.isMistake === true) throw new Usage(`the file of --cast is wrong: ${answer.error}`);
+      throw new Error(`the simulator failed: ${answer.error}`);
+    },
+    covered: () => Promise.all(free.map(async (child) => (await ask(child, COVERAGE)) as Covered)),
+    rest() {
+      for (const child of free.splice(0)) child.kill();
+    },
+    end() {
+      for (const child of all) child.kill();
+      remove();
+    },
   };
-
-  try {
-    await Promise.all(Array.from({ length: Math.min(jobs, count) }, work));
-  } finally {
-    for (const child of workers) child.kill();
-  }
-  return findings.slice(0, end);
 }
 
 function ask(child: ChildProcess, task: Task | typeof COVERAGE): Promise<unknown> {

@@ -1,12 +1,14 @@
 /** `replay` of a recording that a real server has written: reads the file, and prints what the kernel makes of it. */
 import { closeSync, openSync, readFileSync, readSync, writeFileSync } from "node:fs";
+import { basename } from "node:path";
 import { crc32, inflateRawSync } from "node:zlib";
 import { FORMAT } from "../../kernel/recording.ts";
 import type { Looked } from "../recorded/look.ts";
 import type { Parts } from "../recorded/replay.ts";
-import { EXIT, Usage } from "./command.ts";
+import { EXIT, say, Usage } from "./command.ts";
 import { readMutant } from "./mutant.ts";
 import { pack } from "./pack.ts";
+import { writePage } from "./page.ts";
 
 const FIRST = "ciruela recording ";
 const LINE_BYTES_MAX = 4_096;
@@ -108,7 +110,6 @@ type Asked = { readonly file: string; readonly mutant: string | null; readonly h
 export async function replayRecorded({ file, mutant, html }: Asked): Promise<number> {
   const recorded = parseRecording(readFileSync(file));
   const { about, isCut } = recorded;
-  const say = (line: string): void => void process.stdout.write(`${line}\n`);
   say(`${file}: a server of version ${String(about["version"])}, written ${String(about["written"])}`);
   const own = ownVersion();
   if (about["version"] !== own)
@@ -118,12 +119,8 @@ export async function replayRecorded({ file, mutant, html }: Asked): Promise<num
     throw new Usage(`the recording cannot be replayed: ${about["incomplete"]}`);
   const looked = await lookAt(recorded, mutant, html !== null);
   for (const line of linesOf(looked)) say(line);
-  if (html !== null && looked.recording !== null) {
-    const { writePage } = await import("./page.ts");
-    const name = file.slice(file.lastIndexOf("/") + 1);
-    const size = await writePage(html, { name, recording: looked.recording, digest: "", mutant });
-    process.stderr.write(`${html}: ${Math.ceil(size / 1000)} kB, opens in a browser without a server\n`);
-  }
+  if (html !== null && looked.recording !== null)
+    await writePage(html, { name: basename(file), recording: looked.recording, digest: "", mutant });
   const { failed, different } = looked.replayed;
   if (failed !== null) return EXIT.violation;
   return different.length > 0 ? EXIT.nondeterminism : EXIT.ok;

@@ -3,10 +3,9 @@
  * were counted, the last line has them.
  */
 import { readFile, writeFile } from "node:fs/promises";
-import type { Finding } from "../check/check.ts";
 import { Usage } from "./command.ts";
 import type { Place, Reach } from "./reach.ts";
-import { type Result, resultOf } from "./result.ts";
+import type { Result } from "./result.ts";
 
 export type Results = {
   readonly results: readonly Result[];
@@ -14,15 +13,6 @@ export type Results = {
   readonly reach: Reach | null;
 };
 type Kernel = { readonly kernel: Pick<Reach, "entered" | "neverEntered"> };
-
-export async function writeResults(
-  file: string,
-  findings: readonly Finding[],
-  nameOf: (at: number) => string,
-  reach: Reach | null = null,
-): Promise<void> {
-  await writeLines(file, { results: findings.map((finding, at) => resultOf(nameOf(at), finding)), reach });
-}
 
 export async function writeLines(file: string, { results, reach }: Results): Promise<void> {
   const lines: (Result | Kernel)[] = [...results];

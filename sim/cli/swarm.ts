@@ -1,199 +1,150 @@
 /** `swarm`: how near an upload comes to the least time in which every server can have it. */
-import { kernelCast } from "../run/cast.ts";
 import { createCrypto } from "../digest/crypto.ts";
 import { PIECE_BYTES } from "../disk/file-bytes.ts";
+import { runSwarm, type Swarm } from "../measure/swarm.ts";
 import { runModel } from "../model/run.ts";
-import { runSwarm, type Swarm, type SwarmOptions } from "../measure/swarm.ts";
+import { kernelCast } from "../run/cast.ts";
 import { parseTime } from "../script/parse-words.ts";
-import { MEGABYTE_MICROS, MESSAGE_MICROS, type Prices } from "../world/processor.ts";
+import { MEGABYTE_MICROS, MESSAGE_MICROS } from "../world/processor.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
-import { command, EXIT, type Given, Usage } from "./command.ts";
+import { command, EXIT, optional, type Read, usually } from "./command.ts";
 import { createFastCrypto } from "./fast-crypto.ts";
-import { numbersOf, seedOf } from "./options.ts";
-import { rowOf } from "./table.ts";
+import { asList, asOneOf, asSeed, asWhole, refuse, SERVERS_MAX } from "./options.ts";
+import { type Column, startTable } from "./table.ts";
 
-const NODES_MAX = 10_000;
 const PRICE_MAX = 100_000;
-const BYTES_MAX = 1e9;
-const UNITS: Readonly<Record<string, number>> = {
-  kb: 1e3,
-  mb: 1e6,
-  gb: 1e9,
-  kbit: 1e3,
-  mbit: 1e6,
-  gbit: 1e9,
-};
-
-export const swarmCommand = command({
-  usage: `swarm [--nodes 8,150,1000] [--size 10MB,100MB] [--rate 1gbit] [--seed N] [--by kernel|model|both] [--zones N]
-      [--slow 20%] [--message ${MESSAGE_MICROS}us] [--megabyte ${MEGABYTE_MICROS}us]
-  A client gives an image to eight servers of a healthy cluster, and all get it. For each size: the least time in which
-  lines of this rate allow it, the time from the signature to the last commit, their ratio, and traffic with all headers.
-  Large swarms are computed by a model: the start of the servers by the whole kernel, the blocks by its scheduler alone.
-  --by both computes a swarm both ways, and shows how much the times differ.
-  Each server has one processor. --message is its time for a message or an answer of the disk, --megabyte for a megabyte that
-  arrives; with 0us for both, only lines and disks take time. "ms / MB" is the processor time of a server for its image.
-  --slow: this share of the servers, the first among them, has a tenth of the rate. The last two columns are of the others.
-  With zones, servers belong to them in turn, and "crossings" is how often each block has entered a zone from another one.`,
-  values: ["--nodes", "--size", "--rate", "--seed", "--by", "--zones", "--slow", "--message", "--megabyte"],
-  parse: swarmOf,
-  run: swarm,
-});
-
-type Asked = {
-  readonly nodes: readonly number[];
-  readonly sizes: readonly number[];
-  readonly bitsPerSecond: number;
-  readonly seed: number;
-  /** Null: the whole kernel for small swarms, the model for large ones. */
-  readonly by: By | null;
-  readonly zones: number | null;
-  readonly slowPercent: number;
-  readonly prices: Prices;
-};
-type By = "kernel" | "model" | "both";
-const BOTH = ["kernel", "model"] as const;
-
+const MB = 1e6;
 /** Blocks of all servers together that the whole kernel computes in some minutes. */
 const KERNEL_BLOCKS_MAX = 200_000;
 
-function byOf(text: string | undefined): By | null {
-  if (text === undefined || text === "kernel" || text === "model" || text === "both") return text ?? null;
-  throw new Usage(`--by ${text} is none of kernel, model and both`);
-}
+const asPrice: Read<number> = (option, text) => {
+  const micros = parseTime(text);
+  return micros === null || micros > PRICE_MAX ? refuse(option, text, "no time from 0us to 100ms") : micros;
+};
 
-function swarmOf({ options }: Given): Asked {
-  const sizes = (options.get("--size") ?? "10MB,100MB").split(",");
-  return {
-    nodes: numbersOf("--nodes", options.get("--nodes") ?? "8,150,1000", 3, NODES_MAX),
-    sizes: sizes.map((each) => quantity("--size", each, ["kb", "mb", "gb"], BYTES_MAX)),
-    bitsPerSecond: quantity("--rate", options.get("--rate") ?? "1gbit", ["kbit", "mbit", "gbit"], 1e12),
-    seed: seedOf("--seed", options.get("--seed") ?? "1"),
-    by: options.has("--zones") ? "model" : byOf(options.get("--by")),
-    zones: options.has("--zones")
-      ? (numbersOf("--zones", options.get("--zones") ?? "", 2, NODES_MAX)[0] ?? null)
-      : null,
-    slowPercent: numbersOf("--slow", (options.get("--slow") ?? "0").replace(/%$/, ""), 0, 99)[0] ?? 0,
-    prices: {
-      message: priceOf("--message", options.get("--message")) ?? MESSAGE_MICROS,
-      megabyte: priceOf("--megabyte", options.get("--megabyte")) ?? MEGABYTE_MICROS,
-    },
+/** `100MB`, `1gbit`: a whole number and a thousand, a million or a billion of the unit. */
+function asQuantity(unit: string, most: number): Read<number> {
+  const units = ["k", "m", "g"].map((prefix) => `${prefix}${unit}`);
+  return (option, text) => {
+    const [, digits = "", given = ""] = /^(\d{1,9})([a-z]+)$/.exec(text.toLowerCase()) ?? [];
+    const value = units.includes(given) ? Number(digits) * 1_000 ** (units.indexOf(given) + 1) : 0;
+    return value < 1 || value > most
+      ? refuse(option, text, `not from 1 to ${most} in one of the units ${units.join(", ")}`)
+      : value;
   };
 }
 
-function priceOf(option: string, text: string | undefined): number | null {
-  if (text === undefined) return null;
-  const micros = parseTime(text);
-  if (micros === null || micros > PRICE_MAX)
-    throw new Usage(`${option} ${text} is no time from 0us to 100ms`);
-  return micros;
-}
+type Row = Swarm & {
+  readonly servers: number;
+  readonly bytes: number;
+  /** Microseconds. */
+  readonly cpu: number;
+  readonly how: string;
+  /** The seconds of the same swarm by the whole kernel. */
+  readonly byKernel: number | null;
+};
 
-/** `100MB`, `1gbit`: a whole number and one of the units. */
-export function quantity(option: string, text: string, units: readonly string[], most: number): number {
-  const [, digits = "", unit = ""] = /^(\d{1,9})([a-z]+)$/.exec(text.toLowerCase()) ?? [];
-  const value = units.includes(unit) ? Number(digits) * (UNITS[unit] ?? 0) : 0;
-  if (value < 1 || value > most)
-    throw new Usage(`${option} ${text} is not from 1 to ${most} in one of the units ${units.join(", ")}`);
-  return value;
-}
+const COLUMNS: readonly Column<Row>[] = [
+  ["servers", 7, ({ servers }) => servers],
+  ["size MB", 8, ({ bytes }) => (bytes / MB).toFixed(0)],
+  ["blocks", 9, ({ blocks }) => blocks],
+  ["least s", 9, ({ leastSeconds }) => leastSeconds.toFixed(3)],
+  ["took s", 10, ({ seconds, done }) => seconds?.toFixed(3) ?? `${done} done`],
+  ["efficiency", 10, efficiencyOf],
+  ["total / least", 14, ({ traffic, bytes, servers }) => (traffic.total / (bytes * servers)).toFixed(3)],
+  ["client/image", 13, ({ traffic, bytes }) => (traffic.clients / bytes).toFixed(3)],
+  ["most up MB", 13, ({ traffic }) => (traffic.upMost / MB).toFixed(1)],
+  ["most down MB", 15, ({ traffic }) => (traffic.downMost / MB).toFixed(1)],
+  ["events", 9, ({ events }) => events],
+  ["ms / MB", 9, ({ work, servers, bytes }) => (work / MILLISECOND / servers / (bytes / MB)).toFixed(1)],
+  ["CPU s", 8, ({ cpu }) => (cpu / SECOND).toFixed(1)],
+  ["by", 6, ({ how }) => how],
+];
+const OF_ZONES: Column<Row> = ["crossings", 9, ({ crossings }) => crossings?.toFixed(2) ?? "-"];
+const OF_BOTH: Column<Row> = ["to kernel", 9, differenceOf];
+const OF_SLOW: readonly Column<Row>[] = [
+  ["fast s", 9, ({ fast }) => fast?.seconds?.toFixed(3) ?? "-"],
+  ["of least", 9, ({ fast }) => efficiencyOf(fast)],
+];
 
-const WIDTHS = [7, 8, 9, 9, 10, 10, 14, 13, 13, 15, 9, 9, 8, 6];
-const MORE_WIDTH = 9;
-const MB = 1e6;
-
-async function swarm(asked: Asked): Promise<number> {
-  const { nodes, sizes, by, zones, slowPercent, bitsPerSecond, seed, prices } = asked;
-  const crypto = createCrypto(await createFastCrypto());
-  const more = [
-    ...(zones === null ? [] : ["crossings"]),
-    ...(by === "both" ? ["to kernel"] : []),
-    ...(slowPercent === 0 ? [] : ["fast s", "of least"]),
-  ];
-  const say = (cells: readonly string[]): void =>
-    void process.stdout.write(`${rowOf(cells, [...WIDTHS, ...more.map(() => MORE_WIDTH)])}\n`);
-  say([
-    "servers",
-    "size MB",
-    "blocks",
-    "least s",
-    "took s",
-    "efficiency",
-    "total / least",
-    "client/image",
-    "most up MB",
-    "most down MB",
-    "events",
-    "ms / MB",
-    "CPU s",
-    "by",
-    ...more,
-  ]);
-  let all = true;
-  for (const servers of nodes) {
-    for (const bytes of sizes) {
-      const options = {
-        seed,
-        servers,
-        bytes,
-        bitsPerSecond,
-        slowPercent,
-        prices: prices.message + prices.megabyte === 0 ? undefined : prices,
-        ...(zones === null ? {} : { zones }),
-      };
-      const isLarge = servers * Math.ceil(bytes / PIECE_BYTES) > KERNEL_BLOCKS_MAX;
-      const ways = by === "both" ? BOTH : [by ?? (isLarge ? "model" : "kernel")];
-      let byKernel: number | null = null;
-      for (const how of ways) {
-        const before = process.cpuUsage();
-        const found = (how === "model" ? runModel : runSwarm)(options, kernelCast, crypto);
-        const { user } = process.cpuUsage(before);
-        const { crossings, fast, seconds } = found;
-        all &&= seconds !== null;
-        say([
-          ...cellsOf(found, options),
-          (user / SECOND).toFixed(1),
-          how,
-          ...(crossings === null ? [] : [crossings.toFixed(2)]),
-          ...(by === "both" ? [differenceOf(seconds, byKernel)] : []),
-          ...(fast === null ? [] : timesOf(fast)),
-        ]);
-        byKernel = seconds;
+export const swarm = command({
+  about: `A client gives an image to eight servers of a healthy cluster, and all get it. For each size: the least time in which
+lines of this rate allow it, the time from the signature to the last commit, their ratio, and traffic with all headers.
+Large swarms are computed by a model: the start of the servers by the whole kernel, the blocks by its scheduler alone.
+Each server has one processor; "ms / MB" is its time for the image. With 0us for both prices, only lines and disks take time.`,
+  options: {
+    "--nodes": usually("8,150,1000", asList(asWhole(3, SERVERS_MAX))),
+    "--size": usually("10MB,100MB", asList(asQuantity("b", 1e9))),
+    "--rate": usually("1gbit", asQuantity("bit", 1e12)),
+    "--seed": usually("1", asSeed),
+    "--by": optional(
+      "kernel|model|both",
+      asOneOf(["kernel", "model", "both"]),
+      "`both` also shows how much the times differ",
+    ),
+    "--zones": optional(
+      "N",
+      asWhole(2, SERVERS_MAX),
+      'servers belong to them in turn; "crossings": how often each block has entered one',
+    ),
+    "--slow": usually(
+      "0%",
+      (option, text) => asWhole(0, 99)(option, text.replace(/%$/, "")),
+      "this share, with the first server, has a tenth of the rate; the last two columns are of the others",
+    ),
+    "--message": usually(
+      `${MESSAGE_MICROS}us`,
+      asPrice,
+      "the processor time for a message or an answer of the disk",
+    ),
+    "--megabyte": usually(`${MEGABYTE_MICROS}us`, asPrice, "the processor time for a megabyte that arrives"),
+  },
+  derive: ({ message, megabyte }) => ({ prices: { message, megabyte } }),
+  async run({ nodes, size, rate, seed, zones, slow, prices, ...asked }) {
+    const crypto = createCrypto(await createFastCrypto());
+    const by = zones === null ? asked.by : "model";
+    const print = startTable([
+      ...COLUMNS,
+      ...(zones === null ? [] : [OF_ZONES]),
+      ...(by === "both" ? [OF_BOTH] : []),
+      ...(slow === 0 ? [] : OF_SLOW),
+    ]);
+    const options = {
+      seed,
+      bitsPerSecond: rate,
+      slowPercent: slow,
+      prices: prices.message + prices.megabyte === 0 ? undefined : prices,
+      ...(zones === null ? {} : { zones }),
+    };
+    let all = true;
+    for (const servers of nodes) {
+      for (const bytes of size) {
+        const isLarge = servers * Math.ceil(bytes / PIECE_BYTES) > KERNEL_BLOCKS_MAX;
+        let byKernel: number | null = null;
+        for (const how of by === "both" ? ["kernel", "model"] : [by ?? (isLarge ? "model" : "kernel")]) {
+          const before = process.cpuUsage();
+          const found = (how === "model" ? runModel : runSwarm)(
+            { ...options, servers, bytes },
+            kernelCast,
+            crypto,
+          );
+          print({ ...found, servers, bytes, how, byKernel, cpu: process.cpuUsage(before).user });
+          all &&= found.seconds !== null;
+          byKernel = found.seconds;
+        }
       }
     }
-  }
-  return all ? EXIT.ok : EXIT.failed;
+    return all ? EXIT.ok : EXIT.failed;
+  },
+});
+
+/** The share of the least time in the time that it took. */
+function efficiencyOf(times: Pick<Swarm, "seconds" | "leastSeconds"> | null): string {
+  return times?.seconds == null ? "-" : (times.leastSeconds / times.seconds).toFixed(3);
 }
 
-function cellsOf(found: Swarm, { servers, bytes }: SwarmOptions): readonly string[] {
-  const { blocks, done, seconds, leastSeconds, traffic } = found;
-  const [took, efficiency] = timesOf(found);
-  return [
-    String(servers),
-    (bytes / MB).toFixed(0),
-    String(blocks),
-    leastSeconds.toFixed(3),
-    seconds === null ? `${done} done` : took,
-    efficiency,
-    (traffic.total / (bytes * servers)).toFixed(3),
-    (traffic.clients / bytes).toFixed(3),
-    (traffic.upMost / MB).toFixed(1),
-    (traffic.downMost / MB).toFixed(1),
-    String(found.events),
-    (found.work / MILLISECOND / servers / (bytes / MB)).toFixed(1),
-  ];
-}
-
-/** The time that it took, and the share of the least time in it. */
-function timesOf({
-  seconds,
-  leastSeconds,
-}: Pick<Swarm, "seconds" | "leastSeconds">): readonly [string, string] {
-  return seconds === null ? ["-", "-"] : [seconds.toFixed(3), (leastSeconds / seconds).toFixed(3)];
-}
-
-function differenceOf(seconds: number | null, other: number | null): string {
-  if (seconds === null || other === null) return "-";
-  const percent = (100 * (seconds - other)) / other;
+function differenceOf({ seconds, byKernel }: Row): string {
+  if (seconds === null || byKernel === null) return "-";
+  const percent = (100 * (seconds - byKernel)) / byKernel;
   return `${percent < 0 ? "" : "+"}${percent.toFixed(1)} %`;
 }

@@ -1,71 +1,51 @@
 /** `sweep`: every crash point of the storage programs, and everything that a power cut may leave there. */
 import { execFile } from "node:child_process";
-import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { CrashModel } from "../disk/disk.ts";
 import { findBugs } from "../sweep/faults.ts";
 import { STORIES, type Story } from "../sweep/stories.ts";
 import { type Swept, sweepStory } from "../sweep/sweep.ts";
-import { command, EXIT, type Given, Usage } from "./command.ts";
 import { writeOrder } from "./bugs/report.ts";
-import { huntersOf } from "./options.ts";
+import { command, EXIT, flag, optional, say } from "./command.ts";
+import { asOneOf, JOBS } from "./options.ts";
+import { sideBySide } from "./side-by-side.ts";
 
 const MAIN = fileURLToPath(new URL("../main.ts", import.meta.url));
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 const MODELS: readonly CrashModel[] = ["weak", "ordered"];
 
-export const sweepCommand = command({
-  usage: `sweep [--story NAME] [--model weak|ordered] [--full] [--faults] [--jobs N] [--json]
-  Cuts the power before and after every call of an upload, an append, a replace, a removal, a collection of indexes,
-  starts and what else makes something last, under both models of directories: all subsets of up to 12 changes that are not synced are judged, and cut
-  again in the start. --full: larger images too. --faults: instead, each sync left out and each two steps swapped.`,
-  values: ["--story", "--model", "--jobs"],
-  flags: ["--full", "--faults", "--json"],
-  parse: parseSweep,
-  run: sweep,
-});
-
-type Asked = {
-  readonly stories: readonly Story[];
-  readonly models: readonly CrashModel[];
-  readonly faults: boolean;
-  readonly json: boolean;
-  readonly jobs: number;
-};
-
-function parseSweep(given: Given): Asked {
-  const { options, flags } = given;
-  const name = options.get("--story");
-  const known = STORIES.filter(({ isLarge }) => !isLarge || flags.has("--full") || name !== undefined);
-  const stories = name === undefined ? known : known.filter((story) => story.name === name);
-  if (stories.length === 0)
-    throw new Usage(`${name} is none of the stories ${STORIES.map((each) => each.name).join(", ")}`);
-  const model = options.get("--model");
-  const models = model === undefined ? MODELS : MODELS.filter((each) => each === model);
-  if (models.length === 0) throw new Usage(`${model} is none of the models ${MODELS.join(", ")}`);
-  const jobs = huntersOf(given).jobs ?? availableParallelism();
-  return { stories, models, faults: flags.has("--faults"), json: flags.has("--json"), jobs };
-}
-
-async function sweep(asked: Asked): Promise<number> {
-  if (asked.faults) return sweepFaults(asked);
-  const tasks = asked.stories.flatMap((story) => asked.models.map((how) => ({ story, how })));
-  const swept: Swept[] = [];
-  const alone = asked.jobs === 1 || tasks.length === 1;
-  let next = 0;
-  const work = async (): Promise<void> => {
-    for (let task = tasks[next++]; task !== undefined; task = tasks[next++]) {
-      const one = alone ? sweepStory(task.story, task.how) : await elsewhere(task.story, task.how);
+export const sweep = command({
+  about: `Cuts the power before and after every call of an upload, an append, a replace, a removal, a collection of indexes,
+starts and what else makes something last, under both models of directories: all subsets of up to 12 changes that are not
+synced are judged, and cut again in the start.`,
+  options: {
+    "--story": optional("NAME", asOneOf(STORIES.map(({ name }) => name))),
+    "--model": optional(MODELS.join("|"), asOneOf(MODELS)),
+    "--full": flag("larger images too"),
+    "--faults": flag("instead, each sync left out and each two steps swapped"),
+    "--json": flag(),
+    ...JOBS,
+  },
+  async run({ story: named, model, full, faults, json, jobs }) {
+    const stories = STORIES.filter(({ name, isLarge }) =>
+      named === null ? full || !isLarge : name === named,
+    );
+    if (faults) return sweepFaults(stories, json);
+    const tasks = stories.flatMap((story) =>
+      (model === null ? MODELS : [model]).map((how) => ({ story, how })),
+    );
+    const swept: Swept[] = [];
+    await sideBySide(tasks, jobs, async ({ story, how }) => {
+      const one = jobs === 1 || tasks.length === 1 ? sweepStory(story, how) : await elsewhere(story, how);
       swept.push(one);
-      process.stdout.write(asked.json ? `${JSON.stringify(one)}\n` : `${printed(one)}\n`);
-      if (!asked.json) process.stderr.write(`${swept.length} of ${tasks.length} stories\n`);
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(asked.jobs, tasks.length) }, work));
-  if (!asked.json) process.stdout.write(`${summary(swept)}\n`);
-  return swept.every(isWell) ? EXIT.ok : EXIT.violation;
-}
+      say(json ? JSON.stringify(one) : printed(one));
+      if (!json) process.stderr.write(`${swept.length} of ${tasks.length} stories\n`);
+    });
+    if (!json) say(summary(swept));
+    return swept.every(isWell) ? EXIT.ok : EXIT.violation;
+  },
+});
 
 /** In a process of its own. */
 async function elsewhere({ name }: Story, how: CrashModel): Promise<Swept> {
@@ -95,26 +75,22 @@ function summary(swept: readonly Swept[]): string {
   const points = sum((each) => each.points + each.again.points);
   const subsets = sum((each) => each.subsets + each.again.subsets);
   const states = sum((each) => each.states + each.again.states);
-  const share =
-    (100 * sum((each) => each.covered)) /
-    Math.max(
-      1,
-      sum((each) => each.points),
-    );
+  const first = sum((each) => each.points);
+  const share = (100 * sum((each) => each.covered)) / Math.max(1, first);
   const wrong = sum((each) => each.wrong.length);
   return `${share.toFixed(0)} % of the points covered, ${points} with those of starts; ${subsets} subsets, ${states} states that differ; ${wrong === 0 ? "none is wrong" : `${wrong} WRONG`}`;
 }
 
-function sweepFaults({ stories, json }: Asked): number {
+function sweepFaults(stories: readonly Story[], json: boolean): number {
   const found = findBugs(stories, (planted) => {
-    if (json) process.stdout.write(`${JSON.stringify(planted)}\n`);
+    if (json) say(JSON.stringify(planted));
     else process.stderr.write(planted.found === null ? "-" : ".");
   });
   if (!json) process.stderr.write("\n");
   const missed = [...found].filter(([, by]) => by === null).length;
   if (!json) {
-    for (const [bug, by] of found) process.stdout.write(`${bug}\n    ${by ?? "NOT FOUND"}\n`);
-    process.stdout.write(`${found.size - missed} of ${found.size} are found\n`);
+    for (const [bug, by] of found) say(`${bug}\n    ${by ?? "NOT FOUND"}`);
+    say(`${found.size - missed} of ${found.size} are found`);
   }
   if (stories.length > 1) writeOrder(found);
   return missed === 0 ? EXIT.ok : EXIT.violation;

@@ -1,18 +1,30 @@
 /** Tables for people: right-aligned columns that are also the cells of a Markdown table. */
+import { say } from "./command.ts";
 
-export function rowOf(cells: readonly string[], widths: readonly number[]): string {
-  return `| ${cells.map((cell, at) => cell.padStart(widths[at] ?? 0)).join(" | ")} |`;
+type Cells = readonly string[];
+export type Column<Row> = readonly [title: string, width: number, cell: (row: Row) => string | number];
+
+/** Each column is as wide as its widest cell. */
+export function tableOf(titles: Cells, rows: readonly Cells[]): string {
+  const all = [titles, ...rows];
+  const widths = titles.map((_, at) => Math.max(...all.map((row) => row[at]?.length ?? 0)));
+  return all.map((row) => rowOf(row, widths)).join("\n");
+}
+
+/** For rows that take long to compute: prints the titles now. @returns prints a row */
+export function startTable<Row>(columns: readonly Column<Row>[]): (row: Row) => void {
+  const widths = columns.map(([, width]) => width);
+  const print = (cells: Cells): void => say(rowOf(cells, widths));
+  print(columns.map(([title]) => title));
+  return (row) => print(columns.map(([, , cell]) => String(cell(row))));
 }
 
 /** A table of a page. */
-export function markdownOf(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const all = [head, head.map(() => "---"), ...rows];
-  return all
-    .map((cells) =>
-      rowOf(
-        cells.map((cell) => cell.replaceAll("|", "\\|")),
-        [],
-      ),
-    )
-    .join("\n");
+export function markdownOf(titles: Cells, rows: readonly Cells[]): string {
+  const escaped = (cell: string): string => cell.replaceAll("|", "\\|");
+  return [titles, titles.map(() => "---"), ...rows].map((row) => rowOf(row.map(escaped), [])).join("\n");
+}
+
+function rowOf(cells: Cells, widths: readonly number[]): string {
+  return `| ${cells.map((cell, at) => cell.padStart(widths[at] ?? 0)).join(" | ")} |`;
 }

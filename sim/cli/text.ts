@@ -1,6 +1,9 @@
 /** What a campaign says to people: its findings, and how to see a bad one again. */
 import { shellWord } from "./shell-word.ts";
 import type { Finding, Own } from "../check/check.ts";
+import { countOf, sumOf } from "../check/counts.ts";
+import type { Counts } from "../run/tally.ts";
+import { linesIn } from "./code.ts";
 import { histogramOf } from "../measure/histogram.ts";
 import { ALWAYS_DUE } from "../run/own-promises.ts";
 import { printTime } from "../script/print-time.ts";
@@ -72,22 +75,13 @@ function hours(seconds: number): string {
   return `${Math.floor(seconds / 3600)} h ${Math.floor((seconds % 3600) / 60)} min`;
 }
 
-function verbsOf(script: string): Record<string, number> {
-  const counts: Record<string, number> = {};
-  for (const line of script.split("\n")) {
-    const [, verb] = /^(?:at \S+ )?(\w+)/.exec(line) ?? [];
-    if (verb === undefined || verb === "seed" || verb === "cluster") continue;
-    counts[verb] = (counts[verb] ?? 0) + 1;
-  }
-  return counts;
+function verbsOf(script: string): Counts {
+  const verbs = script.split("\n").flatMap((line) => /^(?:at \S+ )?(\w+)/.exec(line)?.[1] ?? []);
+  return countOf(verbs.filter((verb) => verb !== "seed" && verb !== "cluster"));
 }
 
-function describeCounts(each: readonly Readonly<Record<string, number>>[]): string {
-  const total = new Map<string, number>();
-  for (const counts of each) {
-    for (const [name, count] of Object.entries(counts)) total.set(name, (total.get(name) ?? 0) + count);
-  }
-  const sorted = [...total].toSorted(([a], [b]) => (a < b ? -1 : 1));
+function describeCounts(each: readonly Counts[]): string {
+  const sorted = Object.entries(sumOf(each)).toSorted(([a], [b]) => (a < b ? -1 : 1));
   return sorted.map(([name, count]) => `${name} ${count}`).join(", ") || "nothing";
 }
 
@@ -117,9 +111,8 @@ export function describeTrouble(name: string, finding: Finding, repeat: Repeat):
   ].join("\n");
 }
 
-/** Without its seed and its cluster, which are no lines that could go. */
 function smaller(shrunk: string, repeat: Repeat): readonly string[] {
-  const lines = shrunk.trimEnd().split("\n").length - 2;
+  const lines = linesIn(shrunk);
   return [
     `the same happens with a script of ${lines} ${lines === 1 ? "line" : "lines"}; this runs it:`,
     `npm run sim -- --script -${suffix(repeat)} <<'END'\n${shrunk}END`,

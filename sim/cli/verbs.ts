@@ -1,22 +1,19 @@
 /** `verbs`: how the lines of a script are written. */
 import type { Form } from "../script/form.ts";
 import { CLUSTER, FAILING_CALLS, VERBS } from "../script/script.ts";
-import { command, EXIT, Usage } from "./command.ts";
+import { command, EXIT, say, Usage } from "./command.ts";
 
 const FORMS: ReadonlyMap<string, Form<object>> = new Map(Object.entries({ cluster: CLUSTER, ...VERBS }));
 
-export const verbsCommand = command({
-  usage: `verbs [VERB]
-  Prints how the lines of a script are written, with all their options.`,
-  words: [0, 1],
-  parse({ words: [name] }) {
-    if (name === undefined || FORMS.has(name)) return name ?? null;
-    throw new Usage(`${name} is none of the verbs ${[...FORMS.keys()].join(", ")}`);
-  },
-  run(asked) {
+export const verbs = command({
+  about: "Prints how the lines of a script are written, with all their options.",
+  words: ["[VERB]", 0, 1],
+  options: {},
+  run({ words: [asked] }) {
     const texts = [...FORMS].filter(([name]) => (asked ?? name) === name).map(helpOf);
-    process.stdout.write(`${[...texts, ...(asked === null ? [NOTES] : [])].join("\n\n")}\n`);
-    return Promise.resolve(EXIT.ok);
+    if (texts.length === 0) throw new Usage(`${asked} is none of the verbs ${[...FORMS.keys()].join(", ")}`);
+    say([...texts, ...(asked === undefined ? [NOTES] : [])].join("\n\n"));
+    return EXIT.ok;
   },
 });
 

@@ -1,21 +1,12 @@
-/** Seeds or scripts given to processes: what the commands have in common. */
+/** What a command runs: seeds, a script, or a script with other seeds. */
 import { readFile } from "node:fs/promises";
-import { availableParallelism } from "node:os";
 import { text as textOf } from "node:stream/consumers";
-import { shellWord } from "./shell-word.ts";
-import type { Finding } from "../check/check.ts";
 import { parseScript } from "../script/parse.ts";
 import { printScript } from "../script/script.ts";
-import { EXIT, Usage } from "./command.ts";
-import { readMutant } from "./mutant.ts";
-import { type Hunters, type ScriptFile, type Seeds, type Shard, type What, WHOLE } from "./options.ts";
-import { pack, packWhole } from "./pack.ts";
-import { runTasks, WorkerEnded } from "./pool.ts";
-import { startProgress } from "./progress.ts";
-import { createReached, type Reach } from "./reach.ts";
+import { Usage } from "./command.ts";
+import { type ScriptFile, type Seeds, type Shard, type What, WHOLE } from "./options.ts";
+import { shellWord } from "./shell-word.ts";
 import type { Task } from "./worker.ts";
-
-const WORKER = new URL("./worker.ts", import.meta.url);
 
 export type Of = Task["of"];
 
@@ -28,8 +19,14 @@ export type Work = {
   readonly wordsOf: (at: number) => string;
 };
 
-export async function workOf(what: What, shard: Shard = WHOLE): Promise<Work> {
+export async function workOf(what: What, part: Shard | null = null): Promise<Work> {
+  const shard = part ?? WHOLE;
   return what.kind === "seeds" ? seedsWork(what, shard) : await scriptWork(what, shard);
+}
+
+/** @param how  what is asked of the run at each place */
+export function* tasksOf(work: Work, how: (at: number) => Omit<Task, "of"> = () => ({})): Iterable<Task> {
+  for (let at = 0; at < work.count; at++) yield { of: work.of(at), ...how(at) };
 }
 
 function seedsWork({ from, to }: Seeds, shard: Shard): Work & { readonly seedAt: (at: number) => number } {
@@ -86,71 +83,4 @@ async function readText(file: string): Promise<string> {
   } catch (error) {
     throw new Usage(`${file} cannot be read: ${error instanceof Error ? error.message : String(error)}`);
   }
-}
-
-export type Asked = {
-  readonly count: number;
-  readonly task: (at: number) => Task;
-  /** Also what comes after the first trouble. */
-  readonly all?: boolean;
-  /** False: no further one begins. */
-  readonly more?: () => boolean;
-  /** Told of each finding how many seconds of processor time it took. */
-  readonly spent?: (seconds: number, at: number) => void;
-  readonly quiet?: boolean;
-  /** Told at the end which functions of the kernel were run; without it nothing is counted. */
-  readonly reached?: (reach: Reach) => void;
-  /** And which branches: seeds take longer. */
-  readonly branches?: boolean;
-};
-
-/** The findings up to the first with trouble, by the kernel as it is or with bugs (`NAME,NAME`) planted in a copy of it. */
-export async function findingsOf(
-  { mutant, jobs, cast = null, kernel = null }: Hunters,
-  asked: Asked,
-): Promise<readonly Finding[]> {
-  const bug = mutant === null ? null : mutant.split(",").map(readMutant);
-  // Of another protocol the kernel's functions tell nothing.
-  const whole =
-    asked.reached === undefined || cast !== null || kernel !== null ? null : await packWhole(WORKER, bug);
-  const { program, remove } = whole ?? (await pack(WORKER, bug, { cast, kernel }));
-  const reached = whole === null ? null : createReached(whole.text, whole.map);
-  const leave = (): never => process.exit(EXIT.interrupted);
-  process.once("SIGINT", leave);
-  const progress = asked.quiet === true ? null : startProgress(asked.count, process.stderr);
-  let done = 0;
-  try {
-    const findings = await runTasks({
-      count: asked.count,
-      task: asked.task,
-      all: asked.all ?? false,
-      more: asked.more ?? (() => true),
-      worker: program,
-      isMapped: cast !== null,
-      jobs: jobs ?? availableParallelism(),
-      found: (at, _finding, seconds) => {
-        progress?.count((done += 1));
-        asked.spent?.(seconds, at);
-      },
-      ...(reached === null
-        ? {}
-        : { covered: (each) => reached.add(each), branches: asked.branches ?? false }),
-    });
-    if (reached !== null) asked.reached?.(reached.reach());
-    return findings;
-  } catch (error) {
-    if (cast === null || !(error instanceof WorkerEnded)) throw error;
-    throw new Usage(`${cast} could not be run, since ${error.message}: its own message is above`);
-  } finally {
-    progress?.end();
-    process.off("SIGINT", leave);
-    remove();
-  }
-}
-
-/** The one finding of a seed or a script, with what else is asked of it. */
-export async function findingOf(hunters: Hunters, task: Task): Promise<Finding> {
-  const [finding] = await findingsOf({ ...hunters, jobs: 1 }, { count: 1, task: () => task, quiet: true });
-  if (finding === undefined) throw new Error("a task has a finding");
-  return finding;
 }

@@ -2,6 +2,7 @@
 import { takeCoverage } from "./coverage.ts"; // first: it counts what runs after it
 import { check, type Finding } from "../check/check.ts";
 import type { Limits } from "../../kernel/config.ts";
+import { setSwitches } from "./bugs/switched.ts";
 import { COVERAGE } from "./covered.ts";
 import { createCrypto } from "../digest/crypto.ts";
 import { createFastCrypto } from "./fast-crypto.ts";
@@ -21,12 +22,14 @@ export type Task = {
     | { readonly seed: number }
     | { readonly script: string }
     | { readonly runs: number; readonly drawnFrom: number };
-  readonly twice: boolean;
+  readonly twice?: boolean;
   readonly hashed?: boolean;
-  readonly shrinkRunsMax: number;
+  readonly shrinkRunsMax?: number;
+  /** The setting of `bugs/switched.ts`. */
+  readonly versions?: readonly number[];
   /** Limits of the servers that are not as they usually are. */
   readonly limits?: Partial<Limits>;
-  readonly nodes?: number;
+  readonly nodes?: number | null;
   readonly sent?: boolean;
   readonly past?: number;
   /** Every event as a line of JSON; why it failed, in sentences. */
@@ -43,7 +46,7 @@ export type Answer =
 
 const WHOLE_STEPS_MAX = 20_000; // about 2 MB of a page
 
-const crypto = createCrypto(await createFastCrypto());
+let crypto = createCrypto(await createFastCrypto());
 
 process.on("message", (task: Task | typeof COVERAGE) => {
   if (task === COVERAGE) process.send?.(takeCoverage());
@@ -51,8 +54,18 @@ process.on("message", (task: Task | typeof COVERAGE) => {
 });
 process.on("disconnect", () => process.exit());
 
-async function answer({ of, trace, story, record, limits = {}, nodes, ...asked }: Task): Promise<Answer> {
+async function answer({
+  of,
+  trace,
+  story,
+  record,
+  limits = {},
+  nodes,
+  versions = [],
+  ...asked
+}: Task): Promise<Answer> {
   const before = process.cpuUsage();
+  if (setSwitches(versions)) crypto = crypto.afresh(); // it shares bytes, which a bug may have changed
   let cast: Cast | null = null;
   try {
     cast = castOf(limits);
@@ -62,7 +75,7 @@ async function answer({ of, trace, story, record, limits = {}, nodes, ...asked }
         : "seed" in of
           ? suited(planScript(of.seed, nodes ?? null))
           : scriptOf(of.script);
-    const finding = check(script, cast, { crypto, ...asked });
+    const finding = check(script, cast, { crypto, twice: false, shrinkRunsMax: 0, ...asked });
     const more = {
       ...(trace === true ? { trace: linesOf(script, cast, crypto) } : {}),
       ...(story === true ? { story: storyOf(script, cast, crypto) } : {}),

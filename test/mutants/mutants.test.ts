@@ -6,29 +6,33 @@
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { aroundAll, describe, expect, test } from "vitest";
+import { codeOf } from "../../sim/cli/code.ts";
+import { findingOf, withWarmWorkers } from "../../sim/cli/findings.ts";
 import { allMutants } from "../../sim/cli/mutant.ts";
-import { verdictsOf } from "../sim/planted.ts";
-import { simulator } from "../sim/program.ts";
+import { simHere as sim, simulator } from "../sim/program.ts";
 
-const { sim } = simulator();
+const { fed } = simulator();
 
 /**
  * Some of the bugs, with the promise that each breaks, found by seeds: from one that finds it in a short run, on to others
  * for when the plans have changed.
  */
 const BY_SEEDS: Readonly<Record<string, readonly [oracle: RegExp, seeds: string]>> = {
-  files_not_synced: [/mixed_tree/, "17..76"],
+  files_not_synced: [/mixed_tree/, "7..66"],
   moved_bytes_not_owed: [/too_fast/, "38..57"],
-  reported_early: [/acked_lost|false_success/, "10..29"],
+  reported_early: [/acked_lost|false_success/, "4..23"],
 };
-const SCRIPTS = allMutants().flatMap(({ name, scripts }) => scripts.map((script) => ({ name, ...script })));
+const BUGS = allMutants().filter(({ name, scripts }) => scripts.length > 0 || name in BY_SEEDS);
+const SCRIPTS = BUGS.flatMap(({ name, scripts }) => scripts.map((script) => ({ name, ...script })));
+
+const alone = BUGS.map((bug) => [bug]);
+aroundAll((tests) => withWarmWorkers(alone, tests));
 
 describe("a bug in one line is found", { timeout: 240_000 }, () => {
   test.each(SCRIPTS)("$name, by its script", async ({ name, oracles, text }) => {
-    const { healthy, planted } = await verdictsOf(text, name);
-    expect(healthy).toBeNull();
-    expect(oracles).toContain(planted);
+    expect(codeOf(await findingOf({}, { of: { script: text }, hashed: false }))).toBeNull();
+    expect(oracles).toContain(codeOf(await findingOf({ mutant: name }, { of: { script: text } })));
   });
 
   test.each(Object.entries(BY_SEEDS))("%s, by seeds", async (name, [broken, seeds]) => {
@@ -46,7 +50,7 @@ describe("a bug in one line is found", { timeout: 240_000 }, () => {
 });
 
 test("a failure is explained, kept small, and its shards are merged", { timeout: 120_000 }, async () => {
-  const why = await sim("why", "--seed", "10", "--mutant", "reported_early");
+  const why = await sim("why", "--seed", "4", "--mutant", "reported_early");
   expect(why.code).toBe(1);
   expect(why.out).toMatch(/n\d sends GetBlocks? to /);
   expect(why.out).toMatch(/false_success: broken is the promise that /);
@@ -54,7 +58,7 @@ test("a failure is explained, kept small, and its shards are merged", { timeout:
   try {
     const files = ["1/2", "2/2"].map((shard) => join(folder, shard.replace("/", "-")));
     for (const [at, file] of files.entries()) {
-      const shard = await sim("--seeds", "4..6", "--shard", `${at + 1}/2`, "--out", file);
+      const shard = await sim("--seeds", "4..6", "--shard", `${at + 1}/2`, "--jobs", "1", "--out", file);
       expect(shard.code, shard.out).toBe(0);
     }
     const [first = "", second = ""] = files;
@@ -85,11 +89,11 @@ test("a script says when it does not apply any more", async () => {
 });
 
 test("a failing run is repeated by the command that it prints, and by the smaller script", async () => {
-  const { code, out } = await sim("--seed", "10", "--mutant", "reported_early");
+  const { code, out } = await sim("--seed", "4", "--mutant", "reported_early");
   expect(code).toBe(1);
-  expect(out).toMatch(/^seed 10: false_success: the upload of c[\dx]+ ends well with n\d/);
+  expect(out).toMatch(/^seed 4: false_success: the upload of c[\dx]+ ends well with n\d/);
   expect(out).toMatch(/^at step \d+, \d+(us|ms|s) of virtual time$/m);
-  expect(out).toContain("npm run sim -- --script - --mutant reported_early <<'END'\nseed 10\ncluster");
+  expect(out).toContain("npm run sim -- --script - --mutant reported_early <<'END'\nseed 4\ncluster");
   expect(out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
 });
 
@@ -106,4 +110,48 @@ test("help goes to standard output", async () => {
   expect(code).toBe(0);
   expect(out).toContain("--seeds A..B");
   expect((await sim("why", "--help")).out).toMatch(/^npm run sim -- why /);
+});
+
+test("in the demonstration a planted bug is found, made small and explained, and the next command is named", async () => {
+  const { code, out, err } = await sim("demo", "--jobs", "1");
+  expect(err).toBe("");
+  expect(code).toBe(0);
+  const places = [
+    "The bug, in kernel/",
+    "Running seeds until one breaks a promise ...",
+    "Leaving out lines ...",
+    "enough to break it:\n\n  seed ",
+    "What happened",
+    "false_success: broken is the promise",
+    "The same script without the bug: all promises are kept.",
+    "npm run sim -- hunt --minutes 5",
+  ].map((words) => out.indexOf(words));
+  expect(places).toEqual(places.toSorted((a, b) => a - b));
+  expect(places[0]).toBeGreaterThanOrEqual(0);
+  expect(out).toMatch(/the upload of c\d+ ends well with n\d/);
+  expect(out).not.toMatch(/#\d+ ends well/);
+});
+
+test("a counterexample of a planted bug is replayed from a file and from standard input", {
+  timeout: 120_000,
+}, async () => {
+  const planted = ["--mutant", "reported_early"];
+  const found = await sim("property", ...planted);
+  expect(found.code).toBe(1);
+  expect(found.out).toMatch(/^\/\/ (\w+): [^]*\n\/\/ fails: \1\nseed \d+\ncluster /);
+  const folder = await mkdtemp(join(tmpdir(), "ciruela-found-"));
+  try {
+    const file = join(folder, "found.sim");
+    await writeFile(file, found.out);
+    for (const again of [
+      await sim("replay", file, ...planted),
+      await fed(found.out, "replay", "-", ...planted),
+    ]) {
+      expect(again.code).toBe(1);
+      const [, code] = /^\/\/ fails: (\w+)$/m.exec(found.out) ?? [];
+      expect(again.out).toContain(`it failed with ${code} when it was written, and still does`);
+    }
+  } finally {
+    await rm(folder, { recursive: true, force: true });
+  }
 });

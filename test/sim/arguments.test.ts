@@ -1,16 +1,16 @@
 import { expect, test } from "vitest";
 import { COMMANDS, parseArguments } from "../../sim/cli/commands.ts";
 
-const COMMON = { mutant: null, jobs: null };
-const CAMPAIGN = { ...COMMON, shard: { at: 0, of: 1 }, out: null };
-const RUN = { shrink: true, check: false, trace: false, ...CAMPAIGN };
+const COMMON = { mutant: null };
+const CAMPAIGN = { ...COMMON, jobs: null, shard: null, out: null };
+const RUN = { shrink: true, check: false, trace: null, ...CAMPAIGN };
 
 test.each([
   ["--seed 42", "run", { ...RUN, what: { kind: "seeds", from: 42, to: 42 } }],
   ["--seeds 1..300", "run", { ...RUN, what: { kind: "seeds", from: 1, to: 300 } }],
   ["run --seeds=7..7 --check", "run", { ...RUN, check: true, what: { kind: "seeds", from: 7, to: 7 } }],
   ["--script a.sim", "run", { ...RUN, what: { kind: "script", file: "a.sim" } }],
-  ["run a.sim --trace ndjson", "run", { ...RUN, trace: true, what: { kind: "script", file: "a.sim" } }],
+  ["run a.sim --trace ndjson", "run", { ...RUN, trace: "ndjson", what: { kind: "script", file: "a.sim" } }],
   [
     "run a.sim --seeds 3..9",
     "run",
@@ -21,18 +21,22 @@ test.each([
     "run",
     { ...RUN, shard: { at: 1, of: 3 }, out: "f", what: { kind: "seeds", from: 1, to: 9 } },
   ],
-  ["hunt --minutes 0.5 --first 7", "hunt", { ...CAMPAIGN, minutes: 0.5, json: false, seeds: { from: 7 } }],
+  [
+    "hunt --minutes 0.5 --first 7",
+    "hunt",
+    { ...CAMPAIGN, lengthMs: 30_000, json: false, range: { from: 7 } },
+  ],
   [
     "hunt --seeds 7..9 --json",
     "hunt",
-    { ...CAMPAIGN, minutes: Infinity, json: true, seeds: { from: 7, to: 9 } },
+    { ...CAMPAIGN, lengthMs: Infinity, json: true, range: { from: 7, to: 9 } },
   ],
   [
     "run a.sim --diagram --html p",
     "run",
-    { ...RUN, views: { diagram: true, html: "p" }, what: { kind: "script", file: "a.sim" } },
+    { ...RUN, diagram: true, html: "p", what: { kind: "script", file: "a.sim" } },
   ],
-  ["why --seed 3 --html=p", "why", { ...COMMON, views: { diagram: false, html: "p" } }],
+  ["why --seed 3 --html=p", "why", { ...COMMON, html: "p" }],
   ["replay -", "replay", { ...COMMON, what: { kind: "script", file: "-" } }],
   [
     "shrink --seed 3 --mutant x",
@@ -66,9 +70,9 @@ test.each([
     },
   ],
   ["map a b", "map", { ...COMMON, seeds: null, files: ["a", "b"] }],
-  ["property --runs 9 --first 2", "property", { ...COMMON, runs: 9, seed: 2 }],
-  ["merge a b --out c", "merge", { files: ["a", "b"], out: "c" }],
-  ["mutants x --seeds 9", "mutants", { jobs: null, names: ["x"], seeds: 9 }],
+  ["property --runs 9 --first 2", "property", { ...COMMON, runs: 9, first: 2 }],
+  ["merge a b --out c", "merge", { words: ["a", "b"], out: "c" }],
+  ["mutants x --seeds 9", "mutants", { jobs: null, words: ["x"], seeds: 9 }],
 ])("%s is a command", (text, name, asked) => {
   expect(parseArguments(text.split(" "))).toMatchObject({ kind: "command", name, asked });
 });
@@ -84,8 +88,8 @@ test("a mutant, a number of processes and no smaller script can be asked for", (
 
 test("help is asked for wherever it stands", () => {
   const all = parseArguments(["--seed", "1", "--help"]);
-  for (const { usage } of COMMANDS.values()) {
-    expect(all).toMatchObject({ kind: "help", text: expect.stringContaining(usage) as string });
+  for (const [name, { usage }] of COMMANDS) {
+    expect(all).toMatchObject({ kind: "help", text: expect.stringContaining(usage(name)) as string });
   }
   expect(parseArguments(["why", "--help"])).toMatchObject({
     kind: "help",

@@ -3,11 +3,11 @@ import { fork } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
-import { afterAll, describe, expect, test } from "vitest";
+import { afterAll, aroundAll, describe, expect, test } from "vitest";
 import type { Finding } from "../../sim/check/check.ts";
 import type { Change } from "../../sim/cli/mutant.ts";
 import { pack } from "../../sim/cli/pack.ts";
-import { runTasks } from "../../sim/cli/pool.ts";
+import { findingOf, withWarmWorkers } from "../../sim/cli/findings.ts";
 import type { Answer, Task } from "../../sim/cli/worker.ts";
 import { differenceOf } from "../../sim/check/difference.ts";
 import { withoutChance } from "../../sim/world/jail.ts";
@@ -45,77 +45,69 @@ test("another time zone, another language and no compiler change nothing", { tim
   expect(await digest({ NODE_OPTIONS: "--jitless --no-warnings" })).toBe(plain);
 });
 
+const VIEW = "kernel/gossip/view.ts";
+const CREATE_VIEW = "export function createView(self: MachineId, limits: Limits): View {\n  return {";
+const BUGS = {
+  clock: { file: VIEW, before: "  view.lastHeardAt = now;", after: "  view.lastHeardAt = Date.now();" },
+  clockTaken: {
+    file: VIEW,
+    before: CREATE_VIEW,
+    after: `const clock = process.hrtime.bigint;\n${CREATE_VIEW} read: Number(clock()),`,
+  },
+  addresses: {
+    file: VIEW,
+    before: ".filter(isStranger)\n      .toSorted((a, b) => compareText(a.address, b.address));",
+    after: ".filter(isStranger);",
+  },
+  peers: { file: VIEW, before: "  return view.sorted;", after: "  return [...view.peers.values()];" },
+  effectsLater: {
+    file: "adapters/driver.ts",
+    before: "        for (const effect of machine.step(next, ports.clock.now())) perform(effect);",
+    after:
+      "        void (async () => { const all = machine.step(next, ports.clock.now()); await null; all.forEach(perform); })();",
+  },
+  alarmLater: {
+    file: "adapters/driver.ts",
+    before: "    ports.clock.setAlarm(machine.wakeAt(), wake);",
+    after: "    void (async () => { await null; ports.clock.setAlarm(machine.wakeAt(), wake); })();",
+  },
+} as const;
+
 describe("what makes runs differ is found", { timeout: 240_000 }, () => {
-  async function found(mutant: Change): Promise<Finding> {
-    const { program, remove } = await pack(WORKER, mutant);
-    try {
-      const [finding] = await runTasks({
-        count: 1,
-        task: () => ({ of: { seed: SEED }, twice: true, shrinkRunsMax: 0 }),
-        more: () => true,
-        worker: program,
-        jobs: 1,
-        found: () => {},
-      });
-      if (finding === undefined) throw new Error("a task has a finding");
-      return finding;
-    } finally {
-      remove();
-    }
-  }
+  const alone = Object.values(BUGS).map((bug) => [bug]);
+  aroundAll((tests) => withWarmWorkers(alone, tests));
+  const found = (bug: Change): Promise<Finding> =>
+    findingOf({ mutant: [bug] }, { of: { seed: SEED }, twice: true });
 
   test("a clock that is read in the kernel, with the event", async () => {
-    const { trouble } = await found({
-      file: "kernel/gossip/view.ts",
-      before: "  view.lastHeardAt = now;",
-      after: "  view.lastHeardAt = Date.now();",
-    });
+    const { trouble } = await found(BUGS.clock);
     if (trouble?.kind !== "violation") throw new Error("not found");
     expect(trouble.failure.code).toBe("machine_failed");
     expect(trouble.failure.detail).toMatch(/Date\.now inside a simulated run\n\d+ [\d.]+ms n\d < datagram/);
   });
 
   test("a clock that was taken along from before the run, with the field of the state", async () => {
-    const { trouble } = await found({
-      file: "kernel/gossip/view.ts",
-      before: "export function createView(self: MachineId, limits: Limits): View {\n  return {",
-      after:
-        "const clock = process.hrtime.bigint;\nexport function createView(self: MachineId, limits: Limits): View {\n  return { read: Number(clock()),",
-    });
+    const { trouble } = await found(BUGS.clockTaken);
     if (trouble?.kind !== "nondeterminism") throw new Error("not found");
     expect(trouble.where).toMatch(
       /^the runs part at event 1 at 0s, in state\.(?:\w+\.)*view\.read \(\d+ and \d+\):\n {2}1 /,
     );
   });
 
-  test.each([
-    [
-      "addresses",
-      ".filter(isStranger)\n      .toSorted((a, b) => compareText(a.address, b.address));",
-      ".filter(isStranger);",
-    ],
-    ["peers", "  return view.sorted;", "  return [...view.peers.values()];"],
-  ])("a map that is not sorted in gossip, with the field: %s", async (_, before, after) => {
-    const { trouble } = await found({ file: "kernel/gossip/view.ts", before, after });
-    if (trouble?.kind !== "nondeterminism") throw new Error("not found");
-    expect(trouble.where).toMatch(/^the runs part at event \d+ at \d+\w+, in effects\.\d+\.\S+:\n {2}\d+ /);
-  });
+  test.each(["addresses", "peers"] as const)(
+    "a map that is not sorted in gossip, with the field: %s",
+    async (name) => {
+      const { trouble } = await found(BUGS[name]);
+      if (trouble?.kind !== "nondeterminism") throw new Error("not found");
+      expect(trouble.where).toMatch(/^the runs part at event \d+ at \d+\w+, in effects\.\d+\.\S+:\n {2}\d+ /);
+    },
+  );
 
   test.each([
-    [
-      "before the effects",
-      "        for (const effect of machine.step(next, ports.clock.now())) perform(effect);",
-      "        void (async () => { const all = machine.step(next, ports.clock.now()); await null; all.forEach(perform); })();",
-      /effects were left for later\n\d+ [\d.]+ms n\d < /,
-    ],
-    [
-      "after them",
-      "    ports.clock.setAlarm(machine.wakeAt(), wake);",
-      "    void (async () => { await null; ports.clock.setAlarm(machine.wakeAt(), wake); })();",
-      /the alarm was left for later\n\d+ [\d.]+ms n\d < /,
-    ],
-  ])("a driver that waits, with the event: %s", async (_, before, after, where) => {
-    const { trouble } = await found({ file: "adapters/driver.ts", before, after });
+    ["before the effects", BUGS.effectsLater, /effects were left for later\n\d+ [\d.]+ms n\d < /],
+    ["after them", BUGS.alarmLater, /the alarm was left for later\n\d+ [\d.]+ms n\d < /],
+  ])("a driver that waits, with the event: %s", async (_, bug, where) => {
+    const { trouble } = await found(bug);
     if (trouble?.kind !== "violation") throw new Error("not found");
     expect(trouble.failure.detail).toMatch(where);
   });

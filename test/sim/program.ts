@@ -1,7 +1,8 @@
 /** The simulator as a program, packed once for a test file, as `npm run sim` packs it: each start is then a short one. */
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll } from "vitest";
+import { afterAll, beforeAll, vi } from "vitest";
+import { runLine } from "../../sim/cli/commands.ts";
 import { pack, PACKED_FLAGS, type Packed } from "../../sim/cli/pack.ts";
 
 const MAIN = new URL("../../sim/main.ts", import.meta.url);
@@ -12,6 +13,19 @@ export type Simulator = {
   /** The same with something on its standard input. */
   readonly fed: (input: string, ...words: readonly string[]) => Promise<Ended>;
 };
+
+/** A command in this process, which may keep its workers from one command to the next. */
+export async function simHere(...words: readonly string[]): Promise<Ended> {
+  const [out, err] = [process.stdout, process.stderr].map((stream) =>
+    vi.spyOn(stream, "write").mockReturnValue(true),
+  );
+  const textOf = (spy: typeof out): string => spy?.mock.calls.map(([text]) => String(text)).join("") ?? "";
+  try {
+    return { code: await runLine(words), out: textOf(out), err: textOf(err) };
+  } finally {
+    for (const spy of [out, err]) spy?.mockRestore();
+  }
+}
 
 /** For the tests of the file that calls it. */
 export function simulator(): Simulator {

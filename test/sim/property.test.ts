@@ -1,17 +1,12 @@
-/** A property of fast-check that fails ends in a script, which fails in the same way when it is replayed. */
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+/** A property of fast-check that fails ends in a script, which fails in the same way. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { counterexampleOf, scriptProperty } from "../../sim/check/property.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 import { printScript } from "../../sim/script/script.ts";
 import { runScript } from "../../sim/run/run.ts";
-import { simulator } from "./program.ts";
 import { toyCast } from "../../sim/examples/toy-cluster.ts";
 
-const { fed, sim } = simulator();
 const BOUNDS = { nodesMax: 3, linesMax: 4, lengthMs: 5_000 };
 
 test("the message of a counterexample has its script, which fails as the property did", () => {
@@ -30,28 +25,4 @@ test("the message of a counterexample has its script, which fails as the propert
 
 test("without a bug there is none", () => {
   expect(counterexampleOf(toyCast("none"), { runs: 20, seed: 1, bounds: BOUNDS })).toBeNull();
-});
-
-test("a counterexample of a planted bug is replayed from a file and from standard input", {
-  timeout: 120_000,
-}, async () => {
-  const planted = ["--mutant", "reported_early"];
-  const found = await sim("property", ...planted);
-  expect(found.code).toBe(1);
-  expect(found.out).toMatch(/^\/\/ (\w+): [^]*\n\/\/ fails: \1\nseed \d+\ncluster /);
-  const folder = await mkdtemp(join(tmpdir(), "ciruela-found-"));
-  try {
-    const file = join(folder, "found.sim");
-    await writeFile(file, found.out);
-    for (const again of [
-      await sim("replay", file, ...planted),
-      await fed(found.out, "replay", "-", ...planted),
-    ]) {
-      expect(again.code).toBe(1);
-      const [, code] = /^\/\/ fails: (\w+)$/m.exec(found.out) ?? [];
-      expect(again.out).toContain(`it failed with ${code} when it was written, and still does`);
-    }
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
 });

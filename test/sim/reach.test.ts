@@ -6,7 +6,7 @@ import { describeHunt } from "../../sim/cli/hunt-text.ts";
 import { kindsOf } from "../../sim/cli/line-kinds.ts";
 import { OUT_OF_REACH } from "../../sim/cli/out-of-reach.ts";
 import { createReached } from "../../sim/cli/reach.ts";
-import { findingsOf } from "../../sim/cli/work.ts";
+import { findingsOf } from "../../sim/cli/findings.ts";
 
 const SOURCE = `export function first(list: readonly number[], at: number): number {
   if (at < 0) {
@@ -82,20 +82,16 @@ test("one worker is enough to have entered a function or taken a branch", () => 
 
 test("a run of the simulator enters what it needs of the kernel, and the digest is that of a run without the count", async () => {
   const script = "seed 1\ncluster 1\nat 500ms upload c1 /site/current #7 files=1 to n1\n";
-  const asked = { count: 1, task: () => ({ of: { script }, twice: false, shrinkRunsMax: 0 }), quiet: true };
+  const task = { of: { script } };
   const names: string[] = [];
   const never: string[] = [];
-  const [counted] = await findingsOf(
-    { mutant: null, jobs: 1 },
-    {
-      ...asked,
-      reached({ entered, neverEntered }) {
-        names.push(...entered.map(({ file, name }) => `${file} ${name}`));
-        never.push(...neverEntered.map(({ file, name }) => `${file} ${name}`));
-      },
+  const [counted] = await findingsOf({}, [task], {
+    reached({ entered, neverEntered }) {
+      names.push(...entered.map(({ file, name }) => `${file} ${name}`));
+      never.push(...neverEntered.map(({ file, name }) => `${file} ${name}`));
     },
-  );
-  const [plain] = await findingsOf({ mutant: null, jobs: 1 }, asked);
+  });
+  const [plain] = await findingsOf({}, [task]);
   expect(counted?.digest).toBe(plain?.digest);
   expect(names).toEqual(expect.arrayContaining(["kernel/node.ts step", "kernel/client/uploader.ts step"]));
   expect(never).toContain("kernel/assert.ts unreachable");

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { describeHunt } from "../../sim/cli/hunt-text.ts";
-import { describeMap } from "../../sim/cli/map.ts";
+import { describeMap } from "../../sim/cli/hunt.ts";
 import type { Result } from "../../sim/cli/result.ts";
 import { mergeReach, mergeResults, readResults, writeLines } from "../../sim/cli/results.ts";
 import { CELLS, FAULT_NAMES } from "../../sim/script/kinds.ts";
