@@ -5,9 +5,9 @@
 export type Source = { readonly path: string; readonly text: string };
 export type Violation = { readonly path: string; readonly rule: string; readonly what: string };
 
-/** Rooms of the kernel that are machines: each knows itself, and what all may use. */
-const MACHINES = ["fetch", "gossip", "retention", "rpc", "scrub"];
-/** Rooms that compose them to a server. */
+/** Machines that run without the state of a server: each imports only itself and the shared rooms. */
+const MACHINES = ["fetch", "gossip", "rpc"];
+/** Rooms of a server: each reads its whole state, and may call all rooms but those of the client. */
 const SERVER = [
   "canary",
   "chores",
@@ -22,7 +22,8 @@ const SERVER = [
   "receipts",
   "reconcile",
   "recording",
-  "repairs",
+  "retention",
+  "scrub",
   "serving",
   "standstill",
   "trust",

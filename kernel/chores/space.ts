@@ -4,9 +4,9 @@ import { basesOf } from "../catalog/catalog.ts";
 import type { Space } from "../event.ts";
 import { keyOf } from "../ids.ts";
 import { makeRoom } from "../history/history.ts";
-import { scrubBases } from "../scrub/scrub.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
+import { scrubBases } from "../scrub/state.ts";
 
 /** Part of a file system that stays free, or `RESERVE_BYTES_MAX` of a large one. */
 const RESERVE_PART = 1 / 32;

@@ -3,8 +3,7 @@ import type { Rank } from "../catalog/version.ts";
 import type { DirectoryConfig, Limits } from "../config.ts";
 import type { Space } from "../event.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
-import { type CollectState, createCollect } from "../retention/indexes.ts";
-import type { Removal } from "../retention/retention.ts";
+import type { Removal } from "../retention/state.ts";
 import type { RootName } from "../storage/call.ts";
 import type { Descent, Inherited, Spare } from "../storage/descent.ts";
 import type { DiskRequest, Transfer } from "../storage/request.ts";
@@ -69,6 +68,18 @@ export type Uncleaned = {
   readonly request: Cleanup;
   readonly tries: number;
   readonly at: MonoMs;
+};
+
+/** The collection of unused indexes: `indexes.ts`. */
+export type CollectState = {
+  /** Folders that are still to be listed, the next one last, or null: no turn is running. */
+  folders: string[] | null;
+  readonly waiting: ImageId[];
+  /** Answers of the disk that are still to come. */
+  open: number;
+  nextAt: MonoMs;
+  /** Images that went since the last turn. */
+  gone: number;
 };
 
 export type Removing = Removal & {
@@ -137,13 +148,21 @@ export function createChores(now: Now, { indexCollectMs }: Limits): ChoresState 
       unfit: new Map(),
     },
     identities: new Map(),
-    collect: createCollect(now.mono, indexCollectMs),
+    collect: { folders: null, waiting: [], open: 0, nextAt: (now.mono + indexCollectMs) as MonoMs, gone: 0 },
     perhapsHere: new Map(),
     unservedKeys: new Set(),
     transfer: NOTHING_MOVED,
     transferBefore: NOTHING_MOVED,
     isTransferDirty: false,
   };
+}
+
+export function removeLater({ unremoved }: ChoresState, waiting: Removing, at: MonoMs): void {
+  unremoved.push({ waiting, at });
+}
+
+export function takeUnremoved({ unremoved }: ChoresState): ChoresState["unremoved"] {
+  return unremoved.splice(0);
 }
 
 /** An image was removed: its index may be unused. */

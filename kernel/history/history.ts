@@ -26,7 +26,7 @@ import { directoryAt, type DirectoryConfig, settingsOf } from "../config.ts";
 import type { Download } from "../fetch/state.ts";
 import { compareVPath, keyOf, levelOf, parentOf, type VPath } from "../ids.ts";
 import { type NodeState, disk, trace } from "../node/state.ts";
-import { scrubFirst } from "../scrub/scrub.ts";
+import { scrubFirst } from "../scrub/state.ts";
 import type { RootName } from "../storage/call.ts";
 import type { DiskResult, KeptTree } from "../storage/request.ts";
 import { type HistoryWaiting, type KeptVersion, keptAt, putKept } from "./state.ts";

@@ -40,8 +40,8 @@ import { problem } from "../problems/state.ts";
 import { directoryMended, keyForgotten, missingOver, startMended } from "../problems/texts.ts";
 import { sendReceipts, tellAborted } from "../receipts/receipts.ts";
 import { forgetBasesOf, forgetContained } from "../reconcile/state.ts";
-import { isListed, type Removal, rulesChanged } from "../retention/retention.ts";
-import { scrubFirst, scrubForget } from "../scrub/scrub.ts";
+import { isListed, type Removal, rulesChanged } from "../retention/state.ts";
+import { scrubFirst, scrubForget } from "../scrub/state.ts";
 import { forgetLack } from "../standstill/paths.ts";
 import { type NodeState, trace } from "./state.ts";
 

@@ -5,7 +5,7 @@ import { rareAt } from "../catalog/rare.ts";
 import type { DirectoryConfig } from "../config.ts";
 import { type Address, type MonoMs, type Now, type VPath, keyOf, levelOf } from "../ids.ts";
 import type { Upload } from "../publish/state.ts";
-import { scrubForget } from "../scrub/scrub.ts";
+import { scrubForget } from "../scrub/state.ts";
 import type { RootName } from "../storage/call.ts";
 import { rfc3339 } from "../rfc3339.ts";
 import { type DISK_WORDS, wordsOfDisk } from "../storage/words.ts";

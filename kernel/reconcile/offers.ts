@@ -26,7 +26,7 @@ import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { admit, receive } from "../publish/publish.ts";
 import type { Upload } from "../publish/state.ts";
-import { isListed, keptIn } from "../retention/retention.ts";
+import { isListed, keptIn } from "../retention/state.ts";
 import { proofOf, speaks } from "../rpc/links.ts";
 import { mayTakeNews } from "../trust/following.ts";
 import type { Notification } from "../wire/message.ts";

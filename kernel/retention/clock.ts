@@ -1,9 +1,9 @@
 /**
  * Whether the wall clock can be trusted, so that the ages of images count.
  *
- *   steady --set by more than a minute--> held for ten minutes --> steady
- *   a start, behind the last run          held until it has caught up
- *   a start, a month or more after it     held for ten minutes: a clock that is wrong looks like that
+ *   steady --set by more than a minute--> paused for ten minutes --> steady
+ *   a start, behind the last run          paused until it has caught up
+ *   a start, a month or more after it     paused for ten minutes: a clock that is wrong looks like that
  *   a start that cannot read of it        the same
  *
  * What the clock shows while it is steady is written down now and then: by that a start knows the last run.
@@ -25,7 +25,7 @@ export type ClockState = {
 /** A step of the wall clock by more than this makes every age doubtful. */
 const STEP_MS_MAX = 60_000;
 /** So long after such a step nothing is removed: the operator may set the clock right. */
-const HOLD_MS = 600_000;
+const PAUSE_MS = 600_000;
 /** A server that was off for longer may as well have come up with a wrong clock. */
 const AWAY_MS_MAX = 30 * 86_400_000;
 const SAVE_MS = 60_000;
@@ -43,23 +43,23 @@ export function lastRunKnown(state: ClockState, ranUntil: LastRun["ranUntil"], n
   state.last = now;
   if (ranUntil === null) return null;
   if (ranUntil === "unknown") {
-    state.heldUntil = (now.mono + HOLD_MS) as MonoMs;
-    return `the time of the last run cannot be read: auto-clean removes nothing for ${HOLD_MS / 60_000} minutes; check the clock`;
+    state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
+    return `the time of the last run cannot be read: auto-clean removes nothing for ${PAUSE_MS / 60_000} minutes; check the clock`;
   }
   if (now.wall < ranUntil - STEP_MS_MAX) {
     state.behind = ranUntil;
     return behindWords(ranUntil, now);
   }
   if (now.wall <= ranUntil + AWAY_MS_MAX) return null;
-  state.heldUntil = (now.mono + HOLD_MS) as MonoMs;
+  state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
   const days = Math.floor((now.wall - ranUntil) / 86_400_000);
-  return `this server last ran ${days} days ago: auto-clean removes nothing for ${HOLD_MS / 60_000} minutes; check the clock`;
+  return `this server last ran ${days} days ago: auto-clean removes nothing for ${PAUSE_MS / 60_000} minutes; check the clock`;
 }
 
 export type Judged =
   | { readonly kind: "steady" }
   /** What the operator was told before still holds. */
-  | { readonly kind: "held"; readonly what: string | null }
+  | { readonly kind: "paused"; readonly what: string | null }
   /** Just now: what was judged by it does not count. */
   | { readonly kind: "set"; readonly what: string };
 
@@ -69,13 +69,15 @@ export function judgeClock(state: ClockState, now: Now): Judged {
   state.last = now;
   if (state.behind !== null && now.wall >= state.behind) state.behind = null;
   if (Math.abs(step) > STEP_MS_MAX) {
-    state.heldUntil = (now.mono + HOLD_MS) as MonoMs;
+    state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
     const seconds = Math.round(step / 1000);
-    const what = `the clock was set by ${seconds} s: auto-clean removes nothing for ${HOLD_MS / 60_000} minutes; check the clock`;
+    const what = `the clock was set by ${seconds} s: auto-clean removes nothing for ${PAUSE_MS / 60_000} minutes; check the clock`;
     return { kind: "set", what };
   }
-  if (now.mono < state.heldUntil) return { kind: "held", what: null };
-  return state.behind === null ? { kind: "steady" } : { kind: "held", what: behindWords(state.behind, now) };
+  if (now.mono < state.heldUntil) return { kind: "paused", what: null };
+  return state.behind === null
+    ? { kind: "steady" }
+    : { kind: "paused", what: behindWords(state.behind, now) };
 }
 
 /** True, and counted as written, when the time is to be written down: never the time of a clock that is not trusted. */

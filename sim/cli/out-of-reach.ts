@@ -48,7 +48,7 @@ export const OUT_OF_REACH: readonly OutOfReach[] = [
     test: "test/kernel/client/arriving.test.ts",
   },
   {
-    file: "kernel/repairs/repairs.ts",
+    file: "kernel/scrub/repairs.ts",
     names: ["writtenByCheck"],
     reason: "checks in the simulator write nothing",
     test: "test/kernel/hooks/hooks.story",

@@ -2,11 +2,12 @@
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { MonoMs } from "../../../kernel/ids.ts";
-import { createScrub, readsAtOnce, scrubBases } from "../../../kernel/scrub/scrub.ts";
-import { pathOf } from "../rig.ts";
+import { readsAtOnce } from "../../../kernel/scrub/scrub.ts";
+import { createScrub, scrubBases } from "../../../kernel/scrub/state.ts";
+import { createRig, pathOf } from "../rig.ts";
 import { player } from "../story/play.ts";
 
-const { scrubAfterMs, scrubEveryMs, scrubBlocks } = DEFAULT_LIMITS;
+const { scrubAfterMs, scrubBlocks } = DEFAULT_LIMITS;
 const A = pathOf("a");
 
 test("the index is loaded once for an image, and a piece takes only its own part of it along", () => {
@@ -42,28 +43,12 @@ test("directories that are to be read anew take their place behind the others at
 });
 
 test("however often a client uploads, on average no more is read at once than scrubbing reads", () => {
-  const state = createScrub(0 as MonoMs, scrubAfterMs);
-  const nothing = {
-    everyMs: scrubEveryMs,
-    againMs: scrubAfterMs,
-    blocks: scrubBlocks,
-    atOnceBlocks: 2_048,
-    bases: () => [],
-  };
+  const { node } = createRig({ limits: { readAtOnceBlocks: 2_048 } });
   const seconds = 100;
   let read = 0;
   for (let at = 0; at < 10 * seconds; at++) {
-    const now = (at * 100) as MonoMs;
-    const view = {
-      ...nothing,
-      now,
-      imagesOf: () => [],
-      restingAt: () => null,
-      hasImage: () => true,
-      isInheriting: () => false,
-      indexOf: () => null,
-    };
-    if (readsAtOnce(state, A, scrubBlocks, view)) read += 1;
+    node.now = { ...node.now, mono: (node.now.mono + 100) as MonoMs };
+    if (readsAtOnce(node, A, scrubBlocks)) read += 1;
   }
   expect(read).toBeGreaterThan(0.9 * seconds);
   expect(read).toBeLessThan(1.2 * seconds);

@@ -1,13 +1,14 @@
 /** The reading of a large image goes on in its next versions. */
 import { expect, test } from "vitest";
-import type { ImageId, MonoMs } from "../../../kernel/ids.ts";
+import { putCommitted, setWork } from "../../../kernel/catalog/catalog.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../../kernel/index/builder.ts";
+import { cacheIndex } from "../../../kernel/index/cache.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/index/packed.ts";
 import { pathOf as fileOf, placeOfBlock } from "../../../kernel/index/view.ts";
 import { blockAt, bookmarkAt } from "../../../kernel/scrub/bookmark.ts";
-import { createScrub, type ScrubView, scrubbed, scrubNext } from "../../../kernel/scrub/scrub.ts";
+import { scrubbed, scrubNext } from "../../../kernel/scrub/scrub.ts";
 import type { ByteString } from "../../../kernel/text.ts";
-import { imageOf, pathOf } from "../rig.ts";
+import { createRig, imageOf, pathOf } from "../rig.ts";
 
 /** Folders, and files of two blocks, in index order. */
 function indexWith(image: number, ...names: readonly string[]): PackedIndex {
@@ -42,29 +43,25 @@ test("a bookmark finds its file, or what follows it in index order", () => {
 /** What is read in some rounds, with ever new versions. `isBusy`: a download runs at each answer, and in each other round. */
 function readOf(isCached: boolean, isBusy: boolean, isInheriting = true): readonly string[] {
   const path = pathOf("a");
-  const state = createScrub(0 as MonoMs, 0);
+  const { node } = createRig({ limits: { scrubAfterMs: 0, scrubEveryMs: 1e9, scrubBlocks: 1 } });
+  if (isInheriting) node.chores.heirs.set(path, { stage: "next", inherited: null, ready: null });
   const read: string[] = [];
   for (let round = 0; round < 14; round++) {
     const index = indexWith(isCached ? round : Math.floor(round / 3), `0 new ${99 - round}`, "a", "b");
-    const view = (resting: ImageId | null): ScrubView => ({
-      now: (1_000 * round) as MonoMs,
-      everyMs: 1e9,
-      againMs: 1e9,
-      blocks: 1,
-      atOnceBlocks: 0,
-      bases: () => [path],
-      imagesOf: () => [path],
-      restingAt: () => resting,
-      hasImage: () => true,
-      isInheriting: () => isInheriting,
-      indexOf: () => (isCached ? index : null),
+    putCommitted(node.catalog, path, {
+      timestamp: round,
+      image: index.image,
+      signatures: [new Uint8Array(64)],
     });
-    const asked = scrubNext(state, view(isBusy && round % 2 === 0 ? null : index.image));
+    if (isCached) cacheIndex(node.serving.indexes, index);
+    setWork(node.catalog, path, isBusy && round % 2 === 0 ? "fetching" : "none");
+    const asked = scrubNext(node);
     if (asked === null) continue;
     read.push(asked.kind === "shape" ? "names" : placeOf(asked.index, asked.from));
     const answer =
       asked.kind === "shape" ? ({ kind: "shape", index } as const) : ({ kind: "blocks" } as const);
-    scrubbed(state, { ...answer, wrong: null }, view(isBusy ? null : index.image));
+    setWork(node.catalog, path, isBusy ? "fetching" : "none");
+    scrubbed(node, { ...answer, wrong: null });
   }
   return read.filter((each) => !each.includes("new"));
 }

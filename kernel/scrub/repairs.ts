@@ -1,28 +1,24 @@
-/** Between scrubbing and the rest of the node: what is damaged is fetched again under the state that it has. */
+/** Reads images for `scrub.ts` and for repeated uploads. A damaged image is fetched again under the state that it has. */
 import type { About } from "../about.ts";
 import { assert } from "../assert.ts";
 import { planOf } from "../canary/plans.ts";
-import { basesOf, entriesOf, getEntry, type Promised, putPromise, resting } from "../catalog/catalog.ts";
-import { isInheriting } from "../chores/spares.ts";
+import { getEntry, type Promised, putPromise } from "../catalog/catalog.ts";
 import { directoryAt, directoryFor } from "../config.ts";
-import { type ImageId, joinVPath, keyOf, type MonoMs, type VPath } from "../ids.ts";
-import { cachedIndex } from "../index/cache.ts";
+import type { ImageId, MonoMs, VPath } from "../ids.ts";
 import { piecesOf } from "../index/pieces.ts";
 import { next } from "../prng.ts";
 import {
   foundWrong,
-  isKnownWrong,
   readsAtOnce,
+  restingAt,
   type ScrubAnswer,
   type ScrubAsk,
-  type ScrubView,
-  scrubAgainAt,
   scrubbed,
   scrubNext,
   type Wrong,
   wrongIn,
-} from "../scrub/scrub.ts";
-import { addRecheck, type Blocks, type Recheck, recheckEnded } from "../scrub/rechecks.ts";
+} from "./scrub.ts";
+import { addRecheck, type Blocks, type Recheck, recheckEnded } from "./rechecks.ts";
 import type { DiskRequest, DiskResult } from "../storage/request.ts";
 import { namesOf, wordsOfDisk } from "../storage/words.ts";
 import type { ByteString } from "../text.ts";
@@ -30,6 +26,7 @@ import { stateOf } from "../catalog/version.ts";
 import { sendReceipts, tellAborted } from "../receipts/receipts.ts";
 import { type NodeState, disk, trace } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
+import { isKnownWrong, scrubAgainAt } from "./state.ts";
 
 /** Of the downloads that may run at once, so many are of damaged images: a disk that rots leaves room for what is new. */
 const REPAIRS_MAX = 5;
@@ -37,7 +34,7 @@ const REPAIRS_MAX = 5;
 const REPAIR_LATER_MS = 60_000;
 
 export function scrub(node: NodeState): void {
-  const asked = scrubNext(node.scrub, scrubView(node));
+  const asked = scrubNext(node);
   if (asked !== null) disk(node, { kind: "scrub", path: asked.path }, requestOf(node, asked));
 }
 
@@ -50,33 +47,11 @@ function requestOf(node: NodeState, asked: ScrubAsk): DiskRequest {
   return { kind: "scrub_blocks", place, ...piecesOf(asked.index, asked.from, asked.end) };
 }
 
-function scrubView(node: NodeState): ScrubView {
-  const { limits } = node.config;
-  return {
-    now: node.now.mono,
-    everyMs: limits.scrubEveryMs,
-    againMs: limits.scrubAfterMs,
-    blocks: limits.scrubBlocks,
-    atOnceBlocks: limits.readAtOnceBlocks,
-    bases: () => basesOf(node.catalog),
-    imagesOf: (base) => entriesOf(node.catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []),
-    restingAt: (path) => restingAt(node, path),
-    isInheriting: (path) => isInheriting(node, path),
-    hasImage: (path) => getEntry(node.catalog, path).committed !== null,
-    indexOf: (image) => cachedIndex(node.serving.indexes, image),
-  };
-}
-
-function restingAt(node: NodeState, path: VPath): ImageId | null {
-  const isServed = node.config.directories.some(({ key }) => key === keyOf(path));
-  return isServed && !node.publish.turns.has(path) ? resting(node.catalog, path) : null;
-}
-
 /** A part was read. What is not as its index says is told, and fetched anew; what is whole there is linked. */
 export function scrubAnswered(node: NodeState, asked: VPath, result: DiskResult): void {
   if (!result.ok && result.code !== "index_missing")
     trace(node, "disk_failed", { what: "scrub", path: asked, code: result.code, detail: result.detail });
-  const read = scrubbed(node.scrub, answerOf(result), scrubView(node));
+  const read = scrubbed(node, answerOf(result));
   if (read === null) return;
   const { path, image, is } = read;
   if (is.kind === "whole") return problem(node, aboutDamage(path), null);
@@ -103,7 +78,7 @@ export function writtenByCheck(
 ): void {
   if (getEntry(node.catalog, path).committed?.image !== image) return;
   const what = `the command \`check\` has written into ${namesOf(files)}`;
-  const { isNews } = foundWrong(node.scrub, path, what, scrubView(node));
+  const { isNews } = foundWrong(node, path, what);
   if (isNews) trace(node, "image_damaged", { path, image, what, detail: "" });
   tellDamage(node, path, what, "let the command write elsewhere");
   if (restingAt(node, path) === image) repairInTurn(node, path);
@@ -176,7 +151,7 @@ function readBlocks(node: NodeState, recheck: Recheck, reading: Blocks): void {
 function nextBlocks(node: NodeState, path: VPath, last: Blocks | null, answer: ScrubAnswer): Blocks | null {
   if (answer.kind === "shape") {
     const { index, wrong } = answer;
-    const isRead = wrong === null && readsAtOnce(node.scrub, path, index.blockCount, scrubView(node));
+    const isRead = wrong === null && readsAtOnce(node, path, index.blockCount);
     return isRead ? { index, from: 0 } : null;
   }
   if (answer.kind !== "blocks" || answer.wrong !== null || last === null) return null;
@@ -211,7 +186,7 @@ export function recheckAnswered(
   }
   const wrong = wrongIn(answer);
   if (wrong === null) return sendReceipts(node, path, image);
-  tellWrong(node, path, image, foundWrong(node.scrub, path, wrong, scrubView(node)), result);
+  tellWrong(node, path, image, foundWrong(node, path, wrong), result);
   // What is under way there may be given up: then a suspect is looked at again.
   if (restingAt(node, path) === image) repair(node, path);
 }
