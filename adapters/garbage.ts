@@ -21,7 +21,7 @@ export type Garbage = {
 
 export function createGarbage(): Garbage {
   let unseen = 0;
-  let isHeld = false;
+  let isLookOwed = false;
   let collect: (() => void) | null = null;
 
   function look(): void {
@@ -37,12 +37,12 @@ export function createGarbage(): Garbage {
     paused() {
       if (unseen < LOOK_BYTES) return;
       look();
-      isHeld = true;
+      isLookOwed = true;
     },
     atRest() {
-      if (unseen < LOOK_BYTES && !isHeld) return;
+      if (unseen < LOOK_BYTES && !isLookOwed) return;
       look();
-      isHeld = false;
+      isLookOwed = false;
     },
   };
 }

@@ -18,8 +18,8 @@ export function createVerifier(): Verifier {
 
   function keyOf(bytes: Uint8Array): KeyObject | null {
     const x = Buffer.from(bytes).toString("base64url");
-    const held = keys.get(x);
-    if (held !== undefined) return held;
+    const known = keys.get(x);
+    if (known !== undefined) return known;
     const key = loadKey(x);
     keys.set(x, key);
     return key;

@@ -12,7 +12,7 @@ import type { RootName } from "../../kernel/storage/call.ts";
 import { now } from "../clock.ts";
 import { createLineSink } from "../line-sink.ts";
 import { createLog, logLevel } from "../log.ts";
-import { openHistory } from "../page/history-file.ts";
+import { openChangeLog } from "../page/change-log-file.ts";
 import { type Recording, openRecording } from "../recording/recording.ts";
 import type { Keyring } from "../trust/keyring.ts";
 import type { LiveFolder } from "./live-folder.ts";
@@ -128,7 +128,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
         run: node.peers.run,
         lastHeard: (address) => lastHeard(node, address),
       },
-      history: openHistory(settings.db, wall),
+      changeLog: openChangeLog(settings.db, wall),
       tell,
       db: settings.db,
       keyring: settings.keyring,

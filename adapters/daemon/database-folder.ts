@@ -34,15 +34,15 @@ export function guardLock(path: string): void {
     if (fstatSync(lock).isFile()) fchmodSync(lock, LOCK_MODE);
     return null;
   };
-  held(
+  usingOpened(
     () => openSync(path, HOLD),
-    (top) => held(() => openat(top, LOCK, flags, LOCK_MODE), guard),
+    (top) => usingOpened(() => openat(top, LOCK, flags, LOCK_MODE), guard),
   );
 }
 
-/** Nothing in a database is opened by a path: its directories are held, and a name is looked up in them. */
+/** Nothing in a database is opened by a path: its directories are opened one by one, and a name is looked up in them. */
 function barredBelow(path: string): string | null {
-  const own = held(
+  const own = usingOpened(
     () => openSync(path, HOLD),
     (top) => {
       const name = [LOCK, ...FOLDERS].find((each) => isBarred(join(placeOf(top), each)));
@@ -53,7 +53,7 @@ function barredBelow(path: string): string | null {
 }
 
 function barredIn(top: number, name: string): string | null {
-  return held(
+  return usingOpened(
     () => openat(top, name, HOLD | constants.O_NOFOLLOW, 0),
     (folder) => {
       const entries = readdirSync(placeOf(folder), { withFileTypes: true });
@@ -64,7 +64,7 @@ function barredIn(top: number, name: string): string | null {
 }
 
 /** Null when the directory is not there yet, or the disk says no: then the start tells it. */
-function held(open: () => number, use: (directory: number) => string | null): string | null {
+function usingOpened(open: () => number, use: (directory: number) => string | null): string | null {
   let directory: number | null = null;
   try {
     directory = open();

@@ -31,7 +31,7 @@ import type { ThreadStart } from "../disk/storage-message.ts";
 import { openStorageThreads } from "../disk/storage-threads.ts";
 import { createSealedDatagrams } from "../net/sealed-datagrams.ts";
 import { openUdp } from "../net/udp.ts";
-import type { SavedHistory } from "../page/history-file.ts";
+import type { SavedChangeLog } from "../page/change-log-file.ts";
 import { createPeoplePages, withPeoplePages, type PeoplePagesOptions } from "../page/pages.ts";
 import { createLongPages, LONG_PAGE_BYTES_MAX } from "../page/long-pages.ts";
 import { createReadElsewhere, type ReadElsewhere } from "../page/read-elsewhere.ts";
@@ -79,7 +79,7 @@ export type ServeOptions = {
   readonly health: (path: string) => Health | null;
   /** What the page for people shows of this server. */
   readonly people: Pick<PeoplePagesOptions, "overview" | "paths"> & Pick<RelayOptions, "run" | "lastHeard">;
-  readonly history: SavedHistory;
+  readonly changeLog: SavedChangeLog;
   /** Of the service manager. */
   readonly tell: TellManager;
   readonly db: RootName;
@@ -174,7 +174,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     verifier,
     names,
     pages: createPages({ localHost: host, dialler }),
-    tracer: traceTo([options.history, log]),
+    tracer: traceTo([options.changeLog, log]),
     ready: () => void listen(),
     settleMode: (mode) => tell({ events: options.files.settle(mode, log), peers: null }),
     failed: (code, detail) => void close({ kind: "failed", code, detail }),
@@ -207,7 +207,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
   };
   const people = createPeoplePages({
     ...options.people,
-    history: options.history,
+    changeLog: options.changeLog,
     relay,
     longPages,
     version: options.version,
@@ -331,7 +331,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     relay.close();
     memory.close();
     links.closeAll();
-    await Promise.all([http?.close(), udp.close(), storage.close(), options.history.save()]);
+    await Promise.all([http?.close(), udp.close(), storage.close(), options.changeLog.save()]);
     clock.close();
     end?.(ending);
   }

@@ -1,5 +1,5 @@
 /**
- * The file-system port over real descriptors. Every call is relative to a held directory and takes one component;
+ * The file-system port over real descriptors. Every call is relative to an open directory and takes one component;
  * nothing here looks at content. Calls are synchronous: they run on storage threads.
  */
 import { createHash } from "node:crypto";
@@ -111,7 +111,7 @@ export async function createFileSystem(
     return handle;
   }
 
-  /** While it is held no other directory gets its number. */
+  /** While it is open no other directory gets its number. */
   function rootNow(name: RootName): Handle {
     const before = named.get(name);
     if (before !== undefined) {
@@ -131,7 +131,7 @@ export async function createFileSystem(
   function perform(call: FsCall): FsValue {
     switch (call.call) {
       case "root":
-        return call.held ? root(call.root) : rootNow(call.root);
+        return call.isPinned ? root(call.root) : rootNow(call.root);
       case "open_directory":
         return openAt(call.dir, call.name, O_RDONLY | O_DIRECTORY);
       case "open_file":

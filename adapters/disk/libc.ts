@@ -1,5 +1,5 @@
 /**
- * The system calls that Node has no name for, through koffi. Each takes held directory descriptors and one component,
+ * The system calls that Node has no name for, through koffi. Each takes descriptors of open directories and one component,
  * and answers a descriptor, a count or 0; a failure is thrown as `ErrnoError` with the error's name.
  */
 import { constants } from "node:os";

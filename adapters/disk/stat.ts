@@ -1,6 +1,6 @@
 /**
  * What a file is, by statx: Node's own call makes a dozen big integers of each answer, and needs a path of /proc for a name in a
- * held directory. A client asks for each file of its source, and a server several times for each file of an image.
+ * directory that is open. A client asks for each file of its source, and a server several times for each file of an image.
  */
 import type { FileKind, FileStat } from "../../kernel/storage/call.ts";
 import { statxAt, statxOpen, statxThrough } from "./libc.ts";

@@ -29,7 +29,7 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
     const fd = Atomics.load(slots, at);
     return fd !== 0 && isWanted(fd) && Atomics.compareExchange(slots, at, fd, 0) === fd ? fd : null;
   }
-  function isHeld(at: number, dir: number): boolean {
+  function isWatchOf(at: number, dir: number): boolean {
     const fd = Atomics.load(slots, at);
     return fd !== 0 && isSame(fd, dir);
   }
@@ -43,7 +43,7 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
   return {
     add(dir) {
       drop(isRemoved); // of stages that were given up
-      if (slots.some((_, at) => isHeld(at, dir))) return; // that one knows of all that was lost since
+      if (slots.some((_, at) => isWatchOf(at, dir))) return; // that one knows of all that was lost since
       const fd = openat(dir, ".", FLAGS, 0);
       for (let at = 0; at < slots.length; at++) if (Atomics.compareExchange(slots, at, 0, fd) === 0) return;
       closeSync(fd);

@@ -21,7 +21,7 @@ export async function gatherKeys(
   const listed = socket === "" ? [] : await agentKeys(socket);
   const own = typeof listed === "string" ? [] : listed;
   const found = findPrivateKeys(choice, environment, {
-    held: (key) => own.find(({ publicKey }) => publicKey === key),
+    inAgent: (key) => own.find(({ publicKey }) => publicKey === key),
     ask,
   });
   const silent =
@@ -51,8 +51,8 @@ export async function usableKeys(
   const socket = environment["SSH_AUTH_SOCK"] ?? "";
   const listed = socket === "" ? [] : await agentKeys(socket);
   const own = typeof listed === "string" ? [] : listed;
-  const held: Means = { held: (key) => own.find(({ publicKey }) => publicKey === key), ask: () => null };
-  const { keys } = findPrivateKeys(choice, environment, held);
+  const means: Means = { inAgent: (key) => own.find(({ publicKey }) => publicKey === key), ask: () => null };
+  const { keys } = findPrivateKeys(choice, environment, means);
   const isNamed = choice.files.length > 0 || choice.variables.length > 0;
   return keys.length > 0 || isNamed ? keys : own;
 }

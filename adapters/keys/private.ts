@@ -26,7 +26,7 @@ export class KeysWrong extends Error {
 
 /** For private halves that are not in the open. */
 export type Means = {
-  readonly held: (key: PublicKey) => SigningKey | undefined;
+  readonly inAgent: (key: PublicKey) => SigningKey | undefined;
   /** A passphrase; null without a terminal and a program that could ask. The more rounds, the longer it takes to try it. */
   readonly ask: (where: string, again: boolean, rounds: number) => string | null;
 };
@@ -49,7 +49,7 @@ export type FoundKeys = {
 const VARIABLE = "CIRUELA_KEY";
 /** Below $HOME, in this order. */
 const FILES = [".ssh/id_ed25519", ".ssh/id_ciruela", ".ciruela/id_ed25519"];
-const NO_MEANS: Means = { held: () => undefined, ask: () => null };
+const NO_MEANS: Means = { inAgent: () => undefined, ask: () => null };
 const TRIES = 3; // as ssh has them
 const OTHERS_MAY_READ = 0o077;
 
@@ -71,9 +71,9 @@ export function findPrivateKeys(
   const addFile = (file: string, given: boolean): void => {
     const read = readKeyFile(file);
     if (given) {
-      const held = heldBy(read.kind === "missing" ? `${file}.pub` : file, means);
-      for (const key of held) if (!found.has(key.publicKey)) found.set(key.publicKey, key);
-      if (held.length > 0) return;
+      const ofAgent = agentKeysOf(read.kind === "missing" ? `${file}.pub` : file, means);
+      for (const key of ofAgent) if (!found.has(key.publicKey)) found.set(key.publicKey, key);
+      if (ofAgent.length > 0) return;
     }
     if (read.kind === "missing") {
       if (given) problems.push(`${file}: no such file: make a key with \`${makeKey(file)}\``);
@@ -119,8 +119,8 @@ function isFileName(text: string): boolean {
 
 /** A key with a passphrase: from an agent that holds it, else with the passphrase. */
 function openLocked(key: LockedKey, where: string, means: Means): SigningKey | string | null {
-  const held = key.publicKey === null ? undefined : means.held(key.publicKey);
-  if (held !== undefined) return held;
+  const ofAgent = key.publicKey === null ? undefined : means.inAgent(key.publicKey);
+  if (ofAgent !== undefined) return ofAgent;
   if (key.closed !== null) return key.closed;
   for (let tries = 0; tries < TRIES; tries++) {
     const passphrase = means.ask(where, tries > 0, key.rounds);
@@ -132,8 +132,8 @@ function openLocked(key: LockedKey, where: string, means: Means): SigningKey | s
 }
 
 /** The keys of a public key file whose private halves are at hand. */
-function heldBy(file: string, { held }: Means): readonly SigningKey[] {
+function agentKeysOf(file: string, { inAgent }: Means): readonly SigningKey[] {
   const read = readKeyFile(file);
   if (read.kind === "missing" || read.kind === "wrong") return [];
-  return parsePublicKeys(file, read.bytes).keys.flatMap((key) => held(key) ?? []);
+  return parsePublicKeys(file, read.bytes).keys.flatMap((key) => inAgent(key) ?? []);
 }

@@ -20,7 +20,7 @@ import type { Draft, DraftEntry, Piece } from "./draft.ts";
 import type { Version } from "./version.ts";
 
 /** Blocks that follow each other in a file of the tree, and in a file of the folder of changes. */
-export type Held = {
+export type LocalRun = {
   readonly path: ByteString;
   /** Counted from the beginning of the file of the tree. */
   readonly block: number;
@@ -31,7 +31,7 @@ export type Held = {
 };
 export type ChangedTree = {
   readonly tree: IndexBody;
-  readonly held: readonly Held[];
+  readonly localRuns: readonly LocalRun[];
   /** Files that have blocks of a file of the version that is at another path. */
   readonly moved: readonly { readonly path: ByteString; readonly base: number }[];
 };
@@ -80,7 +80,7 @@ export async function changedTree(version: Readable, draft: Draft, place: Place)
     if (entry.local !== null || !isWhole) files.push({ entry, first });
   }
   const tree = build(builder);
-  return { tree, held: await digestChanged(version, tree, files, place), moved };
+  return { tree, localRuns: await digestChanged(version, tree, files, place), moved };
 }
 
 async function digestChanged(
@@ -88,10 +88,10 @@ async function digestChanged(
   tree: IndexBody,
   files: readonly Changed[],
   place: Place,
-): Promise<readonly Held[]> {
+): Promise<readonly LocalRun[]> {
   const { blockBytes } = tree;
   const blake2b = await createBlake2b();
-  const held: Held[] = [];
+  const localRuns: LocalRun[] = [];
   const partial: Partial[] = [];
   const bytesTotal = files.reduce((sum, { entry }) => sum + localBytes(entry), 0);
   let bytes = 0;
@@ -119,13 +119,19 @@ async function digestChanged(
           bytes += some.length;
           place.tell(bytes, bytesTotal);
         }
-        held.push({ path: entry.path, block: from, count: to - from, file: name, offset: from * blockBytes });
+        localRuns.push({
+          path: entry.path,
+          block: from,
+          count: to - from,
+          file: name,
+          offset: from * blockBytes,
+        });
       }
     });
   }
   const { changes, completed } = place;
-  if (partial.length === 0 || completed === null) return held;
-  return [...held, ...(await complete(version, tree, partial, { changes, completed }))];
+  if (partial.length === 0 || completed === null) return localRuns;
+  return [...localRuns, ...(await complete(version, tree, partial, { changes, completed }))];
 }
 
 /** Writes blocks as they are to be, one after the other, into a file of their own. */
@@ -134,10 +140,10 @@ async function complete(
   tree: IndexBody,
   partial: readonly Partial[],
   { changes, completed }: { readonly changes: string; readonly completed: string },
-): Promise<readonly Held[]> {
+): Promise<readonly LocalRun[]> {
   const { blockBytes } = tree;
   const blake2b = await createBlake2b();
-  const held: Held[] = [];
+  const localRuns: LocalRun[] = [];
   const file = nameIn(changes, completed);
   /** By their length: large parts of a file may have no bytes at all. */
   const zeros = new Map<number, Uint8Array>();
@@ -157,13 +163,13 @@ async function complete(
         const written = bytes ?? new Uint8Array(length);
         blake2b(written, tree.hashes, start);
         if (bytes === null) zeros.set(length, tree.hashes.slice(start, start + 32));
-        const offset = held.length * blockBytes;
+        const offset = localRuns.length * blockBytes;
         await into.write(written, 0, written.length, offset);
-        held.push({ path: changed.entry.path, block, count: 1, file, offset });
+        localRuns.push({ path: changed.entry.path, block, count: 1, file, offset });
       }
     }
   });
-  return held;
+  return localRuns;
 }
 
 /** `same`: it has the bytes of the version, and its hash. */

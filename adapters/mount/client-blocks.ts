@@ -12,7 +12,7 @@ import type { Version } from "./version.ts";
 
 /** Of a tree that was merged, a file may have become another one. */
 export function runsIn(tree: IndexBody, own: ChangedTree): readonly Run[] {
-  const runs = own.held.flatMap(({ path, block, count, file, offset }): Run[] => {
+  const runs = own.localRuns.flatMap(({ path, block, count, file, offset }): Run[] => {
     const [entry, before] = [findFile(tree, path), findFile(own.tree, path)];
     if (entry < 0 || before < 0) return [];
     const start = firstBlockOf(tree, entry) + block;

@@ -55,7 +55,7 @@ function onLine(socket: Socket, take: (line: string) => void): void {
 }
 
 /**
- * One command at a time has changes held: others are refused meanwhile.
+ * One command at a time has changes deferred: others are refused meanwhile.
  * @param dropped  it has ended without an upload
  */
 export function openControl(

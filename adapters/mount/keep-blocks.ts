@@ -12,7 +12,7 @@ const KEEP_MS = 5_000;
 
 /** @param changes  the folder of changes */
 export async function keepBlocks(
-  { tree, held }: ChangedTree,
+  { tree, localRuns }: ChangedTree,
   changes: string,
   cacheBytes: number,
 ): Promise<void> {
@@ -21,7 +21,7 @@ export async function keepBlocks(
   const begun = performance.now();
   const { blockBytes } = tree;
   try {
-    for (const { path, block, count, file, offset } of held) {
+    for (const { path, block, count, file, offset } of localRuns) {
       const first = firstBlockOf(tree, findFile(tree, path)) + block;
       const from = await open(join(changes, file), "r");
       try {

@@ -6,7 +6,7 @@ const [LEAST, MOST] = [-(2n ** 63n), 2n ** 63n - 1n];
 
 /** @param more  nanoseconds that follow the milliseconds */
 export function nanoseconds(ms: number, more = 0): bigint {
-  return heldTime(BigInt(ms) * NS_PER_MS + BigInt(more));
+  return clampedTime(BigInt(ms) * NS_PER_MS + BigInt(more));
 }
 
 export function now(): bigint {
@@ -14,7 +14,7 @@ export function now(): bigint {
 }
 
 /** The nearest time that can be kept. */
-export function heldTime(ns: bigint): bigint {
+export function clampedTime(ns: bigint): bigint {
   return ns < LEAST ? LEAST : ns > MOST ? MOST : ns;
 }
 

@@ -3,8 +3,8 @@ import { Socket as DatagramSocket } from "node:dgram";
 import type { Server, Socket } from "node:net";
 
 /** Null of what has ended, or of a Node that keeps it elsewhere. */
-export function descriptorOf(held: Server | Socket | DatagramSocket): number | null {
-  const handle = held instanceof DatagramSocket ? get(stateOf(held), "handle") : get(held, "_handle");
+export function descriptorOf(owner: Server | Socket | DatagramSocket): number | null {
+  const handle = owner instanceof DatagramSocket ? get(stateOf(owner), "handle") : get(owner, "_handle");
   const fd = get(handle, "fd");
   return typeof fd === "number" && fd >= 0 ? fd : null;
 }

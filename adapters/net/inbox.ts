@@ -28,18 +28,18 @@ export type InboxOptions<Link extends { readonly host: string }> = {
 };
 
 const TURN_MS = 2; // the delay of one connection by the others
-const HELD_BYTES_MAX = 16 * 1024 * 1024; // of all links: beyond it, links of hosts with more than their share are ended
+const QUEUED_BYTES_MAX = 16 * 1024 * 1024; // of all links: beyond it, links of hosts with more than their share are ended
 const SHARES_MIN = 8; // so that one host alone never has all
 const MESSAGE_BYTES = 256; // what a message costs beside its bytes
-const LONG_BYTES = 64 * 1024; // an index: it took more than one read to come, and is not held for the sake of a turn
+const LONG_BYTES = 64 * 1024; // an index: it took more than one read to come, and is not queued for the sake of a turn
 
-type Held = { readonly messages: Buffer[]; last: (() => void) | null };
+type Queued = { readonly messages: Buffer[]; last: (() => void) | null };
 
 export function createInbox<Link extends { readonly host: string }>(
   options: InboxOptions<Link>,
 ): Inbox<Link> {
   /** In the order of their turns. */
-  const held = new Map<Link, Held>();
+  const queued = new Map<Link, Queued>();
   const hosts = new Map<string, number>();
   let bytes = 0;
   let turnEndsAt: number | null = null;
@@ -57,7 +57,7 @@ export function createInbox<Link extends { readonly host: string }>(
   }
 
   function plan(): void {
-    if (isPlanned || held.size === 0) return;
+    if (isPlanned || queued.size === 0) return;
     isPlanned = true;
     setImmediate(takeTurn);
   }
@@ -65,17 +65,17 @@ export function createInbox<Link extends { readonly host: string }>(
   function takeTurn(): void {
     isPlanned = false;
     // A link with more messages goes to the end, where this loop finds it again.
-    for (const [link, own] of held) {
+    for (const [link, own] of queued) {
       if (own.last === null && !options.isReady(link)) continue;
       if (!hasTime()) return plan();
       const message = own.messages.shift();
-      assert(message !== undefined, "who is held has said something");
+      assert(message !== undefined, "a link in the queue has a message");
       count(link, -costOf(message));
-      held.delete(link);
-      held.set(link, own);
+      queued.delete(link);
+      queued.set(link, own);
       options.look(link, message);
       if (own.messages.length > 0) continue;
-      held.delete(link);
+      queued.delete(link);
       if (own.last === null) options.emptied(link);
       else own.last();
     }
@@ -90,28 +90,28 @@ export function createInbox<Link extends { readonly host: string }>(
   }
 
   function drop(link: Link): void {
-    for (const each of held.get(link)?.messages ?? []) count(link, -costOf(each));
-    held.delete(link);
+    for (const each of queued.get(link)?.messages ?? []) count(link, -costOf(each));
+    queued.delete(link);
   }
 
   return {
     put(link, message) {
-      const own = held.get(link);
+      const own = queued.get(link);
       const isLong = message.length > LONG_BYTES;
       if (own === undefined && options.isReady(link) && (hasTime() || isLong))
         return options.look(link, message);
-      if (own === undefined) held.set(link, { messages: [message], last: null });
+      if (own === undefined) queued.set(link, { messages: [message], last: null });
       else own.messages.push(message);
       const ofHost = count(link, costOf(message));
-      const share = HELD_BYTES_MAX / Math.max(SHARES_MIN, hosts.size);
-      if (bytes > HELD_BYTES_MAX && ofHost > share) return options.overflown(link);
+      const share = QUEUED_BYTES_MAX / Math.max(SHARES_MIN, hosts.size);
+      if (bytes > QUEUED_BYTES_MAX && ofHost > share) return options.overflown(link);
       plan();
     },
-    has: (link) => held.has(link),
+    has: (link) => queued.has(link),
     goOn: plan,
     finish(link, last) {
-      const own = held.get(link);
-      if (own !== undefined && bytes <= HELD_BYTES_MAX / 2) {
+      const own = queued.get(link);
+      if (own !== undefined && bytes <= QUEUED_BYTES_MAX / 2) {
         own.last = last;
         return plan();
       }

@@ -81,7 +81,7 @@ export function createPages(options: PagesOptions): Pages {
   const secure = dialler === undefined ? null : new SessionAgent(dialler);
   /** Connections that have carried a request. Node's `reusedSocket` is false for a request that has waited for one of them. */
   const used = new WeakSet<Duplex>();
-  let held = 0;
+  let buffered = 0;
   const any = options.localHost === "0.0.0.0" || options.localHost === "::";
 
   function get(
@@ -98,7 +98,7 @@ export function createPages(options: PagesOptions): Pages {
       if (answered) return;
       answered = true;
       clearTimeout(timer);
-      held -= size;
+      buffered -= size;
       if (again !== "no") get(address, path, again, done);
       else done(body, date);
       if ((agent === null && !keepAlive) || body === null) request.destroy();
@@ -122,8 +122,8 @@ export function createPages(options: PagesOptions): Pages {
       response.on("data", (part: Buffer) => {
         if (answered) return;
         size += part.length;
-        held += part.length;
-        if (size > bytesMax || (size > SHORT_PAGE_BYTES && held > bytesMax)) answer(null);
+        buffered += part.length;
+        if (size > bytesMax || (size > SHORT_PAGE_BYTES && buffered > bytesMax)) answer(null);
         else parts.push(part);
       });
       const date = dateOf(response.headers.date);

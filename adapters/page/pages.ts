@@ -1,6 +1,6 @@
 /** The page for people and the answers that it follows. All of them are made from memory. */
 import { readFileSync } from "node:fs";
-import type { History } from "./history.ts";
+import type { ChangeLog } from "./change-log.ts";
 import type { LongPages } from "./long-pages.ts";
 import type { Relay } from "./relay.ts";
 
@@ -17,7 +17,7 @@ export type PeoplePages = {
 };
 
 export type PeoplePagesOptions = {
-  readonly history: History;
+  readonly changeLog: ChangeLog;
   readonly relay: Relay;
   /** Of other servers. */
   readonly longPages: LongPages;
@@ -37,13 +37,13 @@ export function withPeoplePages(list: unknown): unknown {
 }
 
 export function createPeoplePages(options: PeoplePagesOptions): PeoplePages {
-  const { history, relay, longPages, version } = options;
+  const { changeLog, relay, longPages, version } = options;
   let html: Buffer | null = null;
 
   const own = (paths: readonly string[]) => ({
     ...options.overview(paths),
     version,
-    last_change: history.last(),
+    last_change: changeLog.last(),
   });
 
   return {
@@ -71,7 +71,7 @@ export function createPeoplePages(options: PeoplePagesOptions): PeoplePages {
         case "/changes/": {
           const after = numberOf(asked.get("after"));
           if (from !== null) return longPages.get(from, `/changes/?after=${after}`);
-          return { last: history.last(), changes: history.after(after) };
+          return { last: changeLog.last(), changes: changeLog.after(after) };
         }
         case "/servers/": {
           const paths = asked.getAll("path").slice(0, PATHS_MAX);

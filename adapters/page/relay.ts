@@ -8,6 +8,7 @@
  * What that costs has a bound whatever the number of browsers: a question every `SPACE_MS`, a few more when a browser shows
  * other paths, and browsers are told how soon to come back.
  */
+import { setNewest } from "../../kernel/bounded.ts";
 import type { Address } from "../../kernel/ids.ts";
 import type { Pages } from "../port.ts";
 
@@ -236,10 +237,7 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
   function follow({ viewer, sees, paths }: Question): number {
     const again = Math.max(VIEWER_MS_MIN, viewers.size * VIEWER_MS);
     const before = viewers.get(viewer);
-    viewers.delete(viewer);
-    const [oldest] = viewers.keys();
-    if (oldest !== undefined && viewers.size >= VIEWERS_MAX) viewers.delete(oldest);
-    viewers.set(viewer, { sees: new Set(sees), paths, until: mono() + PATIENCE * again });
+    setNewest(viewers, viewer, { sees: new Set(sees), paths, until: mono() + PATIENCE * again }, VIEWERS_MAX);
     if (timer === null || (before?.paths.join() ?? "") !== paths.join()) {
       if (timer !== null) clearTimeout(timer);
       timer = setTimeout(turn, 0).unref();

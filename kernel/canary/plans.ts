@@ -1,4 +1,5 @@
 /** Which plan a version has, and whether this server may take it yet. */
+import { dropOldest, setNewest } from "../bounded.ts";
 import { type Rank, versionOf } from "../catalog/version.ts";
 import { joinVPath, type MachineId, nameOf, parentOf, type VPath } from "../ids.ts";
 import { type NodeState, trace } from "../node/state.ts";
@@ -19,11 +20,7 @@ function keyOfVersion(path: VPath, { image, timestamp }: Rank): string {
 /** Another server names a version with its plan. */
 export function planOffered({ canary }: NodeState, path: VPath, version: Rank, plan: CanaryPlan): void {
   const { offered } = canary;
-  const key = keyOfVersion(path, version);
-  offered.delete(key);
-  offered.set(key, plan);
-  const [oldest] = offered.keys();
-  if (offered.size > OFFERED_MAX && oldest !== undefined) offered.delete(oldest);
+  setNewest(offered, keyOfVersion(path, version), plan, OFFERED_MAX);
 }
 
 /** Another server lists versions with their plans. */
@@ -41,8 +38,7 @@ export function plansListed(node: NodeState, base: VPath, listing: Listing, cana
 export function canaryEnded({ canary }: NodeState, path: VPath, version: Rank, machine: MachineId): void {
   const { ended } = canary;
   ended.set(keyOfVersion(path, version), machine);
-  const [oldest] = ended.keys();
-  if (ended.size > OFFERED_MAX && oldest !== undefined) ended.delete(oldest);
+  dropOldest(ended, OFFERED_MAX);
 }
 
 /** The server that has had trouble with it; null while it may be taken. */

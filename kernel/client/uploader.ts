@@ -25,7 +25,7 @@ import {
   reportFailures,
   response,
 } from "./uploader/announce.ts";
-import { createAround, lookAround, lookedAround } from "./uploader/around.ts";
+import { createSurveys, surveyWhenDue, surveyAnswered } from "./uploader/surveys.ts";
 import { confirm, confirmed } from "./uploader/confirm.ts";
 import { indexOfKnown } from "./uploader/known-image.ts";
 import { createMeter, measure } from "./uploader/meter.ts";
@@ -104,7 +104,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
       looking: new Set(),
       looks: new Map(),
       answeredAt: null,
-      around: createAround(now),
+      surveys: createSurveys(now),
       addressOf: new Map(),
       sharesFrom: 0,
     }),
@@ -187,7 +187,7 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     clocks: "alike",
     leftAsItIs: false,
     shares: new Map(),
-    held: null,
+    percent: null,
     servedBytes: 0,
     meter: createMeter(),
     safe: false,
@@ -237,13 +237,13 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
       const waiting = takeWaiting(state, event.op);
       if (waiting?.kind === "resolve") resolved(waiting, event.addresses, out);
       if (waiting?.kind === "look_up") lookedUp(waiting, event.addresses);
-      if (waiting?.kind === "around") lookedAround(state, waiting, event, now, out);
+      if (waiting?.kind === "survey") surveyAnswered(state, waiting, event, now, out);
       return;
     }
     case "http_got": {
       const waiting = takeWaiting(state, event.op);
       if (waiting?.kind === "page") looked(state, waiting, event.body, now, out);
-      if (waiting?.kind === "around") lookedAround(state, waiting, event, now, out);
+      if (waiting?.kind === "survey") surveyAnswered(state, waiting, event, now, out);
       if (waiting?.kind === "share") shareCame(state, waiting, event.body, out);
       return;
     }
@@ -314,7 +314,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
   }
   // A source that cannot be read ends everything, and then nothing shall have been announced.
   if (state.transfers.some((transfer) => transfer.signed === null)) return dialAhead(state, now, out);
-  for (const cluster of state.clusters) lookAround(state, cluster, now, out);
+  for (const cluster of state.clusters) surveyWhenDue(state, cluster, now, out);
   for (const turn of state.turns) beginTurn(state, turn, now);
   for (const transfer of underWay(state)) {
     tellEnd(state, transfer, now, out);

@@ -2,6 +2,7 @@
  * The last blocks of a download, in memory: other servers lack them most, and a commit is about to keep reads from the image. Earlier
  * blocks are not copied, since most of them would be gone before another server asks.
  */
+import { setNewest } from "../bounded.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { hashOfBlock } from "../index/view.ts";
 import type { DiskRequest } from "../storage/request.ts";
@@ -35,10 +36,7 @@ export function keepWritten(recent: Recent, download: Download, request: DiskReq
 }
 
 function keep(recent: Recent, hash: string, bytes: Uint8Array): void {
-  recent.delete(hash);
-  recent.set(hash, bytes);
-  const [oldest] = recent.keys();
-  if (recent.size > RECENT_MAX && oldest !== undefined) recent.delete(oldest);
+  setNewest(recent, hash, bytes, RECENT_MAX);
 }
 
 /** The bytes of all these blocks, one after the other; null if one of them is not in memory. */

@@ -8,6 +8,7 @@
  * Neither is an answer sent to an address that is not listed, nor does it help to make up the sender of a datagram. 0.6.12
  * tells no numbers: its other addresses have to be listed.
  */
+import { setNewest } from "../bounded.ts";
 import type { Effect } from "../effect.ts";
 import type { Address, Digest, MonoMs, VPath } from "../ids.ts";
 import { type Prng, next } from "../prng.ts";
@@ -81,12 +82,7 @@ function send(
 
 /** A number came from an address that is not listed: it is sent to the listed addresses that we do not hear. */
 export function numberHeard({ numbers }: View, token: string, now: MonoMs): void {
-  numbers.delete(token);
-  for (const oldest of numbers.keys()) {
-    if (numbers.size < TOLD_MAX) break;
-    numbers.delete(oldest);
-  }
-  numbers.set(token, now);
+  setNewest(numbers, token, now, TOLD_MAX);
 }
 
 /** The place whose number came back from another address, which is one of the same server from now on. */
@@ -108,12 +104,7 @@ export function confirmOther(view: View, answers: readonly string[], from: Addre
 
 /** A server speaks from an address that is in no peer list: the operator may want to know it. */
 export function newcomerHeard({ newcomers }: View, from: Address, now: MonoMs): void {
-  newcomers.delete(from);
-  for (const oldest of newcomers.keys()) {
-    if (newcomers.size < NEWCOMERS_MAX) break;
-    newcomers.delete(oldest);
-  }
-  newcomers.set(from, now);
+  setNewest(newcomers, from, now, NEWCOMERS_MAX);
 }
 
 /** Unlisted addresses from which servers have spoken in the last minute. */

@@ -5,8 +5,9 @@
  */
 import { assert } from "../assert.ts";
 import { getEntry } from "../catalog/catalog.ts";
+import { directoryAt } from "../config.ts";
 import { type HookEnd, NO_REPORT } from "../hook-report.ts";
-import { type ImageId, keyOf, type VPath } from "../ids.ts";
+import type { ImageId, VPath } from "../ids.ts";
 import { type NodeState, trace } from "../node/state.ts";
 import { NO_MARK } from "../wire/hook-file.ts";
 import type { Handler } from "./handler.ts";
@@ -35,7 +36,7 @@ function afterEnded(node: NodeState, due: Due<"after">, end: HookEnd | null): vo
   }
   const { owed, refused } = node.hooks.marks.get(path) ?? NO_MARK;
   const mark = { owed: owed.filter((each) => !isSame(due, each)), refused, failed };
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "hooks of a directory that has gone are forgotten");
   remember(node, path, mark);
   tellTrouble(node, path);

@@ -2,7 +2,7 @@
 import { canaryOf } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import { compareVersions, type Rank } from "../catalog/version.ts";
-import { type DirectoryConfig, type DirectorySettings, settingsOf } from "../config.ts";
+import { type DirectoryConfig, type DirectorySettings, directoryAt, settingsOf } from "../config.ts";
 import { type Download, placeOf } from "../fetch/state.ts";
 import { HOOK_EVENTS } from "../hook-events.ts";
 import { type ImageId, keyOf, type VPath } from "../ids.ts";
@@ -80,7 +80,7 @@ export function putMark(
 export function afterAgain(node: NodeState, path: VPath, { timestamp, image }: Rank): void {
   const mark = node.hooks.marks.get(path) ?? NO_MARK;
   const { failed } = mark;
-  const directory = node.config.directories.find(({ key }) => key === keyOf(path));
+  const directory = directoryAt(node.config, path);
   if (failed?.image !== image || failed.timestamp >= timestamp || directory === undefined) return;
   if (hooksAt(node, path).after === null) return;
   const owed = { timestamp, image, old: null };

@@ -7,6 +7,7 @@
  * counts as received when its hooks have ended.
  */
 import { getEntry } from "../catalog/catalog.ts";
+import { directoryAt } from "../config.ts";
 import type { HookRun } from "../effect.ts";
 import type { HookEvent } from "../hook-events.ts";
 import { type HookEnd, NO_REPORT } from "../hook-report.ts";
@@ -110,7 +111,7 @@ function begin(node: NodeState, due: Due): void {
 
 /** Null when nothing waits for the hook any more. */
 function subjectOf(node: NodeState, due: Due): Omit<HookRun, "event" | "hook" | "changes"> | null {
-  const root = node.config.directories.find(({ key }) => key === keyOf(due.path))?.root;
+  const root = directoryAt(node.config, due.path)?.root;
   const subject = handlerOf(due).subjectOf(node, due);
   return root === undefined || subject === null ? null : { place: { path: due.path, root }, ...subject };
 }

@@ -5,6 +5,7 @@
  *
  * The protocol of 0.6.12 has no request to watch a path: the upload is that request.
  */
+import { dropOldest, setNewest } from "../bounded.ts";
 import type { Limits } from "../config.ts";
 import type { ConnId, ImageId, MachineId, MonoMs, VPath } from "../ids.ts";
 import type { Part } from "../wire/message.ts";
@@ -107,10 +108,7 @@ export function connectionEnded(
     state.endedAt.delete(path);
     state.endedAt.set(path, now);
   }
-  for (const oldest of state.endedAt.keys()) {
-    if (state.endedAt.size <= ENDED_MAX) break;
-    state.endedAt.delete(oldest);
-  }
+  dropOldest(state.endedAt, ENDED_MAX);
   for (const image of own?.images ?? []) removeFrom(state.images, image, conn);
   return { images: [...(own?.images ?? [])] };
 }
@@ -145,10 +143,7 @@ export function isNews(
     before.machines.add(machine);
     return true;
   }
-  told.delete(path);
-  told.set(path, { image, machines: new Set<string>([machine]) });
-  const [oldest] = told.keys();
-  if (told.size > TOLD_PATHS_MAX && oldest !== undefined) told.delete(oldest);
+  setNewest(told, path, { image, machines: new Set<string>([machine]) }, TOLD_PATHS_MAX);
   return true;
 }
 

@@ -1,4 +1,5 @@
 /** Digests of base directories, a server's own and those of its peers, and the offers that wait. */
+import { setNewest } from "../bounded.ts";
 import type { Version } from "../catalog/version.ts";
 import { type Address, type Digest, keyOf, type MonoMs, parentOf, type UnixMs, type VPath } from "../ids.ts";
 import type { Glances } from "./glances.ts";
@@ -121,10 +122,7 @@ export function finish(
 }
 
 export function remember(state: ReconcileState, key: Key, covered: Covered): void {
-  state.contained.delete(key);
-  state.contained.set(key, covered);
-  const [oldest] = state.contained.keys();
-  if (state.contained.size > CONTAINED_MAX && oldest !== undefined) state.contained.delete(oldest);
+  setNewest(state.contained, key, covered, CONTAINED_MAX);
 }
 
 /** A download of this base directory was given up: what was thought to be covered is not. */

@@ -9,6 +9,7 @@
  * An answer names its request by number alone, as in 0.6.12, so answers may come in any order.
  */
 import { assert } from "../assert.ts";
+import { setNewest } from "../bounded.ts";
 import type { Limits } from "../config.ts";
 import type { Effect } from "../effect.ts";
 import type { ConnSide, Event } from "../event.ts";
@@ -282,10 +283,8 @@ export function awaitsAnswer<Tag>(links: Links<Tag>, id: ConnId): boolean {
 function countFailure<Tag>(links: Links<Tag>, address: Address, now: MonoMs): void {
   const count = (links.failures.get(address)?.count ?? 0) + 1;
   const { retryMs, retryMsMax } = links.limits;
-  links.failures.delete(address); // so that the map is in the order of the last failure
-  links.failures.set(address, { count, until: (now + Math.min(retryMsMax, retryMs * count)) as MonoMs });
-  const [oldest] = links.failures.keys();
-  if (links.failures.size > FAILURES_MAX && oldest !== undefined) links.failures.delete(oldest);
+  const until = (now + Math.min(retryMsMax, retryMs * count)) as MonoMs;
+  setNewest(links.failures, address, { count, until }, FAILURES_MAX);
 }
 
 function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt: MonoMs): Conn<Tag> {

@@ -16,12 +16,12 @@ import type { DiskRequest } from "./request.ts";
 /** Requests that wait or run at once. A download keeps some tens in flight, and a server at most 20 downloads. */
 export const STORAGE_QUEUE_MAX = 16_384;
 
-type Waiting = { readonly op: OpId; readonly request: DiskRequest };
+type Queued = { readonly op: OpId; readonly request: DiskRequest };
 
 export type DispatchState = {
   /** Oldest first. */
-  readonly reads: Waiting[];
-  readonly others: Waiting[];
+  readonly reads: Queued[];
+  readonly others: Queued[];
   readonly running: Map<OpId, DiskRequest>;
   /** Running requests a lock: how many, and whether one of them is alone. */
   readonly locks: Map<string, { alone: boolean; count: number }>;
@@ -56,7 +56,7 @@ export function finished(state: DispatchState, op: OpId): void {
 }
 
 /** @param passed  by lock, the request that was asked for first of those that have to go before */
-function startFirst(state: DispatchState, queue: Waiting[], passed: Map<string, OpId>): Waiting | null {
+function startFirst(state: DispatchState, queue: Queued[], passed: Map<string, OpId>): Queued | null {
   for (let at = 0; at < queue.length; at++) {
     const waiting = queue[at];
     assert(waiting !== undefined, "the queue has no holes");
@@ -72,7 +72,7 @@ function startFirst(state: DispatchState, queue: Waiting[], passed: Map<string, 
   return null;
 }
 
-function start(state: DispatchState, waiting: Waiting, lock: string | null): void {
+function start(state: DispatchState, waiting: Queued, lock: string | null): void {
   assert(!state.running.has(waiting.op), "an operation runs once");
   state.running.set(waiting.op, waiting.request);
   if (lock === null) return;
@@ -88,7 +88,7 @@ function free(state: DispatchState, lock: string, request: DiskRequest): boolean
   return taken === undefined || (isShared(request) && !taken.alone);
 }
 
-function isBehind(passed: ReadonlyMap<string, OpId>, lock: string, { op }: Waiting): boolean {
+function isBehind(passed: ReadonlyMap<string, OpId>, lock: string, { op }: Queued): boolean {
   const first = passed.get(lock);
   return first !== undefined && first < op;
 }

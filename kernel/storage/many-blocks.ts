@@ -9,7 +9,7 @@ import { StorageRefusal } from "./refusal.ts";
 import type { Blocks, DiskRequest } from "./request.ts";
 import { readSource } from "./source-tree.ts";
 
-type Part = {
+type BlockToRead = {
   readonly file: ByteString;
   readonly offset: number;
   readonly length: number;
@@ -19,7 +19,7 @@ type Part = {
 
 export function* readBlocks(asked: DiskRequest<"read_blocks">): StorageProgram<Uint8Array> {
   const { place, stage } = asked;
-  const readOne = (part: Part) => readBlock(place, stage, part);
+  const readOne = (part: BlockToRead) => readBlock(place, stage, part);
   const read = function* (): StorageProgram<Uint8Array> {
     return yield* usingPath(yield* imagesRoot(place.root), treeOf(place, stage), (tree) =>
       readByFolders(tree, { ...asked, hashes: NO_BYTES }, false, readOne),
@@ -39,7 +39,7 @@ function* readByFolders(
   top: Handle,
   asked: Blocks & { readonly hashes: Uint8Array },
   isChecked: boolean,
-  readOne: (part: Part) => StorageProgram<Uint8Array>,
+  readOne: (part: BlockToRead) => StorageProgram<Uint8Array>,
 ): StorageProgram<Uint8Array> {
   const parts: Uint8Array[] = [];
   for (let at = 0; at < asked.files.length; ) {
@@ -58,7 +58,7 @@ function* readByFolders(
 /** What stops it is found out when that block is asked for alone. */
 function* readUntilLost(
   blocks: Blocks,
-  read: (part: Part) => StorageProgram<Uint8Array>,
+  read: (part: BlockToRead) => StorageProgram<Uint8Array>,
   hashes: Uint8Array,
 ): StorageProgram<Uint8Array> {
   const all = new Uint8Array(sum(blocks.lengths));
@@ -84,7 +84,7 @@ function partsOf(
   { files, offsets, lengths }: Blocks,
   hashes: Uint8Array,
   bytes: Uint8Array,
-): readonly Part[] {
+): readonly BlockToRead[] {
   let end = 0;
   return files.map((file, at) => {
     const length = lengths[at] ?? 0;

@@ -30,7 +30,7 @@ import { loadIndex } from "./index-file.ts";
 import { imageFolders, imageName, partsOfPath, stageName } from "./names.ts";
 import { isStored, setStored } from "./prepared.ts";
 import type { DiskRequest, Movable, OlderFile } from "./request.ts";
-import { loadSources, openCandidate, type Source, type SourceImage } from "./reuse.ts";
+import { loadSources, openCandidate, type ReusedImage, type SourceImage } from "./reuse.ts";
 
 /** Files of one image: the first ones in its order. */
 const FILES_MAX = 16;
@@ -73,7 +73,7 @@ export function* findMovable(
 function olderOf(
   index: PackedIndex,
   entry: number,
-  sources: readonly Source[],
+  sources: readonly ReusedImage[],
   bytesMin: number,
 ): OlderFile | null {
   const path = pathOf(index, entry);

@@ -34,17 +34,17 @@ import { StorageRefusal } from "./refusal.ts";
 const FILES_AT_ONCE = 64;
 
 export type SourceImage = { readonly path: VPath; readonly image: ImageId };
-export type Source = { readonly name: FileName; readonly path: VPath; readonly index: PackedIndex };
+export type ReusedImage = { readonly name: FileName; readonly path: VPath; readonly index: PackedIndex };
 /** A file of a source. */
-type Candidate = { readonly source: Source; readonly entry: number };
+type Candidate = { readonly source: ReusedImage; readonly entry: number };
 
 /** Only blocks of one size and one algorithm can be compared. */
 export function* loadSources(
   db: RootName,
   index: PackedIndex,
   sources: readonly SourceImage[],
-): StorageProgram<readonly Source[]> {
-  const found: Source[] = [];
+): StorageProgram<readonly ReusedImage[]> {
+  const found: ReusedImage[] = [];
   for (const { path, image } of sources) {
     try {
       const own = yield* knownIndex(db, image);
@@ -63,7 +63,7 @@ export function* reuse(
   base: Handle,
   stage: Handle,
   index: PackedIndex,
-  sources: readonly Source[],
+  sources: readonly ReusedImage[],
   prepared: Prepared,
   copyBytesMax: number,
 ): StorageProgram<void> {
@@ -122,7 +122,7 @@ function hashBeginning({ hashes, firstBlocks }: PackedIndex, entry: number): num
 function filesByContent(
   index: PackedIndex,
   wanted: readonly number[],
-  sources: readonly Source[],
+  sources: readonly ReusedImage[],
 ): ReadonlyMap<string, readonly Candidate[]> {
   const entries = new Map(wanted.map((entry) => [contentKey(index, entry), entry]));
   const found = new Map<string, Candidate[]>();
@@ -147,7 +147,7 @@ const CANDIDATES_MAX = 4;
 function filesByBeginning(
   index: PackedIndex,
   wanted: readonly number[],
-  sources: readonly Source[],
+  sources: readonly ReusedImage[],
 ): ReadonlyMap<string, readonly Candidate[]> {
   const found = new Map<string, Candidate[]>();
   for (const entry of wanted)
@@ -259,7 +259,7 @@ function matchingBlocks(
   return matches;
 }
 
-export function* openCandidate(base: Handle, source: Source, entry: number): StorageProgram<Handle> {
+export function* openCandidate(base: Handle, source: ReusedImage, entry: number): StorageProgram<Handle> {
   const parts = [source.name, ...partsOfPath(pathOf(source.index, entry))];
   const own = parts.at(-1) ?? source.name;
   return yield* usingPath(base, parts.slice(0, -1), (dir) => openFile(dir, own));
@@ -267,7 +267,7 @@ export function* openCandidate(base: Handle, source: Source, entry: number): Sto
 
 function* usingFile<T>(
   base: Handle,
-  source: Source,
+  source: ReusedImage,
   entry: number,
   use: (file: Handle) => StorageProgram<T>,
 ): StorageProgram<T> {

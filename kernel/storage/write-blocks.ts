@@ -11,9 +11,9 @@ import type { DiskRequest } from "./request.ts";
 
 const HASH_BYTES = 32;
 
-type Part = { readonly name: FileName; readonly offset: number; readonly bytes: Uint8Array };
+type BlockToWrite = { readonly name: FileName; readonly offset: number; readonly bytes: Uint8Array };
 /** Of one directory, those of one file next to each other. */
-type Group = { readonly folders: readonly FileName[]; readonly parts: Part[] };
+type Group = { readonly folders: readonly FileName[]; readonly parts: BlockToWrite[] };
 
 /** All are checked before the first is written: a holder that sends one wrong block has given nothing. */
 export function* writeBlocks(asked: DiskRequest<"write_blocks">): StorageProgram<void> {
@@ -51,13 +51,17 @@ function* writeGroups(stage: Handle, groups: readonly Group[]): StorageProgram<v
   for (const { folders, parts } of groups) yield* inMade(stage, folders, parts);
 }
 
-function* inMade(dir: Handle, folders: readonly FileName[], parts: readonly Part[]): StorageProgram<void> {
+function* inMade(
+  dir: Handle,
+  folders: readonly FileName[],
+  parts: readonly BlockToWrite[],
+): StorageProgram<void> {
   const [first, ...rest] = folders;
   if (first === undefined) yield* writeParts(dir, parts);
   else yield* using(openMade(dir, first), (inner) => apart(inMade(inner, rest, parts)));
 }
 
-function* writeParts(dir: Handle, parts: readonly Part[]): StorageProgram<void> {
+function* writeParts(dir: Handle, parts: readonly BlockToWrite[]): StorageProgram<void> {
   for (let at = 0; at < parts.length; ) {
     const from = at;
     const first = parts[from];

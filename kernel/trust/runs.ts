@@ -1,4 +1,5 @@
 /** Which datagrams of a run are new. Datagrams overtake each other, so some late ones count, each once. */
+import { setNewest } from "../bounded.ts";
 import type { Address } from "../ids.ts";
 import type { Seal } from "../security.ts";
 import type { Run, TrustState } from "./state.ts";
@@ -32,11 +33,6 @@ export function isNew(run: Run, count: number): boolean {
 export function answeredFrom({ runs }: TrustState, from: Address, { run: name, count }: Seal): boolean {
   const known = [...runs.values()].find((run) => run.name === name);
   if (known !== undefined && !isNew(known, count)) return false;
-  runs.delete(from);
-  for (const oldest of runs.keys()) {
-    if (runs.size < RUNS_MAX) break;
-    runs.delete(oldest);
-  }
-  runs.set(from, known ?? { name, floor: count, counts: [] });
+  setNewest(runs, from, known ?? { name, floor: count, counts: [] }, RUNS_MAX);
   return true;
 }

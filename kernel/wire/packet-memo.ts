@@ -5,6 +5,7 @@
  *   (a3 .. a5) "machine_id" 50 ID "your_config" (f6 | 58 20 DIGEST) | "message" [...] ("features" TEXT) ("zone" TEXT)
  *                             head                                  |  tail
  */
+import { dropOldest } from "../bounded.ts";
 import type { Digest, MachineId } from "../ids.ts";
 import { type Result, accepted } from "../result.ts";
 import { toHex, utf8Encode } from "../text.ts";
@@ -72,10 +73,7 @@ export function readPacket(
   };
   const members = MAP_OF_3 + Object.keys(offered).length;
   if (bytes[0] !== members) return decoded; // it says something else, and to us alone
-  for (const oldest of familiar.keys()) {
-    if (familiar.size < FAMILIAR_MAX) break;
-    familiar.delete(oldest);
-  }
+  dropOldest(familiar, FAMILIAR_MAX - 1); // room for one more
   familiar.set(sum, { members, tail: bytes.slice(from), said: { message, ...offered } });
   return decoded;
 }

@@ -103,7 +103,7 @@ function unlock(text: string, ...answers: readonly string[]): readonly [keys: un
   const found = findPrivateKeys(
     { files: [put("locked", text)], variables: [] },
     {},
-    { held: () => undefined, ask },
+    { inAgent: () => undefined, ask },
   );
   return [found.problems[0]?.replace(home, "") ?? found.keys.map(({ publicKey }) => publicKey), asked];
 }

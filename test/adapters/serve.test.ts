@@ -7,7 +7,7 @@ import type { PeerEntry } from "../../adapters/config/peers-file.ts";
 import type { LiveFolder, Look } from "../../adapters/daemon/live-folder.ts";
 import { type ServeOptions, type Server, serve } from "../../adapters/daemon/serve.ts";
 import type { Machine } from "../../adapters/port.ts";
-import { openHistory } from "../../adapters/page/history-file.ts";
+import { openChangeLog } from "../../adapters/page/change-log-file.ts";
 import { openUdp } from "../../adapters/net/udp.ts";
 import type { KeyRing } from "../../kernel/config.ts";
 import type { Effect } from "../../kernel/effect.ts";
@@ -98,7 +98,7 @@ async function start(
     metrics: () => [],
     health: () => null,
     people: { overview: () => ({}), paths: () => ({}), run: "toy", lastHeard: () => null },
-    history: openHistory("/nowhere", Date.now),
+    changeLog: openChangeLog("/nowhere", Date.now),
     tell: () => {},
     db: "/nowhere" as RootName,
     files: filesOf(() => ({ events: [], peers: null })),

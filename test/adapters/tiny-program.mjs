@@ -8,21 +8,21 @@ export function* programOf(request, context) {
       if (Buffer.from(hash).toString("hex") !== request.hash) {
         return { ok: false, code: "block_hash_mismatch", detail: request.file };
       }
-      const dir = yield { call: "root", root: request.place.root, held: true };
+      const dir = yield { call: "root", root: request.place.root, isPinned: true };
       const file = yield { call: "open_for_write", dir, name: request.file };
       yield { call: "write", handle: file, offset: request.offset, bytes: request.bytes };
       yield { call: "close", handle: file };
       return { ok: true, value: { kind: "done" } };
     }
     case "write_blocks": {
-      const dir = yield { call: "root", root: request.place.root, held: true };
+      const dir = yield { call: "root", root: request.place.root, isPinned: true };
       const file = yield { call: "open_for_write", dir, name: request.files[0] };
       yield { call: "write", handle: file, offset: 0, bytes: request.bytes };
       yield { call: "close", handle: file };
       return { ok: true, value: { kind: "done" } };
     }
     case "read_block": {
-      const dir = yield { call: "root", root: request.place.root, held: true };
+      const dir = yield { call: "root", root: request.place.root, isPinned: true };
       const file = yield { call: "open_file", dir, name: request.file };
       const bytes = yield { call: "read", handle: file, offset: request.offset, length: request.length };
       yield { call: "close", handle: file };

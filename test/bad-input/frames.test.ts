@@ -354,7 +354,7 @@ test("BC23 watches without a valid signature have their bound, which is told", (
   expect(rig.node.watch.paths.size).toBe(DEFAULT_LIMITS.watchesPerConnMax);
 });
 
-test("BC24 who declares more images than it may is cut off", () => {
+test("BC24 a client that declares more images than it may is cut off", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);

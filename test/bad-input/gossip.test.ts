@@ -95,7 +95,7 @@ const UNLISTED = [
   "224.0.0.1:24783",
   "127.0.0.1:24783",
 ].concat(["10.0.0.1:0", "10.0.0.1:7", "10.0.0.1:19", "10.0.0.1:53"]) as Address[];
-test.each(UNLISTED)("BG2 BG17 a sound packet from %s, which nobody listed", (from) => {
+test.each(UNLISTED)("BG2 BG17 a sound packet from %s, which is not listed", (from) => {
   const rig = started();
   const before = beliefs(rig);
   expect(rig.feed({ kind: "datagram", from, bytes: GOOD })).toEqual([]);
@@ -351,7 +351,7 @@ test("BG14 a packet that comes again, at once, a minute and a day later, changes
   expect(rig.node.gossip.view.peers.size).toBe(1);
 });
 
-test("BG16 a hundred thousand packets of strangers and of garbage leave nothing behind, and answer nobody", () => {
+test("BG16 a hundred thousand packets of strangers and of garbage leave nothing behind, and get no answer", () => {
   const rig = started();
   const before = beliefs(rig);
   const garbage = hex("a1616281");

@@ -23,7 +23,7 @@ test("a question for a server is answered with an error, and the upload goes on"
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
 
-test("who answers with an error is not asked the same again", () => {
+test("a server that answers with an error is not asked the same again", () => {
   const bench = new Bench(["a"]);
   const asked = bench.asked.slice();
   for (const { conn, id } of asked)
@@ -33,7 +33,7 @@ test("who answers with an error is not asked the same again", () => {
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-test("when everybody who took it has given it up, that is the end at once", () => {
+test("when all servers that took it have given it up, that is the end at once", () => {
   const bench = new Bench(["a"]);
   const [asked, refusing] = bench.asked;
   if (asked === undefined || refusing === undefined) throw new Error("two servers were to be asked");

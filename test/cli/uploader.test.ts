@@ -41,7 +41,7 @@ test("receipts of all that accepted end it at once, whatever the early time", ()
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("who was asked is waited for when its connection ends before its answer", () => {
+test("a server that was asked is waited for when its connection ends before its answer", () => {
   const bench = new Bench(["a"]);
   bench.deaf = true;
   for (const { conn } of bench.asked.splice(0)) bench.feed({ kind: "conn_closed", conn, why: "silent" });

@@ -32,7 +32,7 @@ describe("what a cut may leave", () => {
     return [...new Set(seen)].toSorted();
   };
   const create = (disk: SimDisk, ...names: readonly string[]): readonly Handle[] => {
-    const dir = disk.perform({ call: "root", root: IMAGES, held: false }) as Handle;
+    const dir = disk.perform({ call: "root", root: IMAGES, isPinned: false }) as Handle;
     return names.map((name) => disk.perform({ call: "create_file", dir, name: name as FileName }) as Handle);
   };
 
@@ -50,7 +50,7 @@ describe("what a cut may leave", () => {
     if (handle === undefined) throw new Error("no file");
     disk.perform({
       call: "sync",
-      handle: disk.perform({ call: "root", root: IMAGES, held: false }) as Handle,
+      handle: disk.perform({ call: "root", root: IMAGES, isPinned: false }) as Handle,
     });
     disk.perform({ call: "write", handle, offset: 0, bytes: bytes("\u0007") });
     disk.perform({ call: "write", handle, offset: 1, bytes: bytes("\u0008") });

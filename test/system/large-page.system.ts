@@ -11,7 +11,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { splitAddress } from "../../adapters/net/address.ts";
 import { type HttpServer, openHttpServer } from "../../adapters/net/http-server.ts";
 import { createPages } from "../../adapters/net/pages.ts";
-import { createHistory } from "../../adapters/page/history.ts";
+import { createChangeLog } from "../../adapters/page/change-log.ts";
 import { createPeoplePages, type PeoplePages } from "../../adapters/page/pages.ts";
 import { createRelay, PAGE_BYTES_MAX, type Relay } from "../../adapters/page/relay.ts";
 import type { Address } from "../../kernel/ids.ts";
@@ -52,9 +52,9 @@ beforeAll(async () => {
   rig.start(
     Array.from({ length: PATHS }, (_, at) => found(pathOf(`v${at}`), stateOf(imageOf(at + 1), WALL))),
   );
-  const history = createHistory([], Date.now);
+  const changeLog = createChangeLog([], Date.now);
   for (let at = 0; at < PATHS; at++)
-    history.trace("download_done", { path: pathOf(`v${at}`), image: imageOf(at + 1), timestamp: WALL });
+    changeLog.trace("download_done", { path: pathOf(`v${at}`), image: imageOf(at + 1), timestamp: WALL });
   relay = createRelay({
     pages: createPages({ localHost: "0.0.0.0", bytesMax: PAGE_BYTES_MAX, keepAlive: true }),
     wall: Date.now,
@@ -67,7 +67,7 @@ beforeAll(async () => {
     Array.from({ length: SERVERS - 1 }, (_, at) => ({ address: addressAt(at + 1), name: `n${at}` })),
   );
   const people: PeoplePages = createPeoplePages({
-    history,
+    changeLog,
     relay,
     longPages: { get: () => null },
     version: "1.0.0",

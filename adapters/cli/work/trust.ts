@@ -98,7 +98,7 @@ function nothingIsSigned(): never {
 
 /** Reading needs only the public half of a key. */
 const PUBLIC_HALVES: Means = {
-  held: (publicKey) => ({ publicKey, sign: nothingIsSigned }),
+  inAgent: (publicKey) => ({ publicKey, sign: nothingIsSigned }),
   ask: () => null,
 };
 

@@ -3,7 +3,7 @@
  * the least significant byte first; numbers of 64 bits are below 2^53 here.
  */
 import type { ByteString } from "../../../kernel/text.ts";
-import { heldTime } from "../nanoseconds.ts";
+import { clampedTime } from "../nanoseconds.ts";
 import type { Attributes } from "../file-system.ts";
 
 export const OPERATION = {
@@ -237,6 +237,6 @@ export function attributeChangeIn(request: Buffer, now: bigint): AttributeChange
   return {
     size: has("size") ? number64(request, at + 16) : null,
     mode: has("mode") ? request.readUInt32LE(at + 68) & MODE_BITS : null,
-    modifiedNs: has("modifiedNow") ? now : has("modified") ? heldTime(given) : null,
+    modifiedNs: has("modifiedNow") ? now : has("modified") ? clampedTime(given) : null,
   };
 }

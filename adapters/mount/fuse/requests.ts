@@ -76,7 +76,7 @@ const AGAIN_MS = 1_000;
 const DOTS = [".", ".."] as const;
 
 type Pending = { readonly since: number; readonly late: "ETIMEDOUT" | "EBUSY" };
-type Held = { readonly request: number; readonly bytes: Buffer };
+type Deferred = { readonly request: number; readonly bytes: Buffer };
 
 export function createRequests(channel: Channel, options: RequestsOptions): Requests {
   const { files, sight, room, deadlineMs, catchUp, crashed } = options;
@@ -87,7 +87,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   const open = new Map<number, readonly Listed[]>();
   let nextOpen = 1;
   let late: { readonly ino: Ino; readonly offset: number; readonly at: number } | null = null;
-  let held: Held[] | null = null;
+  let deferred: Deferred[] | null = null;
   let expiring: NodeJS.Timeout | null = null;
 
   const reply = (request: number, bytes: number): void =>
@@ -115,7 +115,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   /** What comes for it later is of no use. */
   function end(request: number, errno: string): void {
     if (pending.delete(request)) refuse(request, new ErrnoError(errno));
-    held = held?.filter((each) => each.request !== request) ?? null;
+    deferred = deferred?.filter((each) => each.request !== request) ?? null;
   }
 
   function give(request: number, answer: Answer<readonly Uint8Array[]>): void {
@@ -277,8 +277,8 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
     const at = REQUEST_BYTES;
     if (CHANGING.has(operation)) {
       if (files.changes === null) throw new ErrnoError("EROFS");
-      if (held === null) return change(files.changes, request, operation, ino, bytes);
-      held.push({ request, bytes: Buffer.from(bytes) });
+      if (deferred === null) return change(files.changes, request, operation, ino, bytes);
+      deferred.push({ request, bytes: Buffer.from(bytes) });
       return wait(request, "EBUSY");
     }
     switch (operation) {
@@ -342,10 +342,10 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   return {
     handle,
     isWaiting: () => pending.size > 0,
-    hold: () => void (held ??= []),
+    hold: () => void (deferred ??= []),
     release() {
-      const waiting = held ?? [];
-      held = null;
+      const waiting = deferred ?? [];
+      deferred = null;
       for (const { request, bytes } of waiting) if (pending.delete(request)) handle(bytes);
     },
     fail() {

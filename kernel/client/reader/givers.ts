@@ -212,18 +212,18 @@ export function wakeGivers(
 ): readonly Slot[] {
   const { links } = state;
   for (const { conn } of expire(links, now.mono)) leave(state, givers, conn, now, out);
-  const held: Slot[] = [];
+  const stalled: Slot[] = [];
   for (const slot of fetching.slots.values()) {
     if (slot.until !== null && now.mono >= slot.until) {
       answerWanted(fetching, slot, refused("deadline"), out);
     } else if (!endGone(fetching, slot, now, out) && slot.checked === null && slot.asked.length > 0) {
       if (slot.asked.every((conn) => isSilent(links, givers.lines.get(conn), conn, now.mono)))
-        held.push(slot);
+        stalled.push(slot);
     }
   }
   if (fetching.resting.length > 0) lookAgain(state, givers, now, out);
   wakeResting(fetching, now.mono);
-  return held;
+  return stalled;
 }
 
 /** Answers for a block that all servers have refused for long enough. */

@@ -13,7 +13,7 @@ import { isUndecided } from "../settle.ts";
 import { MAY_NOT_READ } from "../../security.ts";
 import { equalBytes } from "../../text.ts";
 import type { Response } from "../../wire/message.ts";
-import { areAllSeen, copiesOf } from "./around.ts";
+import { areAllSeen, copiesOf } from "./surveys.ts";
 import { discoverHosts, lookUp, sharedNames } from "./names.ts";
 import { type Confirm, report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 

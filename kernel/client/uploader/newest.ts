@@ -27,7 +27,7 @@ const LOOK_ON_MS = 250;
 const SIGNED_MS_MAX = 253_402_300_799_999;
 const NO_SIGNERS: Signers = { keys: [] };
 
-type Asked = Extract<Waiting, { kind: "page" }>;
+type PageAsked = Extract<Waiting, { kind: "page" }>;
 
 /** Asks a first server of each cluster, or another one after a failure; none for a source that does not exist. */
 export function look(state: UploaderState, now: Now, out: Effect[]): void {
@@ -62,7 +62,7 @@ export function isLooking(state: UploaderState, transfer: Transfer, now: Now): b
 /** What a server has said, or that it has not. */
 export function looked(
   state: UploaderState,
-  waiting: Asked,
+  waiting: PageAsked,
   body: Uint8Array | null,
   now: Now,
   out: Effect[],
@@ -141,7 +141,7 @@ function isFar(time: number, now: Now): boolean {
   return time > now.wall + AHEAD_MS_MAX;
 }
 
-function askPage(state: UploaderState, asked: Asked, path: string, out: Effect[]): void {
+function askPage(state: UploaderState, asked: PageAsked, path: string, out: Effect[]): void {
   asked.own.open += 1;
   out.push({ kind: "http_get", op: operation(state, asked), address: asked.address, path });
 }
@@ -149,7 +149,7 @@ function askPage(state: UploaderState, asked: Asked, path: string, out: Effect[]
 /** @param listed  by path */
 function learn(
   state: UploaderState,
-  { cluster, own }: Asked,
+  { cluster, own }: PageAsked,
   listed: ReadonlyMap<string | null, unknown>,
   now: Now,
   out: Effect[],

@@ -131,10 +131,10 @@ export function blocksRead(
 
 const NO_BYTES = new Uint8Array();
 
-type Asked = Omit<Extract<Waiting, { kind: "block" }>, "kind">;
+type BlockAsked = Omit<Extract<Waiting, { kind: "block" }>, "kind">;
 
 /** From the first source that has the block and was not tried; false when there is none. */
-function readBlock(state: UploaderState, asked: Asked, out: Effect[]): boolean {
+function readBlock(state: UploaderState, asked: BlockAsked, out: Effect[]): boolean {
   const { hash, tried } = asked;
   const source = [...state.sources.values()].find(
     (each) => blocksOf(each).has(hash) && !tried.includes(each),
@@ -154,7 +154,7 @@ function readBlock(state: UploaderState, asked: Asked, out: Effect[]): boolean {
 /** The request fails now, and the server repeats it. */
 const PASSING: readonly string[] = ["too_many_open", "queue_full"];
 
-export function blockRead(state: UploaderState, asked: Asked, result: DiskResult, out: Effect[]): void {
+export function blockRead(state: UploaderState, asked: BlockAsked, result: DiskResult, out: Effect[]): void {
   const { conn, request, tried } = asked;
   if (result.ok) {
     assert(result.value.kind === "bytes", "of a source bytes are read");
@@ -177,7 +177,7 @@ function countServed(state: UploaderState, source: Source | undefined, conn: Con
 /** No source has the block any more: what needs it, and is not whole on any server, has failed. */
 function blockLost(
   state: UploaderState,
-  { conn, hash, tried }: Asked,
+  { conn, hash, tried }: BlockAsked,
   { code, detail }: Extract<DiskResult, { ok: false }>,
   out: Effect[],
 ): void {

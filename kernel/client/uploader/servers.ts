@@ -4,12 +4,12 @@ import type { Missing, ServerName } from "../../report.ts";
 import { hostnameIn } from "../server-page.ts";
 import type { Surveyed } from "../survey.ts";
 import { plainName } from "../told-name.ts";
-import { copiesOf, seenAt } from "./around.ts";
+import { copiesOf, seenAt } from "./surveys.ts";
 import type { Transfer } from "./state.ts";
 
 export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
   const { cluster, discovered, machineAt, done } = transfer;
-  const seen = cluster.around.seen.get(transfer.job.path)?.byMachine.get(machine);
+  const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
   const told = discovered.get(machine);
   const led = told === undefined ? null : cluster.candidates.get(told)?.[0];
   const connected = [...machineAt].find(([, each]) => each === machine)?.[0];
@@ -41,7 +41,7 @@ export function missingOf(transfer: Transfer): readonly Missing[] {
     const unread = seen?.answered === true ? {} : ({ isUnread: true } as const);
     if (!out.has(key)) out.set(key, { ...name, refusal, problems, silence, ...unread });
   };
-  const byMachine = cluster.around.seen.get(job.path)?.byMachine;
+  const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
   for (const machine of discovered.keys()) {
     if (byMachine?.get(machine)?.isCopy === true || hasIt(transfer, machine)) continue;
     const name = nameOf(transfer, machine);
@@ -57,7 +57,7 @@ export function missingOf(transfer: Transfer): readonly Missing[] {
     if (machine !== null && hasIt(transfer, machine as MachineId, seen)) continue;
     add({ machine, address, hostname: seen?.hostname ?? null }, seen, refusal);
   }
-  for (const seen of cluster.around.seen.get(job.path)?.machines ?? []) {
+  for (const seen of cluster.surveys.seen.get(job.path)?.machines ?? []) {
     const { machine, address, hostname, addresses } = seen;
     const isMet = addresses.some(
       (each) => accepted.has(each) || rejected.has(each) || transfer.confirmed.has(each),
@@ -76,7 +76,7 @@ function hasIt(transfer: Transfer, machine: MachineId, seen: Surveyed | null = n
   if (done.has(machine) && (!isCopy || questions.size === 0)) return true;
   const { addresses = [] } = isCopy
     ? seen
-    : (cluster.around.seen.get(job.path)?.byMachine.get(machine) ?? {});
+    : (cluster.surveys.seen.get(job.path)?.byMachine.get(machine) ?? {});
   return addresses.some((address) => confirmed.has(address) || (isCopy && doneAt.has(address)));
 }
 

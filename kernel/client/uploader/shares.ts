@@ -88,12 +88,15 @@ export function withShares({ shares }: Transfer, missing: readonly Missing[]): r
  * Percent of what is new that the servers have together; null before one of them has said what it lacks. Servers that do not answer, or
  * have refused the image, do not count. It never falls when another server turns up.
  */
-export function heldOf(transfer: Transfer, { holders = [], missing = [] }: Partial<Progress>): number | null {
+export function percentOf(
+  transfer: Transfer,
+  { holders = [], missing = [] }: Partial<Progress>,
+): number | null {
   const open = missing.filter(({ refusal, silence }) => refusal === null && silence === null);
   const known = open.flatMap(({ share }) => share ?? []);
-  if (known.length === 0 && (open.length > 0 || holders.length === 0)) return transfer.held;
+  if (known.length === 0 && (open.length > 0 || holders.length === 0)) return transfer.percent;
   const mean = known.reduce((sum, share) => sum + share, 0) / Math.max(1, known.length);
-  const held = Math.floor((100 * (holders.length + mean * open.length)) / (holders.length + open.length));
-  transfer.held = Math.max(transfer.held ?? 0, held);
-  return transfer.held;
+  const percent = Math.floor((100 * (holders.length + mean * open.length)) / (holders.length + open.length));
+  transfer.percent = Math.max(transfer.percent ?? 0, percent);
+  return transfer.percent;
 }

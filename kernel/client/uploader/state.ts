@@ -115,8 +115,8 @@ export type Source = {
   blocks: ReadonlyMap<string, number> | null;
 };
 
-/** Surveys of a cluster: `around.ts`. */
-export type Around = {
+/** Surveys of a cluster: `surveys.ts`. */
+export type Surveys = {
   survey: SurveyState | null;
   /** Finished ones. */
   looks: number;
@@ -143,7 +143,7 @@ export type Cluster = {
   /** Servers that are asked for their listings, and when the first one answered. */
   readonly looks: Map<Address, Look>;
   answeredAt: MonoMs | null;
-  readonly around: Around;
+  readonly surveys: Surveys;
   /** By which a machine is named, from the first time on. */
   readonly addressOf: Map<MachineId, Address>;
   /** Of the servers that lack an image, the one from which on they are asked next how much they have. */
@@ -225,7 +225,7 @@ export type Transfer = {
   /** Of what is new to each server, the part that it has: from 0 to 1. */
   readonly shares: Map<Address, number>;
   /** Percent of that which all servers have together, as it was told last; null before it is known. */
-  held: number | null;
+  percent: number | null;
   servedBytes: number;
   readonly meter: Meter;
   safe: boolean;
@@ -274,7 +274,7 @@ export type Waiting =
       readonly timestamp: number;
     }
   | {
-      readonly kind: "around";
+      readonly kind: "survey";
       readonly cluster: Cluster;
       readonly survey: SurveyState;
       /** The question, as the survey counts them. */

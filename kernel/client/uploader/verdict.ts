@@ -4,12 +4,12 @@ import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
 import type { EarlyRule, Progress, Why } from "../../report.ts";
 import { plainName } from "../told-name.ts";
-import { mayNameOthers, maySayWhy } from "./around.ts";
+import { mayNameOthers, maySayWhy } from "./surveys.ts";
 import { reportBehind } from "./behind.ts";
 import { isConfirmed, isLost, isSettled, isUnconfirmable } from "./confirm.ts";
 import { bytesPerSecond, remainingMs } from "./meter.ts";
 import { holdersOf, missingOf } from "./servers.ts";
-import { heldOf, withShares } from "./shares.ts";
+import { percentOf, withShares } from "./shares.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 
 /** The upload ends after no server could be reached for this long. */
@@ -66,7 +66,7 @@ export function progressOf({ config }: UploaderState, transfer: Transfer): Progr
     waitingFor: waitingFor(transfer),
     ...servers,
     unmet: unmetRules(config, transfer.done.size, knownServers(transfer)),
-    held: heldOf(transfer, servers),
+    held: percentOf(transfer, servers),
     bytesPerSecond: bytesPerSecond(transfer.meter),
     remainingMs: remainingMs(transfer.meter, bytesTotal),
   };

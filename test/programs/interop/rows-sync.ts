@@ -320,7 +320,7 @@ export const SYNCS: readonly Row[] = [
       await scene.haveAll(PATH, V1);
     },
     plant: configured(
-      "nobody has either",
+      "no server has either key",
       (scene) => scene.setupAll((setup) => (setup.masterKeys = [scene.newKey("third")])),
       /the client ended with 3/,
     ),

@@ -73,7 +73,7 @@ test("the file systems do with names what the disk in memory does", async () => 
 test("behind FUSE one sync for all files is refused: it would end in the memory of the program there", async () => {
   mounts.crypt(rig.path("crypt"));
   const fs = await createFileSystem();
-  const dir = fs.perform({ call: "root", root: rig.path("crypt") as RootName, held: false }) as Handle;
+  const dir = fs.perform({ call: "root", root: rig.path("crypt") as RootName, isPinned: false }) as Handle;
   expect(() => fs.perform({ call: "sync_file_system", dir })).toThrow(/ENOTSUP/);
   fs.perform({ call: "sync", handle: dir });
 });

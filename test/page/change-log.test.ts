@@ -2,8 +2,8 @@ import { appendFileSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
-import { openHistory } from "../../adapters/page/history-file.ts";
-import { createHistory, type History } from "../../adapters/page/history.ts";
+import { openChangeLog } from "../../adapters/page/change-log-file.ts";
+import { createChangeLog, type ChangeLog } from "../../adapters/page/change-log.ts";
 
 const KEY = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"; // RFC 8032, section 7.1
 const folders: string[] = [];
@@ -17,12 +17,12 @@ function folder(): string {
   return path;
 }
 
-function stored(history: History, path: string, image: string): void {
-  history.trace("download_done", { path, image, timestamp: 5, fetched_bytes: 1, linked_bytes: 0 });
+function stored(changeLog: ChangeLog, path: string, image: string): void {
+  changeLog.trace("download_done", { path, image, timestamp: 5, fetched_bytes: 1, linked_bytes: 0 });
 }
 
 test("a stored image has the key and the client of its upload, and no other one", () => {
-  const history = createHistory([], () => 70);
+  const changeLog = createChangeLog([], () => 70);
   const upload = {
     path: "/site/x",
     image: "a",
@@ -31,15 +31,15 @@ test("a stored image has the key and the client of its upload, and no other one"
     key_comment: "anna@build",
     client: "10.0.0.9:1",
   };
-  history.trace("upload_learnt", { path: "/site/x", image: "a", timestamp: 5, peer: "10.0.0.2:24783" });
-  history.trace("upload_accepted", upload);
-  history.trace("upload_learnt", { path: "/site/y", image: "b", timestamp: 5, peer: "10.0.0.2:24783" });
-  stored(history, "/site/x", "a");
-  stored(history, "/site/y", "c"); // found at a start, after another version was announced
-  history.trace("image_removed", { path: "/site/x", image: "a", timestamp: 5 });
-  history.trace("download_aborted", { path: "/site/y", image: "b", reason: "no_source" });
+  changeLog.trace("upload_learnt", { path: "/site/x", image: "a", timestamp: 5, peer: "10.0.0.2:24783" });
+  changeLog.trace("upload_accepted", upload);
+  changeLog.trace("upload_learnt", { path: "/site/y", image: "b", timestamp: 5, peer: "10.0.0.2:24783" });
+  stored(changeLog, "/site/x", "a");
+  stored(changeLog, "/site/y", "c"); // found at a start, after another version was announced
+  changeLog.trace("image_removed", { path: "/site/x", image: "a", timestamp: 5 });
+  changeLog.trace("download_aborted", { path: "/site/y", image: "b", reason: "no_source" });
   const place = { at: 70, path: "/site/x", image: "a" };
-  expect(history.after(0)).toEqual([
+  expect(changeLog.after(0)).toEqual([
     {
       ...place,
       number: 1,
@@ -64,11 +64,11 @@ test("a stored image has the key and the client of its upload, and no other one"
 });
 
 test("the last changes are kept, and a reader gets those that are new to it", () => {
-  const history = createHistory([], () => 0, 3);
-  const numbersAfter = (number: number) => history.after(number).map((each) => each.number);
+  const changeLog = createChangeLog([], () => 0, 3);
+  const numbersAfter = (number: number) => changeLog.after(number).map((each) => each.number);
   expect(numbersAfter(0)).toEqual([]);
   for (let at = 1; at <= 20; at++) {
-    stored(history, `/site/${at}`, "a");
+    stored(changeLog, `/site/${at}`, "a");
     expect(numbersAfter(0)).toEqual([at - 2, at - 1, at].filter((number) => number > 0));
     expect(numbersAfter(at - 1)).toEqual([at]);
     expect(numbersAfter(at)).toEqual([]);
@@ -77,41 +77,41 @@ test("the last changes are kept, and a reader gets those that are new to it", ()
 
 test("a restart goes on with the changes of before, also when a crash has torn the last line", async () => {
   const db = folder();
-  const first = openHistory(db, () => 1);
+  const first = openChangeLog(db, () => 1);
   stored(first, "/site/x", "a");
   await first.save();
   stored(first, "/site/y", "b");
   await Promise.all([first.save(), first.save()]);
   appendFileSync(join(db, "changes.jsonl"), '\n{"number":3,"at":1,"pa');
 
-  const second = openHistory(db, () => 2);
+  const second = openChangeLog(db, () => 2);
   expect(second.after(0).map(({ number, path }) => [number, path])).toEqual([
     [1, "/site/x"],
     [2, "/site/y"],
   ]);
   stored(second, "/site/z", "c");
   await second.save();
-  expect(openHistory(db, () => 3).after(2)).toEqual([
+  expect(openChangeLog(db, () => 3).after(2)).toEqual([
     { number: 3, at: 2, path: "/site/z", what: "stored", image: "c", signed: 5 },
   ]);
 });
 
 test("the file does not grow beyond twice the changes that are kept", async () => {
   const db = folder();
-  const history = openHistory(db, () => 1);
+  const changeLog = openChangeLog(db, () => 1);
   for (let round = 0; round < 5; round++) {
-    for (let at = 0; at < 5_000; at++) stored(history, "/site/x", "a");
-    await history.save();
+    for (let at = 0; at < 5_000; at++) stored(changeLog, "/site/x", "a");
+    await changeLog.save();
   }
   const lines = readFileSync(join(db, "changes.jsonl"), "utf8").trim().split("\n");
   expect(lines.length).toBeLessThanOrEqual(20_000);
   expect(JSON.parse(lines.at(-1) ?? "")).toMatchObject({ number: 25_000 });
-  expect(openHistory(db, () => 1).after(0).length).toBe(10_000);
+  expect(openChangeLog(db, () => 1).after(0).length).toBe(10_000);
 });
 
 test("a folder that takes no file costs nothing but the file", async () => {
-  const history = openHistory("/nowhere/at/all", () => 1);
-  stored(history, "/site/x", "a");
-  await history.save();
-  expect(history.after(0).length).toBe(1);
+  const changeLog = openChangeLog("/nowhere/at/all", () => 1);
+  stored(changeLog, "/site/x", "a");
+  await changeLog.save();
+  expect(changeLog.after(0).length).toBe(1);
 });

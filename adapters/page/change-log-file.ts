@@ -1,37 +1,37 @@
 /**
- * The history in a file of the database, a change a line. New ones are appended every few seconds and at the end, so that a
+ * The log of changes in a file of the database, a change a line. New ones are appended every few seconds and at the end, so that a
  * crash costs the last seconds; a file of twice the changes that count is written anew. A disk that does not take it is no trouble
- * of the server: the history in memory goes on.
+ * of the server: the log in memory goes on.
  */
 import { readFileSync } from "node:fs";
 import { appendFile, rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { type Change, CHANGES_MAX, createHistory, type History, parseChange } from "./history.ts";
+import { type Change, CHANGES_MAX, createChangeLog, type ChangeLog, parseChange } from "./change-log.ts";
 
 const NAME = "changes.jsonl";
 const SAVE_MS = 10_000;
 const FILE_MODE = 0o600; // names of paths, keys and addresses are in it
 
-export type SavedHistory = History & {
+export type SavedChangeLog = ChangeLog & {
   /** Writes what is new. */
   save(): Promise<void>;
 };
 
-export function openHistory(db: string, wall: () => number): SavedHistory {
+export function openChangeLog(db: string, wall: () => number): SavedChangeLog {
   const file = join(db, NAME);
   const before = readChanges(file);
-  const history = createHistory(before, wall);
+  const changeLog = createChangeLog(before, wall);
   let lines = before.length;
-  let saved = history.last();
+  let saved = changeLog.last();
   let saving = Promise.resolve();
   let waiting = 0;
 
   async function write(): Promise<void> {
-    const fresh = history.after(saved);
+    const fresh = changeLog.after(saved);
     if (fresh.length === 0) return;
-    const last = history.last();
+    const last = changeLog.last();
     if (lines + fresh.length > 2 * CHANGES_MAX) {
-      const all = history.after(0);
+      const all = changeLog.after(0);
       await writeFile(`${file}.new`, linesOf(all), { mode: FILE_MODE });
       await rename(`${file}.new`, file);
       lines = all.length;
@@ -55,7 +55,7 @@ export function openHistory(db: string, wall: () => number): SavedHistory {
   setInterval(() => {
     if (waiting === 0) void save();
   }, SAVE_MS).unref();
-  return { ...history, save };
+  return { ...changeLog, save };
 }
 
 /** Begins with an end of line: what a crash has torn costs one change. */

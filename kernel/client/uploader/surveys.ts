@@ -13,7 +13,7 @@ import { createSurvey, step, type Surveyed, surveyed, type SurveyState, wakeAt }
 import type { ToldName } from "../told-name.ts";
 import { tellClocks } from "./clocks.ts";
 import { discover, sharedNames } from "./names.ts";
-import type { Around, Cluster, Transfer, UploaderState, Waiting } from "./state.ts";
+import type { Surveys, Cluster, Transfer, UploaderState, Waiting } from "./state.ts";
 
 const LOOK_MS = 10_000;
 const AGAIN_MS = 1_000;
@@ -27,24 +27,24 @@ const FAILED_MS = 2_000;
 /** So often it is tried to read the pages of servers that hold the image; a proxy may keep them back. */
 const LOOKS_MIN = 3;
 
-export function createAround(now: Now): Around {
+export function createSurveys(now: Now): Surveys {
   return { survey: null, looks: 0, nextAt: now.mono, seen: new Map() };
 }
 
-export function lookAround(state: UploaderState, cluster: Cluster, now: Now, out: Effect[]): void {
-  const { around } = cluster;
-  if (around.survey !== null) {
-    if (now.mono >= wakeAt(around.survey)) feed(state, cluster, { kind: "wake" }, now, out);
+export function surveyWhenDue(state: UploaderState, cluster: Cluster, now: Now, out: Effect[]): void {
+  const { surveys } = cluster;
+  if (surveys.survey !== null) {
+    if (now.mono >= wakeAt(surveys.survey)) feed(state, cluster, { kind: "wake" }, now, out);
     return;
   }
   const isWanted = state.transfers.some((each) => each.cluster === cluster && isCurious(state, each, now));
-  if (isWanted && now.mono >= around.nextAt) begin(state, cluster, now, out);
+  if (isWanted && now.mono >= surveys.nextAt) begin(state, cluster, now, out);
 }
 
 function begin(state: UploaderState, cluster: Cluster, now: Now, out: Effect[]): void {
-  const { around, job } = cluster;
+  const { surveys, job } = cluster;
   const config = { path: null, entryPoints: job.entryPoints, deadlineMs: LOOK_MS, holdings: false };
-  around.survey = createSurvey(config, now);
+  surveys.survey = createSurvey(config, now);
   feed(state, cluster, { kind: "wake" }, now, out);
 }
 
@@ -65,10 +65,10 @@ function isAlone({ accepted, conns, discovered, machineAt }: Transfer): boolean 
 /** The only server has it, and others may be listed: these are named at the end, however soon it comes. */
 export function mayNameOthers(state: UploaderState, transfer: Transfer, now: Now): boolean {
   const { cluster } = transfer;
-  if (cluster.around.looks > 0 || !isAlone(transfer)) return false;
+  if (cluster.surveys.looks > 0 || !isAlone(transfer)) return false;
   transfer.receivedAt ??= now.mono;
   if (now.mono - transfer.receivedAt < ALONE_MS) return true;
-  if (cluster.around.survey !== null) note(state, cluster, cluster.around.survey);
+  if (cluster.surveys.survey !== null) note(state, cluster, cluster.surveys.survey);
   return false;
 }
 
@@ -80,60 +80,60 @@ export function maySayWhy(
   now: Now,
   out: Effect[],
 ): boolean {
-  const { around } = cluster;
-  if (around.looks === 0 && around.survey === null) begin(state, cluster, now, out);
-  if (around.looks > 0 || around.survey === null) return false;
+  const { surveys } = cluster;
+  if (surveys.looks === 0 && surveys.survey === null) begin(state, cluster, now, out);
+  if (surveys.looks > 0 || surveys.survey === null) return false;
   if (waitedMs < FAILED_MS) return true;
-  note(state, cluster, around.survey);
+  note(state, cluster, surveys.survey);
   return false;
 }
 
 /** An answer for the survey that has asked; one that is over hears nothing. */
-export function lookedAround(
+export function surveyAnswered(
   state: UploaderState,
-  { cluster, survey, op }: Extract<Waiting, { kind: "around" }>,
+  { cluster, survey, op }: Extract<Waiting, { kind: "survey" }>,
   event: Extract<Event, { kind: "resolved" | "http_got" }>,
   now: Now,
   out: Effect[],
 ): void {
-  if (cluster.around.survey === survey) feed(state, cluster, { ...event, op }, now, out);
+  if (cluster.surveys.survey === survey) feed(state, cluster, { ...event, op }, now, out);
 }
 
 function feed(state: UploaderState, cluster: Cluster, event: Event, now: Now, out: Effect[]): void {
-  const { survey } = cluster.around;
+  const { survey } = cluster.surveys;
   if (survey === null) return;
   for (const effect of step(survey, event, now)) {
     if (effect.kind === "resolve" || effect.kind === "http_get")
-      out.push({ ...effect, op: operation(state, { kind: "around", cluster, survey, op: effect.op }) });
+      out.push({ ...effect, op: operation(state, { kind: "survey", cluster, survey, op: effect.op }) });
     if (effect.kind === "stopped") ended(state, cluster, survey, now, out);
   }
 }
 
 function ended(state: UploaderState, cluster: Cluster, survey: SurveyState, now: Now, out: Effect[]): void {
-  const { around } = cluster;
-  around.survey = null;
-  around.looks += 1;
-  const rest = Math.min(AGAIN_MS_MAX, AGAIN_MS * 2 ** Math.min(around.looks - 1, 16));
-  around.nextAt = (now.mono + rest) as MonoMs;
+  const { surveys } = cluster;
+  surveys.survey = null;
+  surveys.looks += 1;
+  const rest = Math.min(AGAIN_MS_MAX, AGAIN_MS * 2 ** Math.min(surveys.looks - 1, 16));
+  surveys.nextAt = (now.mono + rest) as MonoMs;
   note(state, cluster, survey);
   for (const transfer of state.transfers) {
     if (transfer.cluster !== cluster) continue;
-    const machines = around.seen.get(transfer.job.path)?.machines ?? [];
+    const machines = surveys.seen.get(transfer.job.path)?.machines ?? [];
     if (state.config.confirm !== null) meet(transfer, machines);
     tellClocks(transfer, machines, now, out);
   }
 }
 
 /** What is known of the servers by now. */
-function note(state: UploaderState, { around }: Cluster, survey: SurveyState): void {
+function note(state: UploaderState, { surveys }: Cluster, survey: SurveyState): void {
   for (const { job, cluster } of state.transfers) {
-    if (cluster.around !== around) continue;
+    if (cluster.surveys !== surveys) continue;
     const { path } = job;
     const machines = surveyed(survey, path).filter(({ isConfigured }) => isConfigured !== false);
     const byMachine = new Map(
       machines.flatMap((each) => (each.machine === null ? [] : [[each.machine, each]])),
     );
-    around.seen.set(path, { machines, byMachine });
+    surveys.seen.set(path, { machines, byMachine });
   }
 }
 
@@ -161,7 +161,7 @@ function meet(transfer: Transfer, machines: readonly Surveyed[]): void {
 
 /** Whether every machine that servers list says that it holds the image: those that were never heard do not. */
 export function areAllSeen({ cluster, job, confirmed }: Transfer): boolean {
-  const { seen, looks } = cluster.around;
+  const { seen, looks } = cluster.surveys;
   const machines = seen.get(job.path)?.machines ?? [];
   if (machines.length === 0) return false;
   const holds = ({ addresses }: Surveyed): boolean => addresses.some((address) => confirmed.has(address));
@@ -170,10 +170,10 @@ export function areAllSeen({ cluster, job, confirmed }: Transfer): boolean {
 
 /** Servers that share their machine id with another one: what is said of that id may be meant of either. */
 export function copiesOf({ cluster, job }: Transfer): readonly Surveyed[] {
-  return (cluster.around.seen.get(job.path)?.machines ?? []).filter(({ isCopy }) => isCopy);
+  return (cluster.surveys.seen.get(job.path)?.machines ?? []).filter(({ isCopy }) => isCopy);
 }
 
 export function seenAt({ cluster, job }: Transfer, address: Address): Surveyed | null {
-  const machines = cluster.around.seen.get(job.path)?.machines ?? [];
+  const machines = cluster.surveys.seen.get(job.path)?.machines ?? [];
   return machines.find(({ addresses }) => addresses.includes(address)) ?? null;
 }

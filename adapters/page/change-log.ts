@@ -32,7 +32,7 @@ export type Change = {
   readonly reason?: string;
 };
 
-export type History = Tracer & {
+export type ChangeLog = Tracer & {
   /** Those with a greater number, oldest first. */
   after(number: number): readonly Change[];
   /** The number of the last one; 0 before the first. */
@@ -45,7 +45,11 @@ type Arrival = { readonly image: string } & Pick<Change, "key" | "key_comment" |
  * @param before  changes of earlier runs, oldest first
  * @param wall  milliseconds since 1970
  */
-export function createHistory(before: readonly Change[], wall: () => number, most = CHANGES_MAX): History {
+export function createChangeLog(
+  before: readonly Change[],
+  wall: () => number,
+  most = CHANGES_MAX,
+): ChangeLog {
   let changes = before.slice(-most);
   let last = changes.at(-1)?.number ?? 0;
   /** By path. */
