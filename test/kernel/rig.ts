@@ -153,7 +153,6 @@ export function createRig(more: RigOptions = {}) {
   const now = () => ({ mono: mono as MonoMs, wall: (WALL + error + mono) as UnixMs });
   const node: NodeState = createNode(config, "rig", now());
   const pending: Pending[] = [];
-  const saved: UnixMs[] = [];
   const verifies: OpId[] = [];
   const all: Effect[] = [];
 
@@ -162,7 +161,7 @@ export function createRig(more: RigOptions = {}) {
     for (const effect of effects) {
       all.push(effect);
       if (effect.kind === "disk" && effect.request.kind === "save_time") {
-        saved.push(effect.request.time);
+        // The time is written down every minute: that is answered at once.
         step(
           node,
           { kind: "disk_done", op: effect.op, result: { ok: true, value: { kind: "done" } } },
@@ -177,8 +176,6 @@ export function createRig(more: RigOptions = {}) {
   const rig = {
     node,
     pending,
-    /** What of the clock was written down: that is answered at once. */
-    saved,
     verifies,
     /** Every effect so far. */
     all,

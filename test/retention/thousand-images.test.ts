@@ -13,7 +13,7 @@ const SETTINGS = {
   keepRecentMs: DAY_MS,
   keepListFile: "/keep",
 };
-const SOON_MS = 90_000; // what is younger than a day by less is old at the end, by the clock of everybody
+const SOON_MS = 90_000; // what is younger than a day by less is old at the end, by the clock of each server
 const CLOCKS = [-30_000, 0, 30_000];
 
 type Image = { readonly name: string; readonly age: number; readonly listed: boolean };
@@ -63,10 +63,10 @@ test.each([
     named || (age < DAY_MS - SOON_MS && all.filter((other) => other.age < age).length < KEEP_MAX);
   const gone = all.filter((each) => !stays(each)).map(({ name }) => pathOf(name));
   for (const clock of CLOCKS) {
-    const rig = createRig({ settings: SETTINGS });
+    const rig = createRig({ settings: SETTINGS, peers: 0, limits: { oldTreeGraceMs: 0 } });
     rig.setClock(clock);
     rig.start(here);
-    expect(removedBy(rig, 35)).toEqual([]); // nobody has read the list
+    expect(removedBy(rig, 35)).toEqual([]); // the list has not been read
     rig.feed(keepList(null));
     expect(removedBy(rig, 35)).toEqual([]);
     expect([...rig.node.problems.list.keys()]).toEqual(["keep list of site"]);

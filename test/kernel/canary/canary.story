@@ -92,3 +92,11 @@ upload a A@1; done put_state; upload a B@0
   to c1: AbortedImage /site/a B taken_back
   to c1: accepted /site/a A
   to c1: refused /site/a B taken_back
+
+# a first server whose command after the swap fails tells the others, and publishes the version before anew
+has a A@-1; start after=reload; wait 1s; done read_marks; peers [canary]; upload a B@0 canary={steps=[[n0]] retreat=A@1}
+complete; done commit list_changes; watch Canary=failed put_promise; fail run_hook; done put_mark verify
+----
+  to n2: Canary /site/a B failed=n0
+  to n1: Canary /site/a B failed=n0
+  disk put_promise /site/a A@1

@@ -1,4 +1,4 @@
-/** What others can make a server do or remember has a bound, whoever they say they are. */
+/** What others can make a server do or remember has a bound, whatever they claim to be. */
 import { expect, test } from "vitest";
 import { BASE_ENTRIES_MAX, BASES_MAX, putCommitted } from "../../../kernel/catalog/catalog.ts";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
@@ -64,7 +64,7 @@ test("of what was cut from a peer's list some may be configured here later: it i
   expect(hostsOf(rig, "x")).toEqual(new Map([[machineOf(1), "n1"]]));
 });
 
-/** Whom a client is told to count on for an image that it uploads. */
+/** The servers that a client is told to count on for an image that it uploads. */
 function hostsOf(rig: Rig, name: string): unknown {
   rig.open(2);
   rig.upload(2, 1, name, imageOf(1));
@@ -193,7 +193,7 @@ test("an upload is refused when a directory that was added has filled the catalo
   expect(rig.pending.map(({ request }) => request.kind)).toEqual(["abort"]);
 });
 
-test("strangers who ask more than may wait are told so, and may ask again when others have gone", () => {
+test("strangers that ask more than may wait are told so, and may ask again when others have gone", () => {
   const rig = createRig();
   rig.start();
   const { requestsPerConnMax } = DEFAULT_LIMITS;
@@ -212,7 +212,7 @@ test("strangers who ask more than may wait are told so, and may ask again when o
   expect(ask(count + 1, 1_000)).toEqual([]); // its refused questions are no longer counted either
 });
 
-test("who asks little is answered, however much the other strangers ask", () => {
+test("a stranger that asks little is answered, however much the other strangers ask", () => {
   const rig = createRig();
   rig.start();
   const ask = (conn: number, id: number) =>
@@ -227,7 +227,7 @@ test("who asks little is answered, however much the other strangers ask", () => 
   expect(ask(9_999, 10)).toMatchObject([{ response: { text: "too_many_requests" } }]);
 });
 
-test("paths and images that anybody names have a bound together, and everybody may name a few", () => {
+test("paths and images that strangers name have a bound together, and each stranger may name a few", () => {
   const rig = createRig();
   rig.start();
   const signatures: readonly Uint8Array[] = [];
@@ -257,11 +257,11 @@ test("paths and images that anybody names have a bound together, and everybody m
   expect(reasons[8]).toMatchObject({ response: { text: "too_many_watches" } });
 });
 
-test("an answer that nobody has asked for is not looked at", () => {
+test("an answer without a question is not looked at", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
-  // Whoever looked would have to refuse it, and say so.
+  // A server that looked would have to refuse it, and say so.
   expect(rig.feed({ kind: "frame", conn: 2 as ConnId, bytes: Uint8Array.of(0x84, 2, 0xff) })).toEqual([]);
 });
 

@@ -65,7 +65,7 @@ test.each([
   expect(decisions[0]).toMatchObject({ name: "a", ...want });
 });
 
-test("in an append-only directory what is here stays, whichever is greater, and the conflict is told", () => {
+test("in an append-only directory the present image stays, whichever is greater, and the conflict is told", () => {
   for (const theirs of [version(1, "bb"), version(3, "bb")]) {
     for (const ours of [committed(version(2, "aa")), { ...NOTHING, promised: promiseOf(version(2, "aa")) }]) {
       expect(decide(ours, theirs, APPEND)).toMatchObject([{ kind: "keep", learn: [], conflict: true }]);
@@ -99,7 +99,7 @@ test("newest first, then by name", () => {
   expect(names).toEqual(["new", "old", "a", "b"]);
 });
 
-test("a full list of signatures learns only what is smaller than its last", () => {
+test("a full list of signatures learns only those that are smaller than its last", () => {
   const full = version(1, "aa", ...Array.from({ length: VERSION_SIGNATURES_MAX }, (_, n) => 10 + n));
   const [small, large] = [version(1, "aa", 3, 15, 90), version(1, "aa", 15, 90)];
   expect(decide(committed(full), small)).toMatchObject([
@@ -116,7 +116,7 @@ const some = fc
   )
   .map(([timestamp, image, seeds]) => version(timestamp, image, ...seeds.toSorted((a, b) => a - b)));
 
-test("what is learnt, once verified, makes the merged list: no more is asked for than changes it", () => {
+test("learnt signatures, once verified, make the merged list: no more is asked for than changes it", () => {
   let learnt = 0;
   fc.assert(
     fc.property(some, some, (ours, theirs) => {

@@ -17,7 +17,7 @@ const version = (timestamp: number): Version => ({
   signatures: [new Uint8Array(64)],
 });
 
-test("a listing is made once for all who ask, and anew after each change", () => {
+test("a listing is made once for all peers that ask, and anew after each change", () => {
   const [catalog, cache] = [createCatalog(), createListingCache()];
   const changes = [
     () => putCommitted(catalog, "/k/a" as VPath, version(1)),
@@ -41,7 +41,7 @@ test("a listing is made once for all who ask, and anew after each change", () =>
   expect(cache).toEqual(createListingCache());
 });
 
-test("what is held together has a bound, and what was asked for last stays", () => {
+test("listings in memory have a bound together, and the one that was asked for last stays", () => {
   const [catalog, cache] = [createCatalog(), createListingCache(10)];
   for (const base of ["a", "b", "c"])
     for (let at = 0; at < 4; at++) putCommitted(catalog, `/${base}/${at}` as VPath, version(1));

@@ -1,5 +1,5 @@
 // How long a replaced tree stays whole for its readers, and what happens when the disk does not let go of it.
-define displaced: start; put a A@0; skip 3s; watch delete_old problems=what
+define displaced: start peers=0; put a A@0; skip 3s; watch delete_old problems=what
 
 # a replaced tree stays for as long as is set
 start oldTreeGraceMs=10min; put a A@0; watch delete_old; skip 590s

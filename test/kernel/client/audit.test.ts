@@ -55,7 +55,7 @@ test.each([
   ["shows the version before, which is expected", SHOWS_BEFORE, null, OLD, [SHOWS_BEFORE], "ok"],
   ["has not begun while others fetch", BEFORE, wrong(OLD), null, [BEFORE, FETCHING], "arriving"],
   ["has nothing yet while others fetch", EMPTY, { kind: "absent" }, NEW, [EMPTY, FETCHING], "arriving"],
-  ["has the version before, and nobody fetches", BEFORE, wrong(OLD), null, [BEFORE, AFTER], "wrong_image"],
+  ["has the version before, and no server fetches", BEFORE, wrong(OLD), null, [BEFORE, AFTER], "wrong_image"],
   ["has what is newer than what others fetch", AFTER, wrong(NEW), null, [AFTER, BEFORE], "wrong_image"],
   ["fetches something else than is expected", FETCHING, wrong(OLD), OTHER, [FETCHING], "wrong_image"],
   ["says what keeps the image away", FULL, wrong(OLD), null, [FULL, FETCHING], "wrong_image"],

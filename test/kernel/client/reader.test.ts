@@ -40,7 +40,7 @@ const SEED = new Uint8Array(32).fill(7);
 const KEY = publicKeyOf(SEED) as PublicKey;
 const SIGNED_AT = 1_700_000_000_000;
 
-/** What a server lists at the path: an image, signed by somebody. */
+/** What a server lists at the path: an image, with its signature. */
 function listing(image: ImageId, seed = SEED): Response {
   const bytes = signWithSeed(seed, uploadPayload(PATH, image, SIGNED_AT));
   const digest = "00".repeat(32) as Digest;
@@ -92,7 +92,7 @@ const lying: Server = (request) =>
 /** Has lost its blocks, or will not give them. */
 const losing: Server = (request) =>
   request.type === "GetBlock" ? { type: "Error", text: "missing" } : index(request);
-/** Sends an image that nobody of ours has signed. */
+/** Sends an image that none of the keys has signed. */
 const usurping: Server = (request) =>
   request.type === "GetBaseDir" ? listing(INDEX.image, new Uint8Array(32).fill(8)) : honest(request);
 const unlisting: Server = (request) =>
@@ -264,13 +264,13 @@ test("an index that needs long on the line is waited for as long as it goes on c
   expect(read([slow])).toMatchObject({ reading: { ok: true }, seconds: SLOW_MS / 1000 });
 });
 
-test("who has nothing there names others, and one of them has it", () => {
+test("a server that has nothing there names others, and one of them has it", () => {
   const names = [nameOther(0), nameOther(1), nameOther(2)];
   const others = new Map([empty, honest, failing].map((server, at) => [nameOther(at), server]));
   const { reading, seconds } = read([naming(names)], true, true, null, others);
   expect(reading).toMatchObject({ ok: true, origin: { signers: [KEY] } });
   expect(seconds).toBe(0);
-  // Who wants to know what this one server has is told of no other.
+  // A client that asks what this one server has is told of no other.
   const alone = read([naming(names)], true, true, null, others, false);
   expect(alone.reading).toMatchObject({ ok: false, code: "nothing_there" });
 });
@@ -300,7 +300,7 @@ test("that nothing is there stays the answer when those that are named say nothi
   expect([reading, seconds]).toMatchObject([{ code: "nothing_there" }, 60]);
 });
 
-test("a server elsewhere leads nobody to what listens on the machine of the client", () => {
+test("a server elsewhere leads no client to a port of its own machine", () => {
   const near = "127.0.0.1";
   const { reading } = read([naming([near])], true, true, null, new Map([[near, honest]]));
   expect(reading).toMatchObject({ ok: false, code: "nothing_there" });
@@ -374,7 +374,7 @@ test("while a newer version arrives, the one that is there is read, with its sig
   expect(seconds).toBe(0);
 });
 
-test("a server that does not say what is there meanwhile is believed where no signature is demanded", () => {
+test("a server that does not name its present version meanwhile is believed where no signature is demanded", () => {
   const { reading, seconds } = read([whileArriving(undefined)], true, false);
   expect([reading, seconds]).toMatchObject([{ ok: true, origin: { timestamp: null, signers: [] } }, 0]);
   expect(read([whileArriving(undefined)]).reading).toMatchObject({ code: "not_as_listed" });

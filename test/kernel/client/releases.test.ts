@@ -96,7 +96,7 @@ test("a version that is on its way is the newest one, and what servers show is t
   expect(seen(server(1, [BAD, TWO]), waiting)).toMatchObject({ newest: "c", before: "b" });
 });
 
-test("a repair of what is there is no release", () => {
+test("a repair of the present version is no release", () => {
   expect(releasesAt([server(1, [TWO, ONE], ["b", TWO.timestamp])]).arriving).toBeNull();
 });
 

@@ -1,4 +1,4 @@
-/** Who has won when two conditional replaces met: what all servers have, and nothing before they agree. */
+/** The winner of two conditional replaces that met: the image that all servers have, and none before they agree. */
 import { expect, test } from "vitest";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import { isContested, isUndecided, outcomeOf, settled } from "../../../kernel/client/settle.ts";
@@ -48,7 +48,7 @@ test.each([
   if (found.kind === "superseded") expect(found.by).toBe(theirs);
 });
 
-test("only who has refused for another change, all of them, is waited for", () => {
+test("only servers that have refused for another change are waited for, all of them", () => {
   expect(isContested(["replace_doesnt_match_index", "superseded_by_newer"])).toBe(true);
   expect(isContested(["replace_doesnt_match_index", "signature_mismatch"])).toBe(false);
   expect(isContested([])).toBe(false);

@@ -1,4 +1,4 @@
-/** The survey without a world: whom it asks, by what servers say of each other. */
+/** The survey without a world: which servers it asks, by what servers say of each other. */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Event } from "../../../kernel/event.ts";
@@ -34,7 +34,7 @@ function asked(entryPoint: string, peers: readonly string[]): readonly string[] 
 
 const NEAR = ["127.0.0.1:80", "[::1]:80", "[0:0:0:0:0:0:0:1]:81", "169.254.169.254:80"];
 
-test("a server elsewhere leads nobody to what listens on the machine of the client", () => {
+test("a server elsewhere leads no client to a port of its own machine", () => {
   expect(asked("10.0.0.1:5", ["10.0.0.2:5", ...NEAR, "host.example.org:5"])).toEqual([
     "10.0.0.1:5",
     "10.0.0.2:5",
@@ -45,7 +45,7 @@ test("a cluster on the machine of the client is found whole", () => {
   expect(asked("127.0.0.1:5", ["127.0.0.2:5", "127.0.0.1:5"])).toEqual(["127.0.0.1:5", "127.0.0.2:5"]);
 });
 
-test("a server has nobody look names up, also when they are spelt like an address", () => {
+test("a server makes no client look names up, also when they are spelt like an address", () => {
   const names = ["[ad.de]:80", "[cafe]:80", "[a:b.example]:80", "[a:b.de]:80"];
   expect(asked("10.0.0.1:5", [...names, "[2001:db8::7]:5", "[::ffff:10.0.0.3]:5"])).toEqual([
     "10.0.0.1:5",

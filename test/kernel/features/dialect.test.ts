@@ -139,6 +139,6 @@ test("a stored index goes to a peer that has shown since it connected that it is
   rig.open(4, `${host}:50002`); // 0.6.12 may have been put in its place
   expect(askIndex(rig, 4, 1, { [addressOf(1)]: OLD })).toMatchObject(refused);
   expect(askIndex(rig, 4, 2, {})).toMatchObject(refused);
-  rig.open(6); // nobody lists it
+  rig.open(6); // no peer list names it
   expect(askIndex(rig, 6, 1, {})).toMatchObject(refused);
 });

@@ -1,4 +1,4 @@
-/** What is spoken beyond 0.6.12, and to whom. */
+/** Features beyond 0.6.12, and the peers that get them. */
 import { describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -12,7 +12,7 @@ import { encodePacket } from "../../../kernel/wire/packet.ts";
 import { addressOf, createRig, imageOf, machineOf, NOTHING, pathOf, type Rig, sentPackets } from "../rig.ts";
 
 describe("the header `ciruela-features`", () => {
-  test("what is printed is read again", () => {
+  test("a printed offer is read again", () => {
     expect(parseOffer(printOffer(FEATURES))).toEqual(FEATURES);
     expect(printOffer([])).toBe("");
   });
@@ -34,7 +34,7 @@ describe("the header `ciruela-features`", () => {
     expect(parseOffer(text)).toEqual(features);
   });
 
-  test("only who sent one is answered, and only by who has something to say", () => {
+  test("only a side that sent one is answered, and only by a side that has features", () => {
     expect([answerTo(undefined, "a"), answerTo("", "a"), answerTo("a", ""), answerTo("b", "a")]).toEqual([
       null,
       "a",
@@ -116,7 +116,7 @@ describe("gossip says what a server speaks", () => {
     ["a good name and one that is too long", `many-blocks,${"x".repeat(2_000)}`, []],
     ["names that are not known here", "next-year,many-blocks", ["many-blocks"]],
   ] as readonly [string, Cbor, Features][])(
-    "%s in it keeps nobody from being heard",
+    "%s in it keeps no server from being heard",
     (_, value, expected) => {
       const rig = createRig();
       rig.start();

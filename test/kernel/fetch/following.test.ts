@@ -1,4 +1,4 @@
-/** Servers that fetch one image tell each other which blocks they have: whom each follows, what it asks for, what it tells. */
+/** Servers that fetch one image tell each other which blocks they have: which peers each follows, what it asks for, what it tells. */
 import { describe, expect, test } from "vitest";
 import { tellStored } from "../../../kernel/downloads/following.ts";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -38,7 +38,7 @@ describe("neighbours", () => {
     }
   });
 
-  test("what one has is three steps from everybody", () => {
+  test("each server is three steps from all others", () => {
     const [first = ""] = byMachine.keys();
     let reached = new Set<string>([first]);
     for (let step = 0; step < 3; step++)
@@ -89,7 +89,7 @@ function fetching(part = { part: 1, parts: 3 }) {
 
 function openDialled(rig: Rig, effects: readonly Effect[], at: number) {
   const dial = effects.filter((each) => each.kind === "dial")[at];
-  if (dial?.kind !== "dial") throw new Error("nobody is dialled");
+  if (dial?.kind !== "dial") throw new Error("no peer is dialled");
   const opened = rig.feed({
     kind: "conn_open",
     conn: dial.conn,
@@ -98,7 +98,7 @@ function openDialled(rig: Rig, effects: readonly Effect[], at: number) {
     offer: OFFER,
   });
   const follow = notificationsOf(opened, dial.conn).find(({ type }) => type === "Follow");
-  if (follow?.type !== "Follow") throw new Error("nobody is followed");
+  if (follow?.type !== "Follow") throw new Error("no peer is followed");
   return { conn: dial.conn, number: follow.number, follow };
 }
 
@@ -137,7 +137,7 @@ test("a block that a neighbour refuses is asked of another one that has it", () 
   expect(blocksAsked(next, second.conn)).toEqual([90]);
 });
 
-test("what a server gets is told to who follows it: all so far, then what comes, then that it is whole", () => {
+test("a server tells its followers which blocks it gets: all so far, then each new one, then that it has all", () => {
   const { rig, effects } = fetching();
   const [question] = sentFrames(effects, CLIENT).filter(({ kind }) => kind === "request");
   if (question?.kind !== "request") throw new Error("the client is asked");
@@ -184,7 +184,7 @@ test("a stranger is told nothing, whatever it offers", () => {
   expect(rig.node.downloads.following.others.size).toBe(0);
 });
 
-test("where nobody has the rest, the client is asked for the parts of others", () => {
+test("where no peer has the rest, the client is asked for the parts of others", () => {
   const { rig, effects } = fetching({ part: 0, parts: 2 });
   const asked = new Set<number>();
   const answerAll = (from: readonly Effect[]): void => {

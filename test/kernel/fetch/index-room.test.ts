@@ -66,7 +66,7 @@ test("a download for whose index there is no room waits without it until another
   expect(phaseOf(rig, MOST + 1)).toBe("loading");
 });
 
-test("who gets nothing gives way to who waits, serves what it has, and has its turn again", () => {
+test("a download that gets nothing gives way to one that waits, serves its blocks, and has its turn again", () => {
   const rig = begin(MOST);
   const last = rig.node.downloads.running.get(pathOf(`v${MOST}`));
   const questions = sentFrames(rig.all, 2).flatMap((each) =>
@@ -115,7 +115,7 @@ test("others know which slices a download has, whether it has its turn or not", 
   expect([...phases]).toEqual(["blocks", "waiting"]);
 });
 
-test("whose blocks a slow disk still writes does not give way", () => {
+test("a download whose blocks a slow disk still writes does not give way", () => {
   const rig = begin(MOST);
   for (const each of sentFrames(rig.all, 2))
     if (each.kind === "request") rig.respond(2, each.id, { type: "GetBlock", data: new Uint8Array(32_768) });
@@ -135,7 +135,7 @@ test("a large image does not wait until small ones leave it all the room", () =>
   expect([1, 2].map((nth) => phaseOf(rig, nth))).toEqual(["blocks", "blocks"]);
 });
 
-test("what nobody has is given up in the end, although it has its turn now and then", () => {
+test("an image that no server has is given up in the end, although it has its turn now and then", () => {
   const rig = begin(MOST * 2);
   wait(rig, abandonMs * 2);
   expect(rig.node.downloads.running.size).toBe(MOST * 2); // their uploaders are still connected

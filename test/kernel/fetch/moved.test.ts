@@ -1,4 +1,4 @@
-/** Blocks that have moved in a file: whom a server asks for sums, what it does without them, and what it gives to others. */
+/** Blocks that have moved in a file: which holders a server asks for sums, what it does without them, and what it gives to others. */
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import { SUM_BYTES } from "../../../kernel/index/packed.ts";

@@ -54,7 +54,7 @@ test("a packet that says nothing takes back what the one before has said", () =>
   expect(rig.node.gossip.view.peers.get(machineOf(1))?.watching).toEqual(new Set());
 });
 
-test("a peer at rest that others say is waiting is told what is here", () => {
+test("a peer at rest that others say is waiting is told of the image here", () => {
   const rig = createRig();
   rig.start([HERE]);
   rig.gossip(1, NOTHING);
@@ -100,7 +100,7 @@ test("no question is waited for that an answer, its deadline or the end of its c
   expect(hasCalls(late.rig.node.links)).toBe(false);
 });
 
-test("who uploads an image is asked for it, also when he never announced it", () => {
+test("a client that uploads an image is asked for it, also when it never announced it", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);

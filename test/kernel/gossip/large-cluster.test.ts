@@ -1,4 +1,4 @@
-/** In a cluster of more servers than a round goes to, most of what could be said is of use to nobody. */
+/** In a cluster of more servers than a round goes to, most of what could be said is of use to no peer. */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -47,7 +47,7 @@ test("a round goes to fewer peers when nothing has changed for a while, and to a
   expect(typesIn(rig.wait(gossipIntervalMs)).length).toBeGreaterThanOrEqual(gossipFanout);
 });
 
-test("who has a client that waits goes on telling so", () => {
+test("a server with a client that waits goes on telling so", () => {
   const rig = among(MANY);
   rig.open(2);
   rig.upload(2, 1, "x", imageOf(2), WALL + 1);
@@ -81,11 +81,11 @@ test("a stranger whose answers do not reach us is told our config list again, ea
   const greeted = toldIn("ConfigSync");
   expect(greeted.flat().toSorted()).toEqual([1, 1, 2, 2, 3, 3].map(addressOf));
   expect(greeted.every((each) => each.length <= 1)).toBe(true);
-  // Base directories take turns: whoever missed each tenth round might never hear of some.
+  // Base directories take turns: a peer that missed each tenth round might never hear of some.
   expect(toldIn("BaseDirs")).toEqual(rounds.map(() => [1, 2, 3].map(addressOf)));
 });
 
-test("who greets while our own greeting is lost has an answer at once, with which both know all", () => {
+test("a peer that greets while the greeting of the server is lost has an answer at once, with which both know all", () => {
   const rig = createRig({ peers: 1 });
   rig.start();
   expect(typesIn(rig.wait(gossipIntervalMs))).toEqual(["ConfigSync"]);
@@ -96,7 +96,7 @@ test("who greets while our own greeting is lost has an answer at once, with whic
   expect(more).toEqual([]);
 });
 
-test("what a peer lists as complete is acknowledged among many only when somebody waits here, or has just left", () => {
+test("an image that a peer lists as complete is acknowledged among many only when a client waits here, or has just left", () => {
   const complete = new Map([[X, imageOf(1)]]);
   const acknowledged = (rig: Rig): boolean =>
     typesIn(rig.gossip(1, { ...NOTHING, complete })).includes("CompleteAck");
@@ -110,7 +110,7 @@ test("what a peer lists as complete is acknowledged among many only when somebod
   expect(acknowledged(rig)).toBe(true);
   for (let passed = 0; passed <= 600_000; passed += 60_000) rig.wait(60_000);
   expect(acknowledged(rig)).toBe(false);
-  // Who says it by itself waits for the answer.
+  // A peer that says it by itself waits for the answer.
   expect(typesIn(rig.gossip(1, { type: "Complete", path: X, image: imageOf(1) }))).toContain("CompleteAck");
 });
 

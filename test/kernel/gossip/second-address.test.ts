@@ -49,7 +49,7 @@ test("the number that was sent to a listed address makes the one from which it c
   );
 });
 
-test("who makes up a machine id, or repeats a number of before, is not listened to and sent nothing", () => {
+test("a stranger that makes up a machine id, or repeats a number of before, is not listened to and sent nothing", () => {
   const rig = waiting();
   const number = numberFor(rig, addressOf(1));
   say(rig, OTHER, machineOf(1), { answers: [number] });
@@ -64,7 +64,7 @@ test("who makes up a machine id, or repeats a number of before, is not listened 
   expect(status(rig)).toMatchObject({ peers: { known: 1 }, datagrams_refused: { from: [stranger] } });
 });
 
-test("a number from an unlisted address is passed on to whoever is not heard; one from a listed address goes back", () => {
+test("a number from an unlisted address is passed on to peers that are not heard; one from a listed address goes back", () => {
   const rig = waiting();
   const [one, two] = ["11".repeat(8), "22".repeat(8)];
   const back = sentPackets(say(rig, addressOf(2), machineOf(2), { ask: two }));

@@ -1,4 +1,4 @@
-/** Listed servers that are not heard are asked, and then they are a problem until they are heard. */
+/** Silent servers at addresses of IPv6, in large clusters and in closed ones. silence.story has the usual cases. */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Address, MachineId } from "../../../kernel/ids.ts";
@@ -51,64 +51,6 @@ const toldOf = (rig: Rig) =>
     effect.kind === "trace" && effect.mark === "problem" ? [String(effect.fields["what"])] : [],
   );
 
-test("a server that was never heard is on the page at once, and a problem after a minute without an answer", () => {
-  const rig = createRig({ peers: 2 });
-  rig.start();
-  pass(rig, 2, [1]);
-  expect(silentOf(rig)).toEqual([{ addr: addressOf(2), name: "n2", since: null }]);
-  pass(rig, 56, [1]);
-  expect(problemsOf(rig)).toEqual({});
-  pass(rig, 20, [1]);
-  expect(problemsOf(rig)).toEqual({
-    [`peer ${addressOf(2)}`]: expect.stringMatching(
-      /^n2 .* does not answer \(not heard since this server started\): start it/,
-    ),
-  });
-  pass(rig, 300, [1]);
-  expect(toldOf(rig)).toHaveLength(1);
-  pass(rig, 2, [1, 2]);
-  expect([problemsOf(rig), silentOf(rig)]).toEqual([{}, []]);
-});
-
-test("a server that has died is a problem within a minute and a half, with the time since when", () => {
-  const rig = createRig({ peers: 2 });
-  rig.start();
-  pass(rig, 3, [1, 2]);
-  pass(rig, 50, [1]);
-  expect([problemsOf(rig), silentOf(rig)]).toEqual([{}, []]);
-  pass(rig, 40, [1]);
-  const since = expect.stringMatching(/^2023-11-14T22:13:2\d/);
-  expect(silentOf(rig)).toEqual([{ addr: addressOf(2), name: "n2", since }]);
-  expect(problemsOf(rig)[`peer ${addressOf(2)}`]).toContain("does not answer (last heard 2023-11-14T22:13:2");
-});
-
-test("a server that answers over TCP alone is told apart from one that is down", () => {
-  const rig = createRig({ peers: 2 });
-  rig.start();
-  pass(rig, 90, [1], (address) => own(numberAt(address)));
-  expect(Object.values(problemsOf(rig))).toEqual([
-    expect.stringContaining("answers over TCP and not over UDP"),
-  ]);
-});
-
-test("a server that hears nobody has a problem of its own", () => {
-  const rig = createRig({ peers: 2 });
-  rig.start();
-  pass(rig, 90, []);
-  expect(Object.keys(problemsOf(rig))).toEqual([`peer ${addressOf(1)}`, `peer ${addressOf(2)}`, "network"]);
-  pass(rig, 2, [2]);
-  expect(Object.keys(problemsOf(rig))).toEqual([`peer ${addressOf(1)}`]);
-});
-
-test("a second address of a server that is heard is no problem: its page says whose it is", () => {
-  const rig = createRig({ peers: 2 });
-  rig.start();
-  pass(rig, 10, [1], () => page({ machine_id: machineOf(1) }));
-  expect(silentOf(rig)).toEqual([]);
-  pass(rig, 100, [1], () => page({ machine_id: machineOf(1) }));
-  expect(problemsOf(rig)).toEqual({});
-});
-
 test("an address of IPv6 is that of the server of 0.6.12 that is heard at the one of IPv4 with its name", () => {
   const rig = createRig();
   rig.start();
@@ -144,36 +86,6 @@ test.each([
   expect(Object.keys(problemsOf(rig))).toEqual(silent.map((number) => `peer ${addressAt(number)}`));
 });
 
-test("a server that was heard at two addresses and has died is silent once", () => {
-  const rig = createRig({ peers: 3 });
-  rig.start();
-  for (let round = 0; round < 20; round++) {
-    for (const from of [1, 2]) rig.gossip(from, NOTHING, machineOf(1));
-    pass(rig, 1, [3], (address) => own(address === addressOf(3) ? 3 : 1));
-  }
-  pass(rig, 100, [3]);
-  expect([silentOf(rig).length, Object.keys(problemsOf(rig)).length]).toEqual([1, 1]);
-});
-
-test("a server that is heard and does not answer over TCP has a closed port; one that has died does not", () => {
-  const rig = createRig({ peers: 2 });
-  rig.start();
-  pass(rig, 10, [1, 2]);
-  pass(rig, 50, [1]);
-  expect(problemsOf(rig)).toEqual({});
-  const late = createRig({ peers: 2 });
-  late.start();
-  pass(late, 30, [1, 2], (address) => (address === addressOf(1) ? own(1) : null));
-  expect(problemsOf(late)).toEqual({
-    [`peer ${addressOf(2)}`]: expect.stringMatching(
-      /^n2 .* is heard over UDP, and does not answer over TCP: open its port 24783/,
-    ),
-  });
-  expect(silentOf(late)).toEqual([]);
-  pass(late, 70, [1, 2]);
-  expect(problemsOf(late)).toEqual({});
-});
-
 test("a server is no problem of its own, also where it cannot reach its own address", () => {
   const rig = createRig({ peers: 1 });
   rig.start();
@@ -184,7 +96,7 @@ test("a server is no problem of its own, also where it cannot reach its own addr
   expect([problemsOf(rig), silentOf(rig)]).toEqual([{}, []]);
 });
 
-test("who leaves the list is no problem any more", () => {
+test("a server that leaves the list is no problem any more", () => {
   const rig = createRig({ peers: 2 });
   rig.start();
   pass(rig, 90, [1]);
@@ -193,7 +105,7 @@ test("who leaves the list is no problem any more", () => {
   expect(problemsOf(rig)).toEqual({});
 });
 
-test("in a cluster where each is heard seldom nobody is a problem as long as greetings are answered", () => {
+test("in a cluster where each peer is heard seldom none is a problem as long as greetings are answered", () => {
   const peers = 200;
   const rig = createRig({ peers });
   rig.start();
@@ -213,30 +125,6 @@ test("in a cluster where each is heard seldom nobody is a problem as long as gre
 
 const answering = (address: Address) => own(numberAt(address));
 
-test.each([
-  ["from its start", 0],
-  ["later", 10],
-])("a server whose own port is closed for UDP %s blames no other one, also when that ends", (_, before) => {
-  const rig = createRig({ peers: 3 });
-  rig.start();
-  pass(rig, before, [1, 2, 3]);
-  pass(rig, 80, [], answering);
-  expect(problemsOf(rig)).toEqual({ network: expect.stringContaining("UDP port 24783 of this server") });
-  expect(silentOf(rig)).toHaveLength(3);
-  pass(rig, 3, [1], answering);
-  pass(rig, 3, [1, 2, 3]);
-  expect([problemsOf(rig), toldOf(rig).length]).toEqual([{}, 1]);
-});
-
-test("a server that hears no other one still names the one that is down, and later the one that it does not hear", () => {
-  const rig = createRig({ peers: 3 });
-  rig.start();
-  pass(rig, 80, [], (address) => (address === addressOf(3) ? null : answering(address)));
-  expect(Object.keys(problemsOf(rig))).toEqual([`peer ${addressOf(3)}`, "network"]);
-  pass(rig, 30, [1, 3], answering);
-  expect(problemsOf(rig)).toEqual({ [`peer ${addressOf(2)}`]: expect.stringContaining("not over UDP") });
-});
-
 test("in a large cluster `network` does not wait until each server was asked", () => {
   const rig = createRig({ peers: 200 });
   rig.start();
@@ -244,26 +132,6 @@ test("in a large cluster `network` does not wait until each server was asked", (
   pass(rig, 58, [1]);
   pass(rig, 25, [], answering);
   expect([Object.keys(problemsOf(rig)), toldOf(rig).length]).toEqual([["network"], 1]);
-});
-
-test("a server that reaches no other one over TCP blames its own firewall, until one of them answers", () => {
-  const rig = createRig({ peers: 3 });
-  rig.start();
-  pass(rig, 60, [1, 2, 3], () => null);
-  expect(problemsOf(rig)).toEqual({ network: expect.stringContaining("firewall of this server") });
-  expect(toldOf(rig)).toHaveLength(1);
-  pass(rig, 90, [1, 2, 3], (address) => (address === addressOf(3) ? null : answering(address)));
-  expect(problemsOf(rig)).toEqual({
-    [`peer ${addressOf(3)}`]: expect.stringContaining("not answer over TCP"),
-  });
-});
-
-test("two closed ports of five are problems of these two", () => {
-  const rig = createRig({ peers: 5 });
-  rig.start();
-  pass(rig, 200, [1, 2, 3, 4, 5], (address) => (numberAt(address) < 3 ? null : answering(address)));
-  expect(Object.keys(problemsOf(rig)).toSorted()).toEqual([1, 2].map((each) => `peer ${addressOf(each)}`));
-  expect(toldOf(rig)).toHaveLength(2);
 });
 
 test("a server that has gone back to a program without the key has that one problem, which a reload ends", () => {

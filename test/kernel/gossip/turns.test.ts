@@ -1,4 +1,4 @@
-/** Base directories take turns in gossip, so that who has missed a change hears of each in time. */
+/** Base directories take turns in gossip, so that a peer that has missed a change hears of each in time. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";

@@ -164,7 +164,7 @@ const trees = fc.tuple(entries, entries).map(([root, sub]) => {
   return { body: build(builder), made };
 });
 
-test("what is printed is parsed as the same entries, and every file is found by its path", () => {
+test("a printed index is parsed as the same entries, and every file is found by its path", () => {
   fc.assert(
     fc.property(trees, ({ body, made }) => {
       const printed = printIndex(body, digestBytes);

@@ -37,7 +37,7 @@ test("runs have all equal entries and no others, and gaps have the rest", () => 
   );
 });
 
-test("what is below a directory comes before a sibling whose name is longer", () => {
+test("the entries below a directory come before a sibling whose name is longer", () => {
   const file = { size: 1, mark: 1, executable: false };
   const runs = equalRuns(indexOf({ "/a/b/c": file, "/a-b/c": file }), indexOf({ "/a-b/c": file }));
   expect(runs).toEqual([

@@ -118,7 +118,7 @@ function uploaded(observer: Observer = {}): { world: World; nodes: readonly Host
   return { world, nodes };
 }
 
-test("a directory reaches three servers and a fourth that joins late, which nobody lists", () => {
+test("a directory reaches three servers and a fourth that joins late, which no server lists", () => {
   const reports: Report[] = [];
   const { world, nodes } = uploaded({ reported: (_, report) => reports.push(report) });
   expect(reports.at(-1)).toMatchObject({ type: "finished", ok: true });
@@ -171,7 +171,7 @@ test("also when the disk refuses the promise at first", () => {
   expect(shown(n2!)).toEqual(UPLOADED);
 });
 
-/** What somebody else has put at a path, or what a server had there that has lost its database. */
+/** What another program has put at a path, or what a server had there that has lost its database. */
 const MINE: Content = new Map([
   ["current", { kind: "directory" }],
   ["current/mine", { kind: "file", bytes: new Uint8Array(5), executable: false }],

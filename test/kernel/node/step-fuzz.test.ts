@@ -1,6 +1,6 @@
 /**
  * Anything in any order: frames and datagrams whole, wrong and broken, answers of the disk good and bad, connections
- * that come and go, time that jumps. No event may throw, and when everybody has gone nothing of theirs is left.
+ * that come and go, time that jumps. No event may throw, and when all peers and clients have gone nothing of theirs is left.
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -417,7 +417,7 @@ class World {
     }
   }
 
-  /** Everybody goes, and everything is answered. */
+  /** All peers and clients go, and everything is answered. */
   end(): void {
     for (let round = 0; round < 20; round++) {
       for (const conn of this.conns) this.closing(conn);

@@ -22,7 +22,7 @@ function full() {
   return { rig, lines };
 }
 
-test("a full list takes what is wrong with the server or a directory, which is told once", () => {
+test("a full list takes a problem of the server or of a directory, which is told once", () => {
   const { rig, lines } = full();
   rig.feed(keepList(null));
   for (let minute = 0; minute < 60; minute++) rig.wait(60_000);

@@ -1,5 +1,5 @@
 // Problems in the log: each once when it begins, and once when it has ended.
-define running: start; watch log:problem=about log:problem_over=[about lasted_s]
+define running: start peers=0; watch log:problem=about log:problem_over=[about lasted_s]
 define free: space freeBytes=$*; wait 1s
 
 # a full disk that gets room again is told as ended, with how long it lasted

@@ -1,5 +1,5 @@
 // Nothing is removed by a clock that cannot be trusted, also when it was set while the server did not run.
-define old: has a A@-12d; has b B@-11d; start autoClean=true keepMin=1 keepRecentMs=1d ranUntil=$*
+define old: has a A@-12d; has b B@-11d; start peers=0 autoClean=true keepMin=1 keepRecentMs=1d ranUntil=$*
 define ran: old $*; watch remove problems=what
 define saves: old $*; watch save_time=time
 

@@ -1,7 +1,7 @@
 // What a keep list protects while it changes. The rules alone keep only the image `new`.
 define three: has v1 A@-90s; has v10 B@-80s; has v2 C@-70s
 define removes: always remove: done remove
-define rules: start autoClean=true keepMin=1 keepMax=1 keepRecentMs=1 keepListFile=/etc/keep $*; removes; watch remove
+define rules: start peers=0 autoClean=true keepMin=1 keepMax=1 keepRecentMs=1 keepListFile=/etc/keep $*; removes; watch remove
 define four: three; has new D@10h; rules $*
 define problems: page /status/ problems.what
 

@@ -1,5 +1,5 @@
 // Which images auto-clean removes, and what may come back afterwards.
-define cleans: start autoClean=true keepMin=1 keepRecentMs=1d $*; watch remove GetBaseDir=listing answer
+define cleans: start peers=0 autoClean=true keepMin=1 keepRecentMs=1d $*; watch remove GetBaseDir=listing answer
 define old: has a A@-100h; has b B@-90h; has c C@-1h; cleans $*
 define six: repeat 6: has v% I%@-10%h
 define removes: always remove: done remove
@@ -143,10 +143,10 @@ has a A@-100h; has b null promised=B@-1h{mode=append}; cleans; wait 1min
   nothing
 
 # an image that is on its way, perhaps from no server, keeps out no other one that is offered
-has c null promised=C@0{mode=append}; cleans keepMax=1; watch verify; lists n1 b=B@-2h
+has c null promised=C@0{mode=append}; cleans keepMax=1 peers=1; watch verify; lists n1 b=B@-2h
 ----
   verify
-has c C@0; cleans keepMax=1; watch verify; lists n1 b=B@-2h
+has c C@0; cleans keepMax=1 peers=1; watch verify; lists n1 b=B@-2h
 ----
   nothing
 

@@ -26,7 +26,7 @@ const conn = (number: number): ConnId => number as ConnId;
 const HERE = found(pathOf("x"), stateOf(imageOf(1), WALL));
 const at = (ms: number): MonoMs => ms as MonoMs;
 
-test("a connection has a window: what is asked beyond it waits until something has gone out", () => {
+test("a connection has a window: a question beyond it waits until something has gone out", () => {
   const credit: Credit<number> = createCredit();
   const begun = Array.from({ length: CREDIT_ANSWERS_MAX + 2 }, (_, nth) =>
     begin(credit, conn(1), "stranger", nth),
@@ -103,7 +103,7 @@ test("a long index may take as long as a slow line needs for it", () => {
   expect(stuck(credit, at(1_000_000 + UNSENT_MS_MAX))).toEqual([1]);
 });
 
-test("whatever happens, the pools count what is read or unsent, and nothing waits where there is room", () => {
+test("whatever happens, the pools count the bytes that are read or unsent, and nothing waits where there is room", () => {
   const step = fc.record({
     what: fc.constantFrom("ask", "give", "short", "sent", "end"),
     conn: fc.integer({ min: 1, max: 4 }),
@@ -194,7 +194,7 @@ test("servers that follow each other get a few answers at a time, whichever of t
   expect(asked.filter((each) => each === "now")).toHaveLength(CREDIT_SHARED_MAX);
   expect(next(credit)).toBeNull();
   expect(begin(credit, conn(50), "peer", 50)).toBe("now"); // others do not wait for them
-  given(credit, conn(0), 0, at(0)); // a short answer, which nobody follows
+  given(credit, conn(0), 0, at(0)); // a short answer is not followed
   expect(next(credit)).toBe(CREDIT_SHARED_MAX);
   given(credit, conn(1), 32_768, at(0));
   expect(next(credit)).toBeNull();

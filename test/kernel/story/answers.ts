@@ -1,6 +1,7 @@
 /** How the disk, the verifier, a command of the operator and the other side of a connection answer a question of the server. */
+import type { Effect } from "../../../kernel/effect.ts";
 import type { Event } from "../../../kernel/event.ts";
-import type { Digest } from "../../../kernel/ids.ts";
+import type { Digest, UnixMs } from "../../../kernel/ids.ts";
 import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
 import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/request.ts";
 import { encodeFrame } from "../../../kernel/wire/frame.ts";
@@ -8,7 +9,7 @@ import { NO_MARK } from "../../../kernel/wire/hook-file.ts";
 import type { Request, Response } from "../../../kernel/wire/message.ts";
 import type { Listing } from "../../../kernel/wire/signed-state.ts";
 import { digestOfListing } from "../../../kernel/wire/state-file.ts";
-import { fullBlocks, indexOf, LAST_RUN, pathOf, stageLacking, stateOf } from "../rig.ts";
+import { addressOf, fullBlocks, indexOf, LAST_RUN, pathOf, stageLacking, stateOf, WALL } from "../rig.ts";
 import { type Fields, filled } from "./notation.ts";
 import type { Scene } from "./scene.ts";
 import type { Said } from "./topics.ts";
@@ -93,6 +94,18 @@ export function failure(question: Said, code: string, detail: string): Event {
     default:
       return respond(question, { type: "Error", text: code });
   }
+}
+
+/** The status page of the server that is asked, if it is one of these. `long=false`: its long pages are lost. */
+export function pageFor(scene: Scene, peers: ReadonlyMap<unknown, unknown>): Event {
+  const { op, address, path } = scene.take("http_get").effect as Extract<Effect, { kind: "http_get" }>;
+  const machine = [...peers.keys()].find((each) => addressOf(Number(`0x${String(each)}`)) === address);
+  const usual = { machine_id: machine, run: machine, long: true, ahead: 0 };
+  const { long, ahead, run, ...page } = filled(usual, (peers.get(machine) ?? {}) as Fields);
+  if (machine === undefined || (!long && (path === "/metrics" || path === "/base-dirs/")))
+    return { kind: "http_got", op, body: null };
+  const body = new TextEncoder().encode(JSON.stringify({ ...page, run: run ?? undefined }));
+  return { kind: "http_got", op, body, date: (WALL + scene.rig.now().mono + ahead) as UnixMs };
 }
 
 const digests = new Map<string, Digest>();

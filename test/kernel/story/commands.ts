@@ -3,7 +3,7 @@ import { DEFAULT_LIMITS, DEFAULT_SETTINGS, type ServerSettings } from "../../../
 import type { Event, Space } from "../../../kernel/event.ts";
 import { FEATURES, type Features } from "../../../kernel/features/feature.ts";
 import { printOffer } from "../../../kernel/features/offer.ts";
-import type { Address, ConnId, VPath } from "../../../kernel/ids.ts";
+import type { Address, ConnId, MachineId, VPath } from "../../../kernel/ids.ts";
 import { overviewOf } from "../../../kernel/overview.ts";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import { statusPage } from "../../../kernel/status.ts";
@@ -18,14 +18,13 @@ import {
   hashOfNumber,
   keepList,
   LAST_RUN,
-  machineOf,
   NOTHING,
   pathOf,
   stateOf,
   WALL,
 } from "../rig.ts";
-import { digestOf, failure, success, type Version } from "./answers.ts";
-import { type Arguments, type Fields, filled, known } from "./notation.ts";
+import { digestOf, failure, pageFor, success, type Version } from "./answers.ts";
+import { type Arguments, type Fields, filled, known, parseArguments } from "./notation.ts";
 import { Scene } from "./scene.ts";
 import { TOPICS } from "./topics.ts";
 
@@ -161,6 +160,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
       totalBytes: 2 ** 36,
       freeBytes: 2 ** 35,
       identity: undefined,
+      isFrozen: undefined,
       refusal: undefined,
     };
     feed(scene, { kind: "space", places: [filled(place, options) as unknown as Space] });
@@ -190,7 +190,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     const { scene } = story;
     const id = scene.requests.push({ path: pathIn(name), image: versionOf(version).image });
     const given = filled(
-      { by: "c1", append: false, verify: true, signature: id, canary: undefined },
+      { by: "c1", append: false, oldImage: null, verify: true, signature: id, canary: undefined },
       options,
     );
     const conn = connOf(story, given.by);
@@ -207,7 +207,9 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     scene.rig.request(
       conn,
       id,
-      given.append ? { type: "AppendDir", ...upload } : { type: "ReplaceDir", oldImage: null, ...upload },
+      given.append
+        ? { type: "AppendDir", ...upload }
+        : { type: "ReplaceDir", oldImage: given.oldImage, ...upload },
     );
     const before = scene.open.length;
     scene.listen();
@@ -236,17 +238,26 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     else
       scene.rig.frame(connOf(story, name), { kind: "notification", notification: message as Notification });
   },
-  gossip({ scene }, { words: [peer, type = "BaseDirs"], options }) {
-    const defaults = GOSSIP[known("packet", type, Object.keys(GOSSIP))];
-    const { features, ...members } = filled({ ...defaults, features: [] as Features | "all" }, options);
-    const message = { type, ...members } as GossipMessage;
-    const packet = {
-      machine: machineOf(numberOf(peer)),
-      yourConfig: scene.rig.node.directories.digest,
-      message,
-    };
-    const bytes = encodePacket({ ...packet, features: features === "all" ? FEATURES : features });
-    feed(scene, { kind: "datagram", from: addressOf(numberOf(peer)), bytes });
+  gossip({ scene }, { words, options }) {
+    const peers = words.filter((word) => !Number.isNaN(numberOf(word)));
+    const type = known("packet", words[peers.length] ?? "BaseDirs", Object.keys(GOSSIP));
+    const { features, as, ...members } = filled(
+      { ...GOSSIP[type], features: [] as Features | "all", as: null },
+      options,
+    );
+    const [message, yourConfig] = [{ type, ...members } as GossipMessage, scene.rig.node.directories.digest];
+    for (const peer of peers) {
+      const packet = { machine: (as ?? peer) as MachineId, yourConfig, message };
+      const bytes = encodePacket({ ...packet, features: features === "all" ? FEATURES : features });
+      feed(scene, { kind: "datagram", from: addressOf(numberOf(peer)), bytes });
+    }
+  },
+  pages({ scene }, { words, options }) {
+    const named = Object.entries(options).map(
+      ([name, more]) => [parseArguments(name).words[0], more] as const,
+    );
+    const peers = new Map([...words.map((peer) => [peer, {}] as const), ...named]);
+    scene.always.set("http_get", () => feed(scene, pageFor(scene, peers)));
   },
   lists(story, { words: [peer], options }) {
     const { scene } = story;
@@ -272,6 +283,10 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   },
   fail: bare(({ scene }, { words: [topic, code = "io", detail = ""] }) => {
     feed(scene, failure(scene.take(topic), String(code), String(detail)));
+  }),
+  moves: bare(({ scene }, { words: [topic] }) => {
+    const { effect } = scene.open.find((each) => each.topic === topic) ?? scene.take(topic);
+    if (effect.kind === "disk") feed(scene, { kind: "disk_moves", op: effect.op });
   }),
   always: bare(({ scene, run }, { words: [topic] }, body) => {
     if (body === "") scene.always.delete(topicOf(topic));
@@ -359,7 +374,7 @@ function versionOf(word: unknown): Version {
 const topicOf = (word: unknown): string => known("topic", word, Object.keys(TOPICS));
 const pathIn = (name: unknown): VPath =>
   String(name).startsWith("/") ? (name as VPath) : pathOf(String(name));
-const numberOf = (machine: unknown): number => Number.parseInt(String(machine), 16);
+const numberOf = (machine: unknown): number => Number(`0x${String(machine)}`);
 
 function only<Defaults extends Fields>(defaults: Defaults, options: Fields): Partial<Defaults> {
   return Object.fromEntries(

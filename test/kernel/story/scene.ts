@@ -5,7 +5,7 @@ import type { Rig } from "../rig.ts";
 import { type Fields, print, printTime } from "./notation.ts";
 import { groupOf, PACKETS, type Said, saidBy, subjectOf } from "./topics.ts";
 
-const QUESTIONS = new Set(["disk", "verify", "digest", "run_hook", "dial"]);
+const QUESTIONS = new Set(["disk", "verify", "digest", "run_hook", "dial", "http_get"]);
 
 export class Scene {
   /** Questions of the server without an answer, the oldest first. */

@@ -58,6 +58,7 @@ const MEMBERS = {
   mark_clean: [],
   verify: [],
   dial: [],
+  http_get: [],
   run_hook: ["stage", "old", "changes"],
   end_hook: [],
   ready: [],

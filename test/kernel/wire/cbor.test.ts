@@ -161,7 +161,7 @@ function strictly(input: Uint8Array): { readonly value: unknown } | null {
   }
 }
 
-test("random bytes never throw, and what is accepted says the same to a strict decoder", () => {
+test("random bytes never throw, and an accepted value says the same to a strict decoder", () => {
   const item = fc.oneof(
     fc.uint8Array({ maxLength: 40 }),
     fc.constant(bytes("7fff")),

@@ -1,4 +1,4 @@
-/** A packet whose message was read before is not decoded again, and nobody can tell. */
+/** A packet whose message was read before is not decoded again, and the result is the same. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { FEATURES } from "../../../kernel/features/feature.ts";

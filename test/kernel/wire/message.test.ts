@@ -53,7 +53,7 @@ test("times of files: an entry beyond any index and an answer that is too long a
     expect(decodeFrame(encodeFrame(message))).toMatchObject({ ok: false, code: "bad_field" });
 });
 
-/** What 0.6.12's decoder takes, nobody sends, and we refuse on purpose. */
+/** What 0.6.12's decoder takes, no program sends, and we refuse on purpose. */
 const REFUSED_ON_PURPOSE: ReadonlyMap<string, string> = new Map([
   ["self-describe tag in front", "the guard lets no tag through"],
   ["struct given as array", "positions of members are not part of the protocol"],

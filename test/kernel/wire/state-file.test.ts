@@ -74,7 +74,7 @@ test.each([
     if (!file.ok) continue;
     const { path, ...rest } = file.value;
     expect(rest).toEqual({ state: state.value, promise, canary: null });
-    if (path === null || path === PATH) unseen += 1; // another path is seen by who knows where the file stands
+    if (path === null || path === PATH) unseen += 1; // another path is seen by a reader that knows where the file stands
   }
   expect(unseen).toBeLessThan("checkpath".length * 8 + 1); // their names alone: then there is nothing to compare with
 });

@@ -1,0 +1,47 @@
+// Copied machines have one id: each counts as a server, and a server with two addresses as one. 0.6.12 has no run.
+define one: pages n1={run=a}; every 1s: gossip n1
+define both: pages n1={run=a} n2={machine_id=n1 run=$*}; every 1s: gossip n1 n2 as=n1
+define peers: page /status/ peers.known peers.silent.addr peers.copies.addr problems.about
+
+# two runs with one machine id at a time are two servers, and a problem that names both
+start; watch problems=what; both b; wait 2s; peers; page /metrics ciruela_known_peers.samples.value; wait 100s
+----
+  after 2s: problem: machine id: 10.0.0.1:24783 and 10.0.0.2:24783 have the same machine id: give each its own /etc/machine-id, as with systemd-machine-id-setup, and restart it: until then they ignore each other
+  /status/ peers.known=2 peers.silent.addr=[] peers.copies.addr=[10.0.0.1:24783 10.0.0.2:24783] problems.about=["machine id"]
+  /metrics ciruela_known_peers.samples.value=[2]
+
+# a copy with two addresses counts once
+start peers=3; pages n1={run=a} n2={machine_id=n1 run=b} n3={machine_id=n1 run=b}; every 1s: gossip n1 n2 n3 as=n1
+wait 1min; peers; one; wait 100s; page /status/ peers.silent.length
+----
+  /status/ peers.known=2 peers.silent.addr=[] peers.copies.addr=[10.0.0.1:24783 10.0.0.2:24783 10.0.0.3:24783] problems.about=["machine id"]
+  /status/ peers.silent.length=1
+
+# a copy that dies is silent, although its id is still heard
+start; both b; wait 5s; one; wait 100s; peers
+----
+  /status/ peers.known=2 peers.silent.addr=[10.0.0.2:24783] peers.copies.addr=[10.0.0.1:24783 10.0.0.2:24783] problems.about=["peer 10.0.0.2:24783"]
+
+# a copy that gets an id of its own ends the problem
+start; both b; wait 5s; gossip n1 n2; one; wait 2s; peers
+----
+  /status/ peers.known=2 peers.silent.addr=[] peers.copies.addr=[] problems.about=[]
+
+# a server with two addresses is one, also of 0.6.12, and so is one that starts again at another address
+define counts: wait 20s; page /status/ peers.known problems.about
+start; both a; counts; pages n1={run=b} n2={machine_id=n1 run=b}; counts
+start; both a; pages n1={run=null} n2={machine_id=n1 run=null}; counts; counts
+start; one; counts; pages n2={machine_id=n1 run=b}; every 1s: gossip n2 as=n1
+counts
+----
+  /status/ peers.known=1 problems.about=[] (6 times)
+
+# a copy of this server counts, names both, and is silent when it has died
+start peers=1; watch problems=what; pages n1={machine_id=n0 run=another}; every 1s: gossip n1 as=n0
+wait 100s; peers
+----
+  after 1s: problem: machine id: this server (n0) and 10.0.0.1:24783 have the same machine id: give each its own /etc/machine-id, as with systemd-machine-id-setup, and restart it: until then they ignore each other
+  /status/ peers.known=1 peers.silent.addr=[] peers.copies.addr=[10.0.0.1:24783] problems.about=["machine id"]
+watch; pages; every 1s; wait 150s; peers
+----
+  /status/ peers.known=1 peers.silent.addr=[10.0.0.1:24783] peers.copies.addr=[10.0.0.1:24783] problems.about=["peer 10.0.0.1:24783" network]

@@ -1,0 +1,96 @@
+// A question of the server that brings nothing for five minutes is a problem with its cause, until something arrives.
+define says: every 1s: gossip n1 inProgress={/site/a={image=$* stalled=false}}
+define server: start peers=1 abandonMs=1d indexFetchMs=1d; gossip n1 ConfigSync; pages n1; always dial: done dial offer=many-blocks
+define wants: upload a $*; done put_promise; close c1
+define wanting: server; wants A@0; watch problems=what; says A mask=65535 source=false
+define no-index: wanting; fail load_index index_missing
+define no-blocks: wanting; done load_index blocks=3; done prepare_stage missing=all
+define stalled: page /downloading/ /site/a.stalled
+
+# a download that asks for blocks, and gets no answer, is a problem after five minutes, until a block arrives
+no-blocks; wait 295s; stalled; wait 15s; stalled
+----
+  /downloading/ /site/a.stalled=false
+  after 5s: problem: download /site/a: nothing has arrived for minutes: the servers that have the image do not send it: look at their problems
+  /downloading/ /site/a.stalled=true
+always GetBlocks: done GetBlocks
+always GetBlock: done GetBlock
+wait 1min until=write_block; done write_block; wait 1s; stalled
+----
+  after 1s: problem over: download /site/a
+  /downloading/ /site/a.stalled=false
+
+# a download that asks for an index, and gets no answer, is a problem after five minutes
+no-index; wait 295s; stalled; wait 15s; stalled
+----
+  /downloading/ /site/a.stalled=false
+  after 5s: problem: download /site/a: nothing has arrived for minutes: the servers that have the image do not send it: look at their problems
+  /downloading/ /site/a.stalled=true
+
+# a server to which no connection opens is a problem, with the port
+wanting; pages; always dial: fail dial
+fail load_index index_missing; wait 315s
+----
+  after 18s: problem: peer 10.0.0.1:24783: n1 (10.0.0.1:24783) is heard over UDP, and does not answer over TCP: open its port 24783 for TCP in each firewall on the way
+  after 5min: problem: download /site/a: nothing has arrived for minutes: n1 (10.0.0.1:24783) is heard over UDP, and does not answer over TCP: open its port 24783 for TCP in each firewall on the way
+watch; pages n1; always dial: done dial
+wait 40s; page /status/ problems.about // the index has not come yet
+----
+  /status/ problems.about=["download /site/a"]
+
+# a server that cannot be reached is a problem of the others, whatever they want of it
+start peers=1; pages; watch problems; every 1s: gossip n1
+wait 315s
+----
+  after 19s: problem: peer 10.0.0.1:24783
+
+# lost large packets are told from a closed port
+no-index; pages n1={long=false}; wait 315s
+----
+  after 5min: problem: download /site/a: nothing has arrived for minutes: n1 (10.0.0.1:24783) is heard over UDP, but its large packets are lost over TCP on the way to this server: let ICMP pass, or set a smaller MTU at both ends of the tunnel
+  after 301s: problem: connections of 10.0.0.1:24783: n1 (10.0.0.1:24783) is heard over UDP, but its large packets are lost over TCP on the way to this server: let ICMP pass, or set a smaller MTU at both ends of the tunnel
+
+# a proxy that passes pages and no connections is told from both
+wanting; always dial: fail dial
+fail load_index index_missing; wait 335s
+----
+  after 5min: problem: connections of 10.0.0.1:24783: n1 (10.0.0.1:24783) is heard over UDP, but gives this server only its pages, and no connection for images: let proxies and firewalls between them pass WebSocket at port 24783
+  after 5min: problem: download /site/a: nothing has arrived for minutes: n1 (10.0.0.1:24783) is heard over UDP, but gives this server only its pages, and no connection for images: let proxies and firewalls between them pass WebSocket at port 24783
+
+# a version that waits for its client is no problem
+no-blocks; says A mask=32768 source=true
+wait 10min step=2s; stalled
+----
+  /downloading/ /site/a.stalled=false
+
+# newer versions in the place of one that does not come change nothing
+no-index; watch; repeat 6: wait 1min; connect c1; wants I1%@%; fail load_index index_missing; done delete_old
+says P mask=65535 source=false
+wait 10s; page /status/ problems.about
+----
+  /status/ problems.about=["download /site/a"]
+
+# a long request to a disk that goes on is no problem; one that stands still is one, until it is answered
+wanting; done load_index; repeat 60: wait 10s; moves prepare_stage
+----
+  nothing
+wait 305s; stalled
+----
+  after 61s: problem: frozen disk /srv/site: it has not answered for a minute or more: check the kernel's log (dmesg), and whether a backup has frozen this file system (fsfreeze --unfreeze thaws it)
+  after 301s: problem: download /site/a: nothing has arrived for minutes: the disk of /srv/site does not answer: check the kernel's log (dmesg), and whether a backup has frozen this file system (fsfreeze --unfreeze thaws it)
+  /downloading/ /site/a.stalled=true
+done prepare_stage commit; wait 2s
+----
+  problem over: download /site/a
+  after 1s: problem over: frozen disk /srv/site
+
+# a disk is frozen when a write has waited for a minute, and not for the time of a snapshot
+wanting; watch problems; done load_index; wait 65s
+----
+  after 61s: problem: frozen disk /srv/site
+
+# a frozen disk is a problem of an idle server, until it is thawed
+start peers=0; watch problems=what; space isFrozen=true; wait 2s; space; wait 2s
+----
+  after 1s: problem: frozen disk /srv/site: it has not answered for a minute or more: check the kernel's log (dmesg), and whether a backup has frozen this file system (fsfreeze --unfreeze thaws it)
+  after 1s: problem over: frozen disk /srv/site
