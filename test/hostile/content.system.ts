@@ -6,6 +6,8 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { blake2b } from "@noble/hashes/blake2.js";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { imageOf } from "../programs/interop/image.ts";
+import { tree } from "../programs/interop/tree.ts";
 import { until } from "../rig/process.ts";
 import { CURRENT, Victims } from "./victims.ts";
 import type { Fields } from "../rig/speaker/cbor.ts";
@@ -23,11 +25,9 @@ afterAll(() => victims.close());
 
 const link = (reply?: Replier) => Link.to(victims.rig.addressOf(1), victims.rig.port, reply);
 
-/** The id of a tree that was never uploaded: the client prints it before it finds no server. */
-async function idOf(source: string): Promise<string> {
-  const { rig } = victims;
-  const { stdout } = await rig.sync("--json", "-t", "1s", "--append", `${source}:/site/x`, rig.addressOf(99));
-  return /"image":"([0-9a-f]{64})"/.exec(stdout)?.[1] ?? "";
+function idOf(files: Readonly<Record<string, string>>): string {
+  return imageOf(tree(Object.fromEntries(Object.entries(files).map(([name, text]) => [`/${name}`, text]))))
+    .id;
 }
 
 /** The upload that is in force at a path, as everybody may ask for it. */
@@ -63,7 +63,7 @@ test.each(LIES)(
   async (what, lie) => {
     const name = `wanted-${lie}`;
     const files = { ...FILES, own: lie };
-    const liars = await announced(await idOf(victims.tree(name, files)), lie);
+    const liars = await announced(idOf(files), lie);
     await victims.upload(name, files);
     expect(countOf(liars)).toBe(0);
     for (const liar of liars) liar.close();
@@ -81,7 +81,7 @@ test.each(LIES)(
     const name = `left-${lie}`;
     const files = { large: `${lie} is large `.repeat(1_000_000), small: lie };
     const source = victims.tree(name, files);
-    const liars = await announced(await idOf(source), lie);
+    const liars = await announced(idOf(files), lie);
     const uploader = rig.spawnClient(
       rig.signed("sync", "--json", "--replace", `${source}:/site/${name}`, rig.addressOf(1)),
     );

@@ -256,6 +256,7 @@ async function killedInDownload(scene: Scene, victim: number): Promise<void> {
   await scene.startAll();
   const [given, held] = [noise("given", 2_000_000), noise("held", 100_000)];
   const content = tree({ "/given": given, "/held": held });
+  imageOf(content); // hashed first: a server ends a connection that is silent meanwhile
   const both = await Promise.all(scene.all.map((node) => RawClient.connect(scene, node)));
   const areOurs = !scene.isForeign("server") && !scene.isForeign("other-server");
   for (const client of both) {
