@@ -119,8 +119,8 @@ directories:
   rates: {check: none}
 `;
   const directories = new Map([
-    ["site", { check: { ...NGINX, timeoutMs: 600_000 }, after: null, keepVersions: 9 }],
-    ["rates", { check: null, after: null, keepVersions: 3 }],
+    ["site", { ...NONE, check: { ...NGINX, timeoutMs: 600_000 }, keepVersions: 9 }],
+    ["rates", { ...NONE, keepVersions: 3 }],
   ]);
   expect(parse(text)).toMatchObject({ ok: true, settings: { directories } });
 });

@@ -1,5 +1,6 @@
 /** The commands of stories. docs/dev/testing.md has their table. */
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS, type ServerSettings } from "../../../kernel/config.ts";
+import { byEvent } from "../../../kernel/hook-events.ts";
 import type { Event, Space } from "../../../kernel/event.ts";
 import { FEATURES, type Features } from "../../../kernel/features/feature.ts";
 import { printOffer } from "../../../kernel/features/offer.ts";
@@ -41,7 +42,7 @@ export type Story = {
 type Command = (story: Story, given: Arguments, body: string) => void;
 
 const { configHash: _, key: __, ...DIRECTORY } = directoryOf("site");
-const HOOKS = { check: null, after: null, keepVersions: 0 };
+const HOOKS = { ...byEvent(() => null), keepVersions: 0 };
 const SIGNATURES = [new Uint8Array(64).fill(9)];
 const AT = { path: pathOf("a"), image: undefined };
 
@@ -390,13 +391,10 @@ function connOf({ scene, run }: Story, name: unknown): ConnId {
 
 /** `check=lint` is a hook that runs the program `lint`. */
 function settingsOf(options: Fields): ServerSettings {
-  const { check, after, keepVersions } = { ...HOOKS, ...options };
+  const { keepVersions, ...programs } = { ...HOOKS, ...options };
   const hook = (program: string | null) =>
     program === null ? null : { command: [program], timeoutMs: 60_000 };
-  return {
-    ...DEFAULT_SETTINGS,
-    everywhere: { ...DEFAULT_SETTINGS.everywhere, check: hook(check), after: hook(after), keepVersions },
-  };
+  return { ...DEFAULT_SETTINGS, everywhere: { ...byEvent((event) => hook(programs[event])), keepVersions } };
 }
 
 /** The way back of a canary release gets a signature. */
