@@ -285,9 +285,10 @@ test.each([
   await new Promise((done) => silent.close(done));
 });
 
-test("help is there at once: it loads no package but the one that parses the command line", () => {
+/** The packages whose code runs. */
+function packagesOf(...words: readonly string[]): readonly string[] {
   const folder = mkdtempSync(join(tmpdir(), "ciruela-loaded-"));
-  const { status } = spawnSync(process.execPath, [CLIENT, "--help"], {
+  const { status } = spawnSync(process.execPath, [CLIENT, ...words], {
     env: { ...process.env, NODE_V8_COVERAGE: folder },
   });
   expect(status).toBe(0);
@@ -301,5 +302,14 @@ test("help is there at once: it loads no package but the one that parses the com
     return ran.flatMap((each) => /node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(each.functionName)?.[1] ?? []);
   });
   rmSync(folder, { recursive: true });
-  expect([...new Set(loaded)]).toEqual(["commander"]);
+  return [...new Set(loaded)];
+}
+
+test("help is there at once: it loads no package but the one that parses the command line", () => {
+  expect(packagesOf("--help")).toEqual(["commander"]);
+  expect(packagesOf("sync", "--help")).toEqual(["commander"]);
+});
+
+test("the files of all commands load without the code for sockets and hashes", () => {
+  expect(packagesOf("completion", "bash").filter((name) => name === "ws" || name === "hash-wasm")).toEqual([]);
 });

@@ -8,15 +8,16 @@ import { describeServer, parseServerOptions } from "../../adapters/config/server
 
 const describeClient = await loadClient();
 
-type Row = {
-  readonly option: string;
-  readonly short?: string;
-  /** Null: an option without a value. */
-  readonly value: string | null;
-  readonly means: object;
-  /** What it means where it is not given. */
-  readonly otherwise?: object;
-};
+type Row = ReturnType<typeof row>;
+
+/**
+ * @param value  null: an option without a value
+ * @param otherwise  the meaning where the option is not given
+ */
+function row(written: string, value: string | null, means: object, otherwise?: object) {
+  const flags = written.split(", ");
+  return { flags, option: flags.at(-1) ?? "", value, means, otherwise };
+}
 
 const ID = "0123456789abcdef".repeat(4);
 const job = (mode: string, oldImage: string | null = null) => ({
@@ -24,53 +25,29 @@ const job = (mode: string, oldImage: string | null = null) => ({
 });
 
 const KEYS: readonly Row[] = [
-  {
-    option: "--identity",
-    short: "-i",
-    value: "f",
-    means: { identityFiles: ["f"] },
-    otherwise: { identityFiles: [] },
-  },
-  { option: "--key-from-env", short: "-k", value: "V", means: { identityVariables: ["V"] } },
+  row("-i, --identity", "f", { identityFiles: ["f"] }, { identityFiles: [] }),
+  row("-k, --key-from-env", "V", { identityVariables: ["V"] }),
 ];
 const ENOUGH: readonly Row[] = [
-  {
-    option: "--multiple",
-    short: "-m",
-    value: null,
-    means: { clusters: [{ entryPoints: ["n1", "n2"] }] },
-    otherwise: { clusters: [{ entryPoints: ["n1"] }, { entryPoints: ["n2"] }] },
-  },
-  {
-    option: "--early-timeout",
-    short: "-e",
-    value: "1min 5s",
-    means: { earlyMs: 65_000 },
-    otherwise: { earlyMs: 30_000 },
-  },
-  { option: "--early-fraction", value: "0.5", means: { earlyShare: 500 }, otherwise: { earlyShare: 750 } },
-  { option: "--early-hosts", value: "7", means: { earlyHosts: 7 }, otherwise: { earlyHosts: 3 } },
-  {
-    option: "--deadline",
-    short: "-t",
-    value: "2h",
-    means: { deadlineMs: 7_200_000 },
-    otherwise: { deadlineMs: 1_800_000 },
-  },
+  row(
+    "-m, --multiple",
+    null,
+    { clusters: [{ entryPoints: ["n1", "n2"] }] },
+    { clusters: [{ entryPoints: ["n1"] }, { entryPoints: ["n2"] }] },
+  ),
+  row("-e, --early-timeout", "1min 5s", { earlyMs: 65_000 }, { earlyMs: 30_000 }),
+  row("--early-fraction", "0.5", { earlyShare: 500 }, { earlyShare: 750 }),
+  row("--early-hosts", "7", { earlyHosts: 7 }, { earlyHosts: 3 }),
+  row("-t, --deadline", "2h", { deadlineMs: 7_200_000 }, { deadlineMs: 1_800_000 }),
 ];
-const PROGRESS: Row = {
-  option: "--print-progress",
-  value: "5sec",
-  means: { progressMs: 5_000 },
-  otherwise: { progressMs: null },
-};
+const PROGRESS: Row = row("--print-progress", "5sec", { progressMs: 5_000 }, { progressMs: null });
 const GLOBAL: readonly Row[] = [
-  { option: "--port", value: "99", means: { port: 99 }, otherwise: { port: 24_783 } },
-  { option: "--disk-threads", value: "0", means: { diskThreads: 0 }, otherwise: { diskThreads: 4 } },
+  row("--port", "99", { port: 99 }, { port: 24_783 }),
+  row("--disk-threads", "0", { diskThreads: 0 }, { diskThreads: 4 }),
 ];
 const FILE: readonly Row[] = [
-  { option: "--dir", short: "-d", value: "/k/2", means: { path: "/k/2" } },
-  { option: "--file", short: "-f", value: "/b/c", means: { file: "/b/c" } },
+  row("-d, --dir", "/k/2", { path: "/k/2" }),
+  row("-f, --file", "/b/c", { file: "/b/c" }),
 ];
 
 /** What a command needs, by option; a row that gives one of these takes its place. */
@@ -90,10 +67,10 @@ const COMMANDS: readonly Command[] = [
       ...KEYS,
       ...ENOUGH,
       PROGRESS,
-      { option: "--append", value: "./b:/k/1", means: { uploads: [job("append").uploads[0], {}] } },
-      { option: "--append-weak", value: "./b:/k/1", means: { uploads: [job("append_weak").uploads[0], {}] } },
-      { option: "--replace", value: "./b:/k/1", means: job("replace") },
-      { option: "--replace", value: `./b:/k/1:${ID}`, means: job("replace", ID) },
+      row("--append", "./b:/k/1", { uploads: [job("append").uploads[0], {}] }),
+      row("--append-weak", "./b:/k/1", { uploads: [job("append_weak").uploads[0], {}] }),
+      row("--replace", "./b:/k/1", job("replace")),
+      row("--replace", `./b:/k/1:${ID}`, job("replace", ID)),
     ],
   },
   {
@@ -104,19 +81,14 @@ const COMMANDS: readonly Command[] = [
       ...KEYS,
       ...ENOUGH,
       ...FILE,
-      { option: "--editor", value: "vi", means: { kind: "edit" } }, // taken, and without effect there too
+      row("--editor", "vi", { kind: "edit" }), // taken, and without effect there too
     ],
   },
   {
     name: "put-file",
     needs: { "--dir": "/k/1", "--file": "/a", "--source-file": "s" },
     hosts: HOSTS,
-    rows: [
-      ...KEYS,
-      ...ENOUGH,
-      ...FILE,
-      { option: "--source-file", short: "-s", value: "other", means: { local: "other" } },
-    ],
+    rows: [...KEYS, ...ENOUGH, ...FILE, row("-s, --source-file", "other", { local: "other" })],
   },
   {
     name: "upload",
@@ -125,31 +97,20 @@ const COMMANDS: readonly Command[] = [
     rows: [
       ...KEYS,
       ...GLOBAL,
-      {
-        option: "--directory",
-        short: "-d",
-        value: "other",
-        means: { parts: [{ job: { source: "other" } }] },
-      },
-      {
-        option: "--replace",
-        value: null,
-        means: { parts: [{ job: { mode: "replace" } }] },
-        otherwise: { parts: [{ job: { mode: "append" } }] },
-      },
-      {
-        option: "--no-fail-on-conflict",
-        short: "-x",
-        value: null,
-        means: { parts: [{ job: { mode: "append_weak" } }] },
-      },
+      row("-d, --directory", "other", { parts: [{ job: { source: "other" } }] }),
+      row(
+        "--replace",
+        null,
+        { parts: [{ job: { mode: "replace" } }] },
+        { parts: [{ job: { mode: "append" } }] },
+      ),
+      row("-x, --no-fail-on-conflict", null, { parts: [{ job: { mode: "append_weak" } }] }),
     ],
   },
 ];
 
 /** `--opt value`, `--opt=value`, `-o value`, or the flag alone. */
-function spellings({ option, short, value }: Row): readonly (readonly string[])[] {
-  const flags = [option, ...(short === undefined ? [] : [short])];
+function spellings({ option, flags, value }: Row): readonly (readonly string[])[] {
   if (value === null) return flags.map((flag) => [flag]);
   return [[`${option}=${value}`], ...flags.map((flag) => [flag, value])];
 }
@@ -239,54 +200,18 @@ writeFileSync(machineIdFile, `${"a".repeat(32)}\n`);
 const around = { version: "1.2.3", machineIdFile };
 
 const SERVER: readonly Row[] = [
-  {
-    option: "--config-base-dir",
-    short: "-c",
-    value: "/c",
-    means: { configBaseDir: "/c" },
-    otherwise: { configBaseDir: "/etc/ciruela" },
-  },
-  { option: "--db-dir", value: "/d", means: { dbDir: "/d" }, otherwise: { dbDir: "/var/lib/ciruela" } },
-  { option: "--host", value: "10.0.0.1", means: { host: "10.0.0.1" }, otherwise: { host: "0.0.0.0" } },
-  { option: "--port", value: "99", means: { port: 99 }, otherwise: { port: 24_783 } },
-  {
-    option: "--max-connections",
-    value: "5",
-    means: { maxConnections: 5 },
-    otherwise: { maxConnections: 1_000 },
-  },
-  {
-    option: "--metadata-threads",
-    value: "3",
-    means: { metadataThreads: 3 },
-    otherwise: { metadataThreads: 2 },
-  },
-  { option: "--disk-threads", value: "3", means: { diskThreads: 3 }, otherwise: { diskThreads: 8 } },
-  { option: "--cantal", value: null, means: { cantal: true }, otherwise: { cantal: false } },
-  {
-    option: "--override-machine-id",
-    value: "B".repeat(32),
-    means: { machineId: "b".repeat(32) },
-    otherwise: { machineId: "a".repeat(32) },
-  },
-  {
-    option: "--override-hostname",
-    value: "n7",
-    means: { hostname: "n7" },
-    otherwise: { hostname: hostname() },
-  },
-  {
-    option: "--log-machine-id",
-    value: null,
-    means: { logMachineId: true },
-    otherwise: { logMachineId: false },
-  },
-  {
-    option: "--aggressive-index-gc",
-    value: null,
-    means: { aggressiveIndexGc: true },
-    otherwise: { aggressiveIndexGc: false },
-  },
+  row("-c, --config-base-dir", "/c", { configBaseDir: "/c" }, { configBaseDir: "/etc/ciruela" }),
+  row("--db-dir", "/d", { dbDir: "/d" }, { dbDir: "/var/lib/ciruela" }),
+  row("--host", "10.0.0.1", { host: "10.0.0.1" }, { host: "0.0.0.0" }),
+  row("--port", "99", { port: 99 }, { port: 24_783 }),
+  row("--max-connections", "5", { maxConnections: 5 }, { maxConnections: 1_000 }),
+  row("--metadata-threads", "3", { metadataThreads: 3 }, { metadataThreads: 2 }),
+  row("--disk-threads", "3", { diskThreads: 3 }, { diskThreads: 8 }),
+  row("--cantal", null, { cantal: true }, { cantal: false }),
+  row("--override-machine-id", "B".repeat(32), { machineId: "b".repeat(32) }, { machineId: "a".repeat(32) }),
+  row("--override-hostname", "n7", { hostname: "n7" }, { hostname: hostname() }),
+  row("--log-machine-id", null, { logMachineId: true }, { logMachineId: false }),
+  row("--aggressive-index-gc", null, { aggressiveIndexGc: true }, { aggressiveIndexGc: false }),
 ];
 
 describe("the server", () => {

@@ -20,7 +20,7 @@ import { entryOf } from "../../../kernel/index/view.ts";
 import { accepted, refused, type Result } from "../../../kernel/result.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import { command, type Decided } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
+import { STATUSES, SYSEXIT } from "../exit.ts";
 import { reading } from "../opening.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originObject, originSentence } from "../output/origin.ts";
@@ -37,7 +37,6 @@ import { denialWords, isOfUser, reasonOfDenial } from "../output/unreachable.ts"
 import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { entryPointsOf, parseClusters } from "../words/entry-points.ts";
-import { STATUSES } from "../words/help.ts";
 import { DIR, flag, optional, readOptions, repeated, type Values } from "../words/options.ts";
 import { mayNotRead, type Seen } from "../work/denials.ts";
 import { indexInFile, indexOfDirectory } from "../work/local-index.ts";

@@ -4,12 +4,11 @@ import type { ClusterJob } from "../../../kernel/client/uploader.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
 import { parseSize } from "../../config/size.ts";
 import { command } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
+import { STATUSES, SYSEXIT } from "../exit.ts";
 import { type MountWanted, VERBS } from "../mount/command.ts";
 import { quoted } from "../output/text.ts";
 import { dirOf } from "../words/arguments.ts";
 import { parseClusters } from "../words/entry-points.ts";
-import { STATUSES } from "../words/help.ts";
 import {
   accessOptions,
   ALLOW_EMPTY,

@@ -21,7 +21,7 @@ import { streamOf } from "../../byte-stream.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { command, type Decided } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
+import { STATUSES, SYSEXIT } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { jsonObject } from "../output/objects.ts";
 import { newestOf } from "../output/origin.ts";
@@ -31,7 +31,6 @@ import { quoted, textOfPath } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
-import { STATUSES } from "../words/help.ts";
 import {
   flag,
   ONE_CLUSTER_OPTIONS,

@@ -5,7 +5,7 @@ import { accepted, refused } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { command, type Decided } from "../command.ts";
-import { EXIT, EXIT_OF } from "../exit.ts";
+import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { namesOf } from "../output/servers.ts";
 import { printable } from "../output/text.ts";
@@ -13,7 +13,6 @@ import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { canarySteps } from "../words/canary-steps.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
-import { OLD_STATUSES } from "../words/help.ts";
 import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version } from "../words/options.ts";
 import { exitOfCanaries, withCanaries } from "../work/canary.ts";
 import {

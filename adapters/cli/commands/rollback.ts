@@ -6,14 +6,13 @@ import { beforeIn, comingBackIn, newestIn, wayBackFrom } from "../../../kernel/c
 import type { ImageId } from "../../../kernel/ids.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { command, type Decided } from "../command.ts";
-import { EXIT, EXIT_OF } from "../exit.ts";
+import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { namesOf } from "../output/servers.ts";
 import { printable } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
-import { OLD_STATUSES } from "../words/help.ts";
 import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version } from "../words/options.ts";
 import { amountsOf, amountsSentence, changesBetween, tellChanges } from "../work/changes.ts";
 import { readingSentence } from "../work/read.ts";

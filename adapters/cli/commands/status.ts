@@ -4,7 +4,7 @@ import { contactWords } from "../../../kernel/contact.ts";
 import { parseVPath } from "../../../kernel/ids.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
 import { command } from "../command.ts";
-import { SYSEXIT } from "../exit.ts";
+import { STATUSES, SYSEXIT } from "../exit.ts";
 import { reading } from "../opening.ts";
 import { jsonObject, type Members, type Part } from "../output/objects.ts";
 import {
@@ -21,7 +21,6 @@ import { denialWords, reasonOfDenial } from "../output/unreachable.ts";
 import type { Voice } from "../output/voice.ts";
 import { allOf, wrongDir } from "../words/arguments.ts";
 import { entryPointsOf } from "../words/entry-points.ts";
-import { STATUSES } from "../words/help.ts";
 import { optional, readOptions, trustedKeys, type Values } from "../words/options.ts";
 import { mayNotRead, type Seen } from "../work/denials.ts";
 import { failed, MAY_NOT_READ, patientSurvey } from "../work/read.ts";

@@ -4,13 +4,12 @@ import type { VPath } from "../../../kernel/ids.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { command, type Decided } from "../command.ts";
-import { EXIT, EXIT_OF } from "../exit.ts";
+import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { openToUpload, signing } from "../opening.ts";
 import { quoted } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
 import { canarySteps } from "../words/canary-steps.ts";
 import { parseClusters } from "../words/entry-points.ts";
-import { OLD_STATUSES } from "../words/help.ts";
 import {
   ALLOW_EMPTY,
   CACHE,

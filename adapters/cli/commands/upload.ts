@@ -3,11 +3,10 @@ import type { ClusterJob, UploadJob, UploadMode } from "../../../kernel/client/u
 import { accepted, refused } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { command, type Decided } from "../command.ts";
-import { EXIT, EXIT_OF } from "../exit.ts";
+import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { quoted } from "../output/text.ts";
 import { parseClusters } from "../words/entry-points.ts";
-import { OLD_STATUSES } from "../words/help.ts";
 import { ALLOW_EMPTY, CACHE, flag, optional, UPLOAD_OPTIONS, type Values } from "../words/options.ts";
 import { parseDestination } from "../words/upload-argument.ts";
 

@@ -2,7 +2,6 @@
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { runInBackground } from "../../mount/background.ts";
-import { talkTo } from "../../mount/control.ts";
 import type { MountRecord } from "../../mount/folder.ts";
 import type { Run } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
@@ -14,6 +13,7 @@ import {
   type Begin,
   failState,
   isBegunElsewhere,
+  isMounted,
   keysFor,
   located,
   type Place,
@@ -63,7 +63,7 @@ async function openFirst(command: MountCommand, wanted: Begin, place: Place, run
   if (!trust.ok) return voice.fail("keys", trust.detail, SYSEXIT.config);
   const versions = versionsOf(command, wanted.path, trust.value, wanted);
   const first = await (kept === null ? versions.newest() : versions.known(kept.record.image, kept.text));
-  if (!first.ok) return failed(voice, wanted.path, { ok: false, code: first.code, detail: first.detail });
+  if (!first.ok) return failed(voice, wanted.path, first);
   // A version that is opened by its id has no signatures: the record of its changes has them.
   const signed =
     kept === null
@@ -85,9 +85,7 @@ async function openFirst(command: MountCommand, wanted: Begin, place: Place, run
 async function lock({ directory, folder }: Place): Promise<string | null> {
   const until = performance.now() + LOCK_MS;
   while (!folder.lock()) {
-    const talk = await talkTo(folder.path);
-    talk?.close();
-    if (talk !== null)
+    if (await isMounted(folder))
       return isSeen(directory)
         ? "is mounted already"
         : "is mounted already, where only other processes see it, such as those of an `unshare` that has ended: `ciruela mount end` ends it";

@@ -14,7 +14,7 @@ import { quoted } from "../output/text.ts";
 import type { MountCommand, MountWanted } from "./command.ts";
 import { agrees, isTerminal } from "../work/editor.ts";
 import { failed } from "../work/read.ts";
-import { keysFor, type Place, placeFor, recalled } from "./run.ts";
+import { failNotMounted, keysFor, type Place, placeFor, recalled } from "./run.ts";
 import { changesIn, failDamaged, type Kept, keptSentence, uploadChanges } from "./upload.ts";
 import { settleTree, type Versions, versionsOf } from "./versions.ts";
 import { NO_TRUST } from "../work/trust.ts";
@@ -60,11 +60,7 @@ async function attempt(
     const found = folder.read();
     if (found === null || (talk === null && left === null)) {
       if ((hasWaited && kind !== "discard") || (isDead && kind === "end")) return SYSEXIT.ok;
-      return run.voice.fail(
-        "not_mounted",
-        `${quoted(written)} is not mounted, and has no changes`,
-        SYSEXIT.noInput,
-      );
+      return failNotMounted(run.voice, written);
     }
     const { isWritable, isCommitOnly = false } = found.record;
     if (kind !== "end" && !isWritable)
@@ -164,8 +160,7 @@ async function commit(
   const versions = versionsOf(command, record.path, NO_TRUST, { accessMs: ACCESS_MS, cacheBytes });
   // Its blocks are needed where a change has covered a part of one.
   const opened = await versions.known(index.image, text);
-  if (!opened.ok)
-    return failed(run.voice, record.path, { ok: false, code: opened.code, detail: opened.detail });
+  if (!opened.ok) return failed(run.voice, record.path, opened);
   const version = opened.value;
   const uploading = { ...command, path: record.path, allowEmpty };
   const { status, image } = await leaveAfter(

@@ -1,14 +1,13 @@
 /** `ciruela mount list`, and `status`: what is mounted, and what was changed there. */
 import { type Difference, differencesBetween } from "../../../kernel/index/difference.ts";
 import { changedTree } from "../../mount/changed-tree.ts";
-import { talkTo } from "../../mount/control.ts";
 import { allFolders } from "../../mount/folder.ts";
 import type { Run } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import { printable, quoted } from "../output/text.ts";
 import { tellDifferences } from "../work/changes.ts";
-import { placeFor } from "./run.ts";
+import { failNotMounted, isMounted, placeFor } from "./run.ts";
 import { changesIn, failDamaged, type Kept } from "./upload.ts";
 
 export async function list({ voice }: Run): Promise<number> {
@@ -18,22 +17,14 @@ export async function list({ voice }: Run): Promise<number> {
     if (changes === "damaged")
       voice.note(`warning: ${quoted(folder.path)} has changes of a mount that cannot be read`);
     if (found === null) continue;
-    const talk = await talkTo(folder.path);
-    talk?.close();
+    const mounted = await isMounted(folder);
     const isChanged = changes !== null;
-    if (talk === null && !isChanged) continue; // its process was killed
+    if (!mounted && !isChanged) continue; // its process was killed
     const { directory, path, image, signedMs, isWritable } = found.record;
     const why = isChanged ? folder.whyKept() : null;
-    const words = [
-      talk === null
-        ? folder.isLocked()
-          ? "unmounted, uploading"
-          : "not mounted"
-        : isWritable
-          ? "writable"
-          : "read-only",
-      ...(isChanged ? [`changes that were not uploaded${why === null ? "" : ` (${why.message})`}`] : []),
-    ];
+    const gone = (): string => (folder.isLocked() ? "unmounted, uploading" : "not mounted");
+    const words = [mounted ? (isWritable ? "writable" : "read-only") : gone()];
+    if (isChanged) words.push(`changes that were not uploaded${why === null ? "" : ` (${why.message})`}`);
     voice.data(
       `${printable(directory)}  ${path}  ${image}  ${words.join(", ")}  ${printable(folder.path)}`,
       jsonObject("mount", {
@@ -42,7 +33,7 @@ export async function list({ voice }: Run): Promise<number> {
         image,
         signed: signedMs === null ? null : new Date(signedMs).toISOString(),
         writable: isWritable,
-        mounted: talk !== null,
+        mounted,
         changed: isChanged,
         folder: folder.path,
         ...why,
@@ -60,12 +51,7 @@ export async function status(written: string, { voice }: Run): Promise<number> {
   const found = folder.read();
   const kept = await changesIn(folder);
   if (kept === "damaged") return failDamaged(voice, written, folder);
-  if (found === null || (kept === null && !(await isMounted(folder.path))))
-    return voice.fail(
-      "not_mounted",
-      `${quoted(written)} is not mounted, and has no changes`,
-      SYSEXIT.noInput,
-    );
+  if (found === null || (kept === null && !(await isMounted(folder)))) return failNotMounted(voice, written);
   const why = folder.whyKept();
   if (kept !== null && why !== null) voice.note(`not uploaded: ${why.message}`);
   if (kept !== null && folder.sent.isOpen(kept.index.image))
@@ -86,10 +72,4 @@ async function differencesOf({ index, draft }: Kept, changes: string): Promise<r
 
 function neverRead(): never {
   throw new Error("blocks that are local in part are not read");
-}
-
-async function isMounted(folder: string): Promise<boolean> {
-  const talk = await talkTo(folder);
-  talk?.close();
-  return talk !== null;
 }

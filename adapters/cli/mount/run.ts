@@ -2,6 +2,7 @@
 import { resolve } from "node:path";
 import type { SigningKey } from "../../keys/private.ts";
 import { isBackground } from "../../mount/background.ts";
+import { talkTo } from "../../mount/control.ts";
 import { folderOf, type MountFolder, type MountRecord, placeOf } from "../../mount/folder.ts";
 import { errnoOf } from "../../config/text-file.ts";
 import { ErrnoError } from "../../disk/libc.ts";
@@ -63,6 +64,17 @@ export function placeFor(written: string, voice: Voice): Place | number {
     `${quoted(written)}: there is no folder for what is mounted: ${advice}`,
     SYSEXIT.local,
   );
+}
+
+/** Whether the process of the mount answers. */
+export async function isMounted({ path }: MountFolder): Promise<boolean> {
+  const talk = await talkTo(path);
+  talk?.close();
+  return talk !== null;
+}
+
+export function failNotMounted(voice: Voice, written: string): number {
+  return voice.fail("not_mounted", `${quoted(written)} is not mounted, and has no changes`, SYSEXIT.noInput);
 }
 
 export function failState(voice: Voice, { path }: MountFolder, error: unknown): number {

@@ -15,7 +15,6 @@ import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originSentence } from "../output/origin.ts";
 import { READING_REASONS } from "../output/reasons.ts";
-import type { Voice } from "../output/voice.ts";
 import { quoted } from "../output/text.ts";
 import { noteArrival } from "./arrived.ts";
 import { follow, type Follower } from "./follow.ts";
@@ -104,14 +103,10 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
   });
   if (!mounted.ok) {
     tree.close();
-    const what = `${quoted(wanted.directory)} ${mounted.detail}`;
-    return mounted.code === "destination"
-      ? voice.fail("destination", what, SYSEXIT.usage)
-      : voice.fail(
-          "no_mount",
-          `${quoted(wanted.directory)} cannot be mounted: ${mounted.detail}`,
-          SYSEXIT.local,
-        );
+    const name = quoted(wanted.directory);
+    if (mounted.code === "destination")
+      return voice.fail("destination", `${name} ${mounted.detail}`, SYSEXIT.usage);
+    return voice.fail("no_mount", `${name} cannot be mounted: ${mounted.detail}`, SYSEXIT.local);
   }
   const { detach, gone, renew } = mounted.value;
   let isStopped = false;
@@ -120,7 +115,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     detach();
   });
   folder.keepWhy(null);
-  tellMounted(version, { wanted, place, voice, isChanged: tree.isChanged });
+  tellMounted(version, shown, tree.isChanged);
   if (!wanted.isForeground) {
     voice.result(SYSEXIT.ok, Math.round(performance.now()));
     goOnAlone(folder.log);
@@ -151,12 +146,8 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
 
 function tellMounted(
   { index, origin }: Version,
-  {
-    wanted,
-    place,
-    voice,
-    isChanged,
-  }: Pick<Shown, "wanted" | "place"> & { readonly voice: Voice; readonly isChanged: boolean },
+  { wanted, place, run: { voice } }: Shown,
+  isChanged: boolean,
 ): void {
   const { path, way, directory: written } = wanted;
   const { directory, folder } = place;

@@ -5,7 +5,7 @@
 import type { Argument, Command, Option } from "commander";
 import { FEATURES } from "../../../kernel/features/feature.ts";
 
-/** What stands behind an option or a command, as far as a shell can offer something for it. */
+/** The value behind an option or a command, as far as a shell can offer something for it. */
 export type Value =
   | { readonly kind: "file" | "directory" | "host" | "variable" | "free" }
   | { readonly kind: "choices"; readonly choices: readonly string[] };
@@ -27,9 +27,9 @@ export type Table = {
   /** Without that of the program. */
   readonly name: string;
   readonly about: string;
-  /** What stands behind the name in a line of usage. */
+  /** The text behind the name in a line of usage. */
   readonly usage: string;
-  /** What stands there that is no option; null where nothing may. */
+  /** Words that are no options; null where none are allowed. */
   readonly words: { readonly value: Value; readonly about: string } | null;
   readonly options: readonly OptionRow[];
   readonly commands: readonly Table[];
@@ -37,7 +37,7 @@ export type Table = {
   readonly after: string;
 };
 
-/** By what an option's form begins with; what is not here is free. */
+/** By the form of an option's value; all other values are free. */
 const VALUES: readonly (readonly [form: RegExp, value: Value])[] = [
   [/^(FILE|LOCAL:PATH|FINGERPRINT\|FILE)$/, { kind: "file" }],
   [/^(DIR|SRC:DEST.*)$/i, { kind: "directory" }],
@@ -63,12 +63,7 @@ export function tableOf(describe: (write: (text: string) => void) => Command): T
       about: command.description(),
       usage: command.usage(),
       words:
-        argument === undefined
-          ? null
-          : {
-              value: valueOfArgument(argument),
-              about: argument.description,
-            },
+        argument === undefined ? null : { value: valueOfArgument(argument), about: argument.description },
       options: command.createHelp().visibleOptions(command).map(rowOf),
       commands: command.commands.map(tabled),
       after,

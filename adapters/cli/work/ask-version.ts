@@ -13,14 +13,13 @@ import {
   listPagePath,
   newestPagePaths,
   type Page,
-  pageOf,
   textIn,
 } from "../../../kernel/page.ts";
 import { normalHost, splitAddress } from "../../net/address.ts";
-import { createNames } from "../../net/names.ts";
-import { createPages, PAGE_MS } from "../../net/pages.ts";
+import { PAGE_MS } from "../../net/pages.ts";
 import { accessOfRun } from "../access.ts";
 import { refusalAt } from "../output/unreachable.ts";
+import { createServerPages } from "./server-pages.ts";
 import { serversIn } from "./servers-beside.ts";
 import { type There, versionThere } from "./version-there.ts";
 
@@ -60,18 +59,13 @@ export function createVersionQuestion(
   { port, entryPoints, withOthers = false }: AskOptions,
 ): VersionQuestion {
   const access = accessOfRun();
-  const plainNames = createNames({ port });
-  const names = access?.naming(plainNames) ?? plainNames;
-  const dialler = access === null ? {} : { dialler: access.dialler };
   let isForbidden = false;
   let isLate = false;
-  const pages = createPages({
+  const { get, resolve } = createServerPages(port, {
     silent: () => (isLate = true),
     forbidden: () => (isForbidden = true),
-    localHost: "0.0.0.0",
     keepAlive: true,
     bytesMax: LIST_PAGE_BYTES_MAX,
-    ...dialler,
   });
   /** Servers that have no page of single paths. */
   const older = new Set<Address>();
@@ -82,10 +76,6 @@ export function createVersionQuestion(
   let answerMs = 0;
   const keysFailed = new Promise<never>((_, fail) => access?.onFailure(fail));
   keysFailed.catch(() => {}); // the next question has it
-
-  function get(address: Address, target: string): Promise<Page | null> {
-    return new Promise((done) => pages.get(address, target, (body) => done(pageOf(body))));
-  }
 
   /** What a server lists beside the path, or of the path alone. */
   async function listingAt(address: Address): Promise<Page | null> {
@@ -164,8 +154,7 @@ export function createVersionQuestion(
     if (last.kind !== "silent" && last.kind !== "refused") return last;
     answering = null;
     for (const name of entryPoints) {
-      const addresses = await new Promise<readonly Address[]>((done) => names.resolve(name, done));
-      for (const address of addresses) {
+      for (const address of await resolve(name)) {
         const answer = await askTimed(address);
         if (answer.kind === "silent") continue;
         if (last.kind !== "refused") last = answer;

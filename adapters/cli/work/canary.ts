@@ -9,7 +9,7 @@ import type { CanaryStep } from "../words/canary-steps.ts";
 import type { ClusterOptions } from "../words/options.ts";
 import { EXIT } from "../exit.ts";
 import { nameOf } from "../output/sentences.ts";
-import { nameOfServer } from "../output/servers.ts";
+import { nameOfServer, namesOf } from "../output/servers.ts";
 import { quoted } from "../output/text.ts";
 import { adviceOnRefusal } from "../output/unreachable.ts";
 import type { Voice } from "../output/voice.ts";
@@ -20,7 +20,6 @@ import { NO_SIGNER, signerOf } from "./signer.ts";
 import { scopeOf, trustOf } from "./trust.ts";
 
 const LOOK_MS = 10_000;
-const NAMES_MAX = 3;
 
 type Refusal = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed" | "may_not_read";
 
@@ -121,9 +120,4 @@ function machinesOf(servers: readonly Surveyed[]): readonly MachineId[] {
 function presentAt(servers: readonly Surveyed[]): ImageId | null {
   const there = servers.flatMap(({ holdings }) => holdings.filter(({ state }) => state === "complete"));
   return there.toSorted((a, b) => (a.since > b.since ? -1 : 1))[0]?.image ?? null;
-}
-
-function namesOf(servers: readonly Surveyed[]): string {
-  const names = servers.slice(0, NAMES_MAX).map(nameOfServer).join(", ");
-  return servers.length > NAMES_MAX ? `${names} and ${servers.length - NAMES_MAX} more` : names;
 }

@@ -1,10 +1,20 @@
-/** Runs a client's state machine on real sockets and disks, until it has stopped. */
+/**
+ * Runs a client's state machine on real sockets and disks, until it has stopped. Commands import this file late, before the time of a
+ * machine begins: their `--help` needs neither sockets nor native code.
+ */
 import { assert } from "../../../kernel/assert.ts";
+import {
+  createSurvey,
+  step,
+  type SurveyConfig,
+  type SurveyState,
+  wakeAt,
+} from "../../../kernel/client/survey.ts";
 import { LIST_PAGE_BYTES_MAX } from "../../../kernel/page.ts";
 import type { Features } from "../../../kernel/features/feature.ts";
 import type { Report } from "../../../kernel/report.ts";
 import { accessOfRun } from "../access.ts";
-import { createClock } from "../../clock.ts";
+import { createClock, now } from "../../clock.ts";
 import { createDigester } from "../../digester.ts";
 import { createDriver, type Driver } from "../../driver.ts";
 import type { SigningKey } from "../../keys/private.ts";
@@ -13,6 +23,7 @@ import { createPages, type PagesOptions } from "../../net/pages.ts";
 import type { Machine, Storage, Taker } from "../../port.ts";
 import { createVerifier } from "../../verifier.ts";
 import { createWebSocketLinks } from "../../net/websocket.ts";
+import { createSourceStorage } from "./source-storage.ts";
 
 export type DriveOptions = {
   /** Of servers that are named without one. */
@@ -71,8 +82,7 @@ export async function drive(
         stopped,
         verifier: createVerifier(),
         pages: createPages({ localHost: "0.0.0.0", bytesMax: LIST_PAGE_BYTES_MAX, ...pages, ...dialler }),
-        // Only servers send datagrams.
-        datagrams: { send: () => never("datagrams") },
+        datagrams: { send: () => assert(false, "only servers send datagrams") },
       });
       stop?.addEventListener("abort", end);
       driver.feed({ kind: "wake" });
@@ -83,6 +93,19 @@ export async function drive(
     links.closeAll();
     clock.close();
   }
+}
+
+export async function driveSurvey(
+  config: SurveyConfig,
+  port: number,
+  pages: DriveOptions["pages"] = {},
+): Promise<SurveyState> {
+  const state = createSurvey(config, now());
+  await drive(
+    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
+    { port, features: [], storage: await createSourceStorage(1), keys: [], report: () => {}, pages },
+  );
+  return state;
 }
 
 /** One after the other: an agent may ask its user for each. */
@@ -97,8 +120,4 @@ async function signAll(
     all.push(own);
   }
   return all;
-}
-
-function never(what: string): void {
-  assert(false, `a client asks for no ${what}`);
 }

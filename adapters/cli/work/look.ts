@@ -1,12 +1,11 @@
 /** What `ls`, `cat` and `get` share. */
 import type { Reading } from "../../../kernel/client/reader.ts";
 import type { Entry } from "../../../kernel/index/packed.ts";
-import { SYSEXIT } from "../exit.ts";
+import { STATUSES, SYSEXIT } from "../exit.ts";
 import { type JsonObject, jsonObject } from "../output/objects.ts";
 import { originObject, originSentence } from "../output/origin.ts";
 import { printable, textOfPath } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
-import { STATUSES } from "../words/help.ts";
 import { type Trust, trustedKeysSentence } from "./trust.ts";
 
 export const VERIFIED =

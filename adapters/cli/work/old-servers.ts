@@ -2,17 +2,14 @@
  * Servers of 0.6.12 in a cluster, and what has to be kept from them. An image with a file whose path is not UTF-8 ends each of them, so
  * an upload of one is refused before any server hears of it.
  */
-import { createSurvey, step, surveyed, wakeAt } from "../../../kernel/client/survey.ts";
+import { surveyed } from "../../../kernel/client/survey.ts";
 import type { Address, VPath } from "../../../kernel/ids.ts";
 import { escapeBytes } from "../../../kernel/index/escape.ts";
 import { fileWithoutText } from "../../../kernel/index/text-names.ts";
-import { now } from "../../clock.ts";
 import type { Storage } from "../../port.ts";
 import { printable } from "../output/text.ts";
 import { SOURCE_REASONS } from "../output/reasons.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { drive } from "./drive.ts";
-import { createSourceStorage } from "./source-storage.ts";
 
 const LOOK_MS = 10_000;
 const NAMES_MAX = 3;
@@ -34,11 +31,7 @@ export async function oldServersAt(
   entryPoints: readonly string[],
 ): Promise<OldServers> {
   const config = { path, entryPoints, deadlineMs: Math.min(LOOK_MS, deadlineMs), holdings: false };
-  const state = createSurvey(config, now());
-  await drive(
-    { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-    { port, features: [], storage: await createSourceStorage(1), keys: [], report: () => {} },
-  );
+  const state = await (await import("./drive.ts")).driveSurvey(config, port);
   const all = surveyed(state).filter(({ answered, isConfigured }) => answered && isConfigured !== false);
   const isOld = (address: Address): boolean => state.servers.get(address)?.page?.isOurs === false;
   return { answered: all.length, old: all.map(({ address }) => address).filter(isOld) };

@@ -13,26 +13,18 @@ import {
   wakeAt,
 } from "../../../kernel/client/reader.ts";
 import type { Report } from "../../../kernel/report.ts";
-import {
-  createSurvey,
-  step as surveyStep,
-  surveyed,
-  wakeAt as surveyAt,
-} from "../../../kernel/client/survey.ts";
+import { surveyed } from "../../../kernel/client/survey.ts";
 import { now } from "../../clock.ts";
 import { accessOfRun } from "../access.ts";
-import { remembering } from "./last-indexes.ts";
 import { newerElsewhere } from "./newer-elsewhere.ts";
 import { type Seen, withDenials } from "./denials.ts";
 import { PAGE_MS, type PagesOptions } from "../../net/pages.ts";
-import { drive } from "./drive.ts";
 import { EXIT_OF_READING } from "../exit.ts";
 import { awaitedSentence } from "../output/origin.ts";
 import type { Voice } from "../output/voice.ts";
 import type { ClusterOptions, ReadOptions } from "../words/options.ts";
 import { sentenceOf } from "../output/reasons.ts";
 import { wordsOfReading } from "../output/unreachable.ts";
-import { createSourceStorage } from "./source-storage.ts";
 import { printable } from "../output/text.ts";
 import { presentSigner } from "./signer.ts";
 import { scopeOf, type Trust, withWrongLine } from "./trust.ts";
@@ -54,6 +46,8 @@ export async function read(
   stop?: AbortSignal,
   report: (report: Report) => void = () => {},
 ): Promise<Reading> {
+  const { drive } = await import("./drive.ts");
+  const { remembering } = await import("./last-indexes.ts");
   const { entryPoints, deadlineMs, port, features, asksOthers = true, version = null } = options;
   const startedAt = performance.now();
   const seed = randomBytes(16).toString("hex");
@@ -63,14 +57,7 @@ export async function read(
   const state = createReader(config, seed, now());
   await drive(
     { step: (event, at) => step(state, event, at), wakeAt: () => wakeAt(state) },
-    {
-      port,
-      features,
-      storage,
-      keys: [],
-      report,
-      ...(stop === undefined ? {} : { stop }),
-    },
+    { port, features, storage, keys: [], report, ...(stop === undefined ? {} : { stop }) },
   );
   const reading = readingOf(state) ?? { ok: false, code: "unreachable", detail: "" };
   if (reading.ok || stop?.aborted === true) return reading;
@@ -185,24 +172,14 @@ export async function survey(
   options: Asking,
   pages: Pick<PagesOptions, "pageMs" | "silent"> = {},
 ): Promise<readonly Seen[]> {
+  const { driveSurvey } = await import("./drive.ts");
   const { entryPoints, deadlineMs, port } = options;
   const startedAt = performance.now();
-  // The page of versions also tells whether the user may read the path.
-  const state = createSurvey({ path, entryPoints, deadlineMs, history: true }, now());
   const closed = new Set<string>();
   const forbidden = (address: Address, page: string): void => void closed.add(`${address} ${page}`);
-  await drive(
-    { step: (event, at) => surveyStep(state, event, at), wakeAt: () => surveyAt(state) },
-    {
-      port,
-      features: [],
-      storage: await createSourceStorage(1),
-      keys: [],
-      report: () => {},
-      pages: { ...pages, forbidden },
-    },
-  );
-  const found = surveyed(state);
+  // The page of versions also tells whether the user may read the path.
+  const config = { path, entryPoints, deadlineMs, history: true };
+  const found = surveyed(await driveSurvey(config, port, { ...pages, forbidden }));
   const isWhole = found.length > 0 && found.every(({ answered }) => answered);
   if (!isWhole && (await accessOfRun()?.wasHeldUp(startedAt)) === true) return survey(path, options, pages);
   return withDenials(found, path, port, (address, page) => closed.has(`${address} ${page}`));

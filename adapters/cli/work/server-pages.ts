@@ -1,8 +1,8 @@
-/** Single pages of servers, by the way in which this run reaches its cluster. */
+/** Names and pages of servers, by the way in which this run reaches its cluster. */
 import type { Address } from "../../../kernel/ids.ts";
 import { type Page, pageOf } from "../../../kernel/page.ts";
 import { createNames } from "../../net/names.ts";
-import { createPages } from "../../net/pages.ts";
+import { createPages, type PagesOptions } from "../../net/pages.ts";
 import { accessOfRun } from "../access.ts";
 
 export type ServerPages = {
@@ -12,13 +12,11 @@ export type ServerPages = {
 };
 
 /** @param port  of servers that are named without one */
-export function createServerPages(port: number): ServerPages {
+export function createServerPages(port: number, options: Partial<PagesOptions> = {}): ServerPages {
   const access = accessOfRun();
   const names = access?.naming(createNames({ port })) ?? createNames({ port });
-  const pages = createPages({
-    localHost: "0.0.0.0",
-    ...(access === null ? {} : { dialler: access.dialler }),
-  });
+  const dialler = access === null ? {} : { dialler: access.dialler };
+  const pages = createPages({ localHost: "0.0.0.0", ...options, ...dialler });
   return {
     resolve: (name) => new Promise((done) => names.resolve(name, done)),
     get: (address, target) => new Promise((done) => pages.get(address, target, (body) => done(pageOf(body)))),

@@ -1,26 +1,19 @@
 /** Addresses of the other servers of a directory, as the one knows them that has sent its index: they answer when that one does not. */
+import { isIP } from "node:net";
+import { setTimeout } from "node:timers/promises";
 import type { Origin } from "../../../kernel/client/reader.ts";
 import type { Address } from "../../../kernel/ids.ts";
-import { isPage, type Page, pageOf, textIn } from "../../../kernel/page.ts";
-import { isIP } from "node:net";
+import { isPage, type Page, textIn } from "../../../kernel/page.ts";
 import { splitAddress } from "../../net/address.ts";
-import { createPages } from "../../net/pages.ts";
-import { accessOfRun } from "../access.ts";
+import { createServerPages } from "./server-pages.ts";
 
 const OTHERS_MAX = 4;
 const WAIT_MS = 1_000;
 
 export async function serversBeside({ address, hosts }: Origin): Promise<readonly Address[]> {
   if (address === null) return [];
-  const access = accessOfRun();
-  const pages = createPages({
-    localHost: "0.0.0.0",
-    ...(access === null ? {} : { dialler: access.dialler }),
-  });
-  const peers = await new Promise<Page | null>((done) => {
-    setTimeout(done, WAIT_MS, null).unref();
-    pages.get(address, "/peers/", (body) => done(pageOf(body)));
-  });
+  const { get } = createServerPages(splitAddress(address).port);
+  const peers = await Promise.race([get(address, "/peers/"), setTimeout(WAIT_MS, null, { ref: false })]);
   return serversIn(peers, (machine) => hosts.has(machine as never));
 }
 

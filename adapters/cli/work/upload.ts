@@ -18,9 +18,7 @@ import type { SigningKey } from "../../keys/private.ts";
 import { EXIT } from "../exit.ts";
 import { withoutTemporary } from "./closed.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { drive } from "./drive.ts";
 import { NOT_TEXT, withoutOddNames } from "./old-servers.ts";
-import { createSourceStorage } from "./source-storage.ts";
 import { timeSignersOf } from "./trust.ts";
 
 const LOOK_MS = 2_000; // as long as a page may take
@@ -52,6 +50,8 @@ export async function upload(
     readonly storage?: (disk: Storage) => Storage;
   } = {},
 ): Promise<Ended> {
+  const { drive } = await import("./drive.ts");
+  const { createSourceStorage } = await import("./source-storage.ts");
   const jobs: UploadJob[] = [];
   for (const job of uploads) jobs.push({ ...job, trusted: await timeSignersOf(options, job.path, keys) });
   const config: UploaderConfig = {

@@ -1,7 +1,7 @@
 /** The exit statuses of the client in `docs/scripting.md`: those of `--help`, with one row for commands that say the same. */
 import { COMMANDS, loadCommand } from "../../../adapters/cli/command-list.ts";
-import { EXIT, SYSEXIT } from "../../../adapters/cli/exit.ts";
-import { PROGRAM_HELP, statusRows } from "../../../adapters/cli/words/help.ts";
+import { EXIT, statusRows, SYSEXIT } from "../../../adapters/cli/exit.ts";
+import { PROGRAM_HELP } from "../../../adapters/cli/words/help.ts";
 
 const BY_REASON = "by `reason`";
 /** Statuses whose cause may pass by itself. 69 also stands for a server with another cluster key, and 1 for a source that changed. */
