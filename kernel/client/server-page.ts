@@ -123,9 +123,9 @@ function rowsOf(value: unknown): readonly Page[] {
 }
 
 /** Kinds of problems by what follows their name, and those that keep no image away. */
-const OF_PATH = /^(?:download|damage of|listing of|start:) (\/[^:]*)/;
+const OF_PATH = /^(?:download|damage of|hooks of|listing of|start:) (\/[^:]*)/;
 const OF_KEY = /^(?:upload-keys of|num-levels of|directory|images of) (.*)$/;
-const HARMLESS = /^(?:keep list of|removal of|cleanup of|peer) |^(?:modes|page tokens)$/;
+const HARMLESS = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
 
 /**
  * Problems that may be why a server has not got what is wanted, those of the very path first.

@@ -31,10 +31,10 @@ export type Shelf = { readonly folder: RootName; readonly file: FileName };
 export type Kept = { readonly tree: IndexBody; readonly stamps: Uint32Array; readonly text: Uint8Array };
 
 /** Of one source: 3 million blocks, or 800,000 small files. What has more is digested each time. */
-const SHELF_BYTES_MAX = 96 * 1024 * 1024;
+export const SHELF_BYTES_MAX = 96 * 1024 * 1024;
 /** Of all sources together; the oldest go first. */
-const SHELVES_MAX = 32;
-const SHELVES_BYTES_MAX = 256 * 1024 * 1024;
+export const SHELVES_MAX = 32;
+export const SHELVES_BYTES_MAX = 256 * 1024 * 1024;
 
 const MODE = 0o600;
 export const SHELF_SUFFIX = ".digests";

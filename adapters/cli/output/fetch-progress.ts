@@ -6,7 +6,7 @@ import { createOutput } from "./output.ts";
 import { drawFetching, screenNow } from "./picture.ts";
 import { shareOf } from "./sentences.ts";
 import type { Voice } from "./voice.ts";
-import { formatBytes } from "./text.ts";
+import { formatPart } from "./text.ts";
 
 const STDERR = 2;
 
@@ -34,7 +34,7 @@ export function createFetchProgress(json: boolean, voice: Voice): FetchProgress 
       toldAt = performance.now();
       const share = shareOf(bytes, bytesTotal);
       voice.note(
-        `Progress of ${path}: ${share}% (${formatBytes(bytes)} of ${formatBytes(bytesTotal)})`,
+        `Progress of ${path}: ${share}% (${formatPart(bytes, bytesTotal)})`,
         jsonObject("progress of get", { path, bytes, bytes_total: bytesTotal }),
       );
     },

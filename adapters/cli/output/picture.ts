@@ -2,7 +2,7 @@
 import type { Report } from "../../../kernel/report.ts";
 import type { UploadFacts } from "./facts.ts";
 import { expectedOf, holdersOf, nameOf, shareOf } from "./sentences.ts";
-import { formatBytes, formatClock, printable } from "./text.ts";
+import { formatBytes, formatClock, formatPart, printable } from "./text.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };
 
@@ -54,7 +54,7 @@ function drawBar(upload: UploadFacts, screen: Screen): string {
 }
 
 function amountOf(bytes: number, total: number): string {
-  return `${shareOf(bytes, total)}% ${formatBytes(bytes)} of ${formatBytes(total)}`;
+  return `${shareOf(bytes, total)}% ${formatPart(bytes, total)}`;
 }
 
 /** The numbers stay whole as long as they can; the name gives way first, then the bar. */

@@ -5,12 +5,12 @@
  */
 import { join } from "node:path";
 import { failedEvent } from "../../../kernel/hook-report.ts";
-import type { Report } from "../../../kernel/report.ts";
+import type { Report, Why } from "../../../kernel/report.ts";
 import { labelOf } from "../words/entry-points.ts";
 import type { Facts, UploadFacts } from "./facts.ts";
 import { WHY_WORDS, wordsOf, wordsOfSource } from "./reasons.ts";
 import { missingSentence, nameOfServer } from "./servers.ts";
-import { formatBytes, formatClock, formatElapsed, printable, quoted } from "./text.ts";
+import { formatBytes, formatClock, formatElapsed, formatPart, printable, quoted } from "./text.ts";
 import { adviceOnRefusal } from "./unreachable.ts";
 
 const NAMES_MAX = 3;
@@ -67,7 +67,7 @@ export function sourceWarnings(report: Extract<Report, { type: "scanned" }>): re
 }
 
 export function scanSentence({ source, bytes, bytesTotal }: Extract<Report, { type: "scan" }>): string {
-  return `Indexing ${quoted(source)}: ${formatBytes(bytes)} of ${formatBytes(bytesTotal)}`;
+  return `Indexing ${quoted(source)}: ${formatPart(bytes, bytesTotal)}`;
 }
 
 /** One line for a server and an upload, with advice. */
@@ -209,7 +209,7 @@ export function progressSentence(upload: UploadFacts): string {
   const { bytes, bytesTotal, held, bytesPerSecond, remainingMs } = upload;
   const rate = bytesPerSecond > 0 ? `, ${formatBytes(bytesPerSecond)}/s` : "";
   const rest = remainingMs === null ? "" : `, ${formatClock(remainingMs)} left`;
-  const amount = ` (${formatBytes(bytes)} of ${formatBytes(bytesTotal)} sent${rate}${rest})`;
+  const amount = ` (${formatPart(bytes, bytesTotal)} sent${rate}${rest})`;
   // Servers that reuse old files need little of the whole, so what was sent says less than what they have.
   const share =
     held === null ? `${shareOf(bytes, bytesTotal)}%` : `${held}% of what is new is on the servers`;
@@ -228,7 +228,7 @@ export function finishedSentence(upload: UploadFacts): string {
   if (!finished.ok) {
     const { why } = finished;
     const words = why === "received" ? WHY_WORDS.rejected : WHY_WORDS[why];
-    const where = why === "source" || why === "hook" || why === "may_not_read" ? "" : "network error: ";
+    const where = isNetworkError(upload, why) ? "network error: " : "";
     const holders = holdersOf(upload);
     // `known` lacks a server that has refused at once, and the lines below name each one.
     const all = Math.max(finished.known, holders.length + upload.missing.length);
@@ -239,6 +239,14 @@ export function finishedSentence(upload: UploadFacts): string {
     return `Upload to ${nameOf(upload)}: skipped, the destination keeps its image${failuresOf(upload)}${time}`; // append_weak
   }
   return `Upload to ${nameOf(upload)}: fetched from ${hostsOf(holdersOf(upload), finished.known)}${confirmedBy(upload)}${failuresOf(upload)}${time}`;
+}
+
+const OF_HOOKS = ["check_refused", "canary_failed", "after_failed"];
+
+/** Scripts of 0.6.12 look for these words also where a server has refused the upload. That release has no hooks. */
+function isNetworkError({ rejected, aborted }: UploadFacts, why: Why): boolean {
+  if (why !== "rejected" && why !== "received") return why === "unreachable";
+  return ![...rejected.values(), ...aborted.values()].some((reason) => OF_HOOKS.includes(reason));
 }
 
 /** Why an upload has failed, in one sentence: what a command of an operator has said comes before its consequences on other servers. */

@@ -51,6 +51,11 @@ export function formatBytes(bytes: number): string {
   return `${value.toFixed(1)} ${UNITS[unit]}`;
 }
 
+/** A part of a whole. More than the whole is told alone: blocks may go to several servers, and a file may grow while it is read. */
+export function formatPart(bytes: number, total: number): string {
+  return bytes > total ? formatBytes(bytes) : `${formatBytes(bytes)} of ${formatBytes(total)}`;
+}
+
 /** As 0.6.12 writes it: `0.123s` below a second, one decimal below ten, then whole seconds. */
 export function formatElapsed(ms: number): string {
   if (ms < 1_000) return `${(ms / 1_000).toFixed(3)}s`;

@@ -216,15 +216,25 @@ test("what a server says of itself is told where it may be why an image is not t
     ["keep list of site", "gone"],
     ["modes", "they differ"],
     ["page tokens", "a wrong line"],
+    ["certificate", "it has expired"],
+    ["hooks of /other/current", "the check has refused a version"],
+    ["hooks of /site/current2", "the command after has failed"],
     ["download /site/other", "busy"],
     ["upload-keys of other", "no key"],
     ["upload-keys of site", "no key"],
     ["download /site/current", "no_space"],
     ["space in /srv/site", "full"],
+    ["hooks of /site/current", "the check has refused a version"],
   ].map(([about, what]) => ({ about, what }));
   const status = { "/status/": { machine_id: idOf(1), hostname: "n1", peers: { silent: [] }, problems } };
   const found = look({ [ONE]: server(1, [], status) })[0]?.problems.map(({ about }) => about);
-  expect(found).toEqual(["download /site/current", "upload-keys of site", "clock", "space in /srv/site"]);
+  expect(found).toEqual([
+    "download /site/current",
+    "hooks of /site/current",
+    "upload-keys of site",
+    "clock",
+    "space in /srv/site",
+  ]);
 });
 
 const saying = (number: number, silent: readonly string[], ...abouts: readonly string[]): Pages => {
