@@ -237,7 +237,7 @@ test("the system takes little for a client that does not read", async () => {
   expect(taken).toBeLessThan(1024 * 1024);
 });
 
-test("a person who follows a link of another site gets the page at /, and no script of that site gets anything", async () => {
+test("a browser that follows a link of another site gets the page at /, and no script of that site gets anything", async () => {
   await open();
   const visit = { accept: "text/html", "sec-fetch-site": "cross-site", "sec-fetch-mode": "navigate" };
   const ask = (path: string, headers: Readonly<Record<string, string>>) =>
