@@ -13,7 +13,7 @@ const silentAt = (addr: string, name = addr, since: string | null = null) => ({ 
 
 type Pages = Readonly<Record<string, object>>;
 
-/** A server that holds the image. `silent`: null for one that does not say whom it does not hear. */
+/** A server that holds the image. `silent`: null for one that does not name its silent peers. */
 function server(number: number, silent: readonly object[] | null = [], more: Pages = {}): Pages {
   const peers = silent === null ? {} : { silent };
   return {
@@ -137,7 +137,7 @@ test("a silent address counts only if no other one of its name is of a server th
   expect(found.map(({ address }) => address)).toEqual([ONE, TWO, THREE]);
 });
 
-test("what is wrong with the way to a server is known by who hears it, and by what it has answered", () => {
+test("a fault on the way to a server is known by the peers that hear it, and by its answers", () => {
   const long = "2023-11-10T00:00:00.000Z";
   const at = (second: number) => `2023-11-14T22:13:0${second}.000Z`;
   const down = [silentAt("10.0.0.5:5", "node5", long), silentAt(TWO)];
