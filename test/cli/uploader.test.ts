@@ -1,5 +1,6 @@
 /** The uploader without a world: each event by hand. */
 import { expect, test } from "vitest";
+import { NO_REPORT } from "../../kernel/hook-report.ts";
 import type { Address, ConnId, ImageId, MachineId } from "../../kernel/ids.ts";
 import type { DiskValue } from "../../kernel/storage/request.ts";
 import { type Confirm, succeeded, UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
@@ -11,7 +12,7 @@ test("what the hooks of a server have said is reported, also when another server
   const bench = new Bench(["a"]);
   const conn = bench.accept(0);
   bench.receipt(conn, 1, null);
-  const hooks = { check: "passed", after: null, how: "", output: "" } as const;
+  const hooks = { ...NO_REPORT, check: "passed" } as const;
   const machine = "1".padStart(32, "0") as MachineId;
   const receipt = { image: IMAGE, path: PATH, machine, hostname: "n1", forwarded: true, hooks };
   bench.say(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
