@@ -1,9 +1,10 @@
-/** U7: one block into a stage, and one block out of a tree. */
+/** U7: blocks go into a stage, each compared with its hash first; and a block is read from a tree. */
 import { type BlockHash, nameOf } from "../ids.ts";
 import type { Piece } from "../index/pieces.ts";
-import { toHex } from "../text.ts";
+import { type ByteString, equalBytes, fromHex } from "../text.ts";
 import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
 import {
+  apart,
   close,
   createFile,
   digest,
@@ -20,9 +21,76 @@ import {
   usingPath,
   write,
 } from "./calls.ts";
+import { sideBySide } from "./many-files.ts";
 import { imageFolders, imageName, partsOfPath, stageName } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { Block, DiskRequest, Place } from "./request.ts";
+
+const HASH_BYTES = 32;
+
+type BlockToWrite = { readonly name: FileName; readonly offset: number; readonly bytes: Uint8Array };
+/** Of one directory, those of one file next to each other. */
+type Group = { readonly folders: readonly FileName[]; readonly parts: BlockToWrite[] };
+
+/**
+ * Blocks that came together: each folder and each file is opened once, and blocks side by side are one write. All are checked before
+ * the first is written, so a holder that sends one wrong block has given nothing.
+ */
+export function* writeBlocks(asked: DiskRequest<"write_blocks">): StorageProgram<void> {
+  const { place, stage, files, lengths, hashes, bytes } = asked;
+  let end = 0;
+  for (let at = 0; at < files.length; at++) {
+    const block = bytes.subarray(end, (end += lengths[at] ?? 0));
+    const hash = hashes.subarray(at * HASH_BYTES, (at + 1) * HASH_BYTES);
+    if (!(yield* hasHash(block, hash))) refuse("block_hash_mismatch", files[at] ?? "");
+  }
+  const stageFolders = treeOf(place, stage);
+  yield* usingPath(yield* imagesRoot(place.root), stageFolders, (dir) => writeGroups(dir, groupsOf(asked)));
+}
+
+function groupsOf(asked: DiskRequest<"write_blocks">): readonly Group[] {
+  const { files, offsets, lengths } = sideBySide(asked);
+  const { bytes } = asked;
+  const groups: Group[] = [];
+  let folder: string | null = null;
+  let end = 0;
+  for (const [at, file] of files.entries()) {
+    const slash = file.lastIndexOf("/");
+    const own = file.slice(0, slash);
+    if (own !== folder) groups.push({ folders: partsOfPath(own as ByteString), parts: [] });
+    folder = own;
+    const block = bytes.subarray(end, (end += lengths[at] ?? 0));
+    const [name] = partsOfPath(file.slice(slash) as ByteString);
+    if (name === undefined) refuse("block_hash_mismatch", "no name");
+    groups.at(-1)?.parts.push({ name, offset: offsets[at] ?? 0, bytes: block });
+  }
+  return groups;
+}
+
+function* writeGroups(stage: Handle, groups: readonly Group[]): StorageProgram<void> {
+  for (const { folders, parts } of groups) yield* inMade(stage, folders, parts);
+}
+
+function* inMade(
+  dir: Handle,
+  folders: readonly FileName[],
+  parts: readonly BlockToWrite[],
+): StorageProgram<void> {
+  const [first, ...rest] = folders;
+  if (first === undefined) yield* writeParts(dir, parts);
+  else yield* using(openMade(dir, first), (inner) => apart(inMade(inner, rest, parts)));
+}
+
+function* writeParts(dir: Handle, parts: readonly BlockToWrite[]): StorageProgram<void> {
+  for (let at = 0; at < parts.length; ) {
+    const from = at;
+    const first = parts[from];
+    while (at < parts.length && parts[at]?.name === first?.name) at++;
+    if (first === undefined) return;
+    const file = openOrCreate(dir, first.name, first.offset === 0);
+    yield* using(file, (opened) => writeAll(opened, parts.slice(from, at)));
+  }
+}
 
 export function* writeBlock(request: DiskRequest<"write_block">): StorageProgram<void> {
   const { place, stage } = request;
@@ -42,10 +110,16 @@ export function* writeBlockIn(
   yield* inFolder(dir, partsOfPath(file), (folder, name) => put(folder, name, offset, bytes));
 }
 
+export function isBlock(bytes: Uint8Array, hash: BlockHash): StorageProgram<boolean> {
+  return hasHash(bytes, fromHex(hash));
+}
+
 /** The request does not name its hash algorithm, so both are tried; the wrong one does not match by chance. */
-export function* isBlock(bytes: Uint8Array, hash: BlockHash): StorageProgram<boolean> {
-  if (toHex(yield* digest("blake2b/256", bytes)) === hash) return true;
-  return toHex(yield* digest("sha512/256", bytes)) === hash;
+export function* hasHash(bytes: Uint8Array, hash: Uint8Array): StorageProgram<boolean> {
+  return (
+    equalBytes(yield* digest("blake2b/256", bytes), hash) ||
+    equalBytes(yield* digest("sha512/256", bytes), hash)
+  );
 }
 
 /** Goes down to the folder of a file of a stage, making what is missing; nothing of a stage has to last yet. */

@@ -1,9 +1,9 @@
 /** U7: blocks that a stage has already are copied to the other places where the image has the same bytes. */
 import { nameOf } from "../ids.ts";
-import { type ByteString, equalBytes } from "../text.ts";
-import { inFolder, readPart, usingFileAt, writeMarked } from "./block.ts";
+import type { ByteString } from "../text.ts";
+import { hasHash, inFolder, readPart, usingFileAt, writeMarked } from "./block.ts";
 import type { Handle, StorageProgram } from "./call.ts";
-import { digest, imagesRoot, usingPath } from "./calls.ts";
+import { imagesRoot, usingPath } from "./calls.ts";
 import { imageFolders, partsOfPath, stageName } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
@@ -33,12 +33,4 @@ function* repeatIn(
 
 function writeTo(dir: Handle, file: ByteString, offset: number, bytes: Uint8Array): StorageProgram<void> {
   return inFolder(dir, partsOfPath(file), (folder, name) => writeMarked(folder, name, offset, bytes));
-}
-
-/** The request does not name its hash algorithm, so both are tried; the wrong one does not match by chance. */
-export function* hasHash(bytes: Uint8Array, hash: Uint8Array): StorageProgram<boolean> {
-  return (
-    equalBytes(yield* digest("blake2b/256", bytes), hash) ||
-    equalBytes(yield* digest("sha512/256", bytes), hash)
-  );
 }

@@ -102,8 +102,7 @@ function parse(values: Values<typeof OPTIONS>, hosts: readonly string[]) {
 }
 
 async function sync(command: SyncCommand, voice: Voice, keys: readonly SigningKey[]): Promise<number> {
-  const { uploadSources } = await import("../work/upload-sources.ts");
-  const { exitOf } = await import("../work/upload.ts");
+  const { exitOf, uploadSources } = await import("../work/upload.ts");
   if (command.canary === null) return exitOf(await uploadSources(command.uploads, command, keys, voice));
   const { exitOfCanaries, withCanaries } = await import("../work/canary.ts");
   const jobs = await withCanaries(command, command.canary, keys, voice);

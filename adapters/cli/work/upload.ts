@@ -4,6 +4,7 @@ import { availableParallelism } from "node:os";
 import type { Report } from "../../../kernel/report.ts";
 import {
   createUploader,
+  SOURCE_EMPTY,
   step,
   succeeded,
   UPLOADER_DEFAULTS,
@@ -16,6 +17,7 @@ import { now } from "../../clock.ts";
 import type { Storage } from "../../port.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { EXIT } from "../exit.ts";
+import type { Voice } from "../output/voice.ts";
 import { withoutTemporary } from "./closed.ts";
 import type { ClusterOptions } from "../words/options.ts";
 import { NOT_TEXT, withoutOddNames } from "./old-servers.ts";
@@ -35,6 +37,33 @@ export type Ended = {
 export function exitOf({ succeeded, sourceFailed }: Ended): number {
   if (sourceFailed) return EXIT.destination;
   return succeeded ? EXIT.ok : EXIT.upload;
+}
+
+/** Of local directories. A source without files replaces an image only after a look at it, or with `allowEmpty`. */
+export async function uploadSources(
+  jobs: readonly UploadJob[],
+  options: ClusterOptions & { readonly allowEmpty: boolean },
+  keys: readonly SigningKey[],
+  voice: Voice,
+): Promise<Ended> {
+  const agreed = new Set<string>();
+  for (;;) {
+    let empty = null as string | null;
+    const careful = jobs.map((job) =>
+      job.mode !== "replace" || options.allowEmpty || agreed.has(job.source)
+        ? job
+        : { ...job, mustHaveFiles: true },
+    );
+    const ended = await upload(careful, options, voice.progressMs, keys, (report) => {
+      if (report.type === "error" && report.code === SOURCE_EMPTY) empty = report.source;
+      else voice.report(report);
+    });
+    if (empty === null) return ended;
+    const { refusalOfEmpty } = await import("./empty-source.ts");
+    const refusal = await refusalOfEmpty(empty, jobs, options, voice);
+    if (refusal !== null) return refusal;
+    agreed.add(empty);
+  }
 }
 
 export async function upload(

@@ -1,0 +1,63 @@
+/**
+ * A source without files often comes from a failed build. It replaces an image with files only if the user agrees: with
+ * --allow-empty, or at the terminal. The first upload to a path needs no agreement.
+ */
+import { fileCount } from "../../../kernel/index/view.ts";
+import { type ClusterJob, type UploadJob, SOURCE_EMPTY } from "../../../kernel/client/uploader.ts";
+import type { ClusterOptions } from "../words/options.ts";
+import { agrees, isTerminal } from "./editor.ts";
+import { fromOf, read, readingSentence } from "./read.ts";
+import { NO_TRUST } from "./trust.ts";
+import { nameOf } from "../output/sentences.ts";
+import { quoted } from "../output/text.ts";
+import type { Ended } from "./upload.ts";
+import type { Voice } from "../output/voice.ts";
+
+const READ_MS = 30_000;
+
+/** The files that would be lost, and whether the servers could tell. */
+type Loss = { readonly what: string; readonly isKnown: boolean };
+
+/** Null when the jobs with this source may go on; else how the command ends. */
+export async function refusalOfEmpty(
+  source: string,
+  jobs: readonly UploadJob[],
+  options: ClusterOptions,
+  voice: Voice,
+): Promise<Ended | null> {
+  for (const job of jobs.filter((each) => each.source === source && each.mode === "replace"))
+    for (const cluster of options.clusters) {
+      const loss = await lossAt(job, cluster, options);
+      if (loss === null || (await isWanted(source, loss, options))) continue;
+      const message = `${quoted(source)} has no files, but ${loss.what}: nothing was uploaded; to upload it all the same, add --allow-empty`;
+      voice.trouble(SOURCE_EMPTY, message, { source, cluster: cluster.name, path: job.path });
+      return { succeeded: false, sourceFailed: loss.isKnown };
+    }
+  return null;
+}
+
+/** Null when the destination has no files. */
+async function lossAt(
+  { path }: UploadJob,
+  cluster: ClusterJob,
+  options: ClusterOptions,
+): Promise<Loss | null> {
+  const there = await read(path, { kind: "index" }, fromOf(options, READ_MS, cluster), NO_TRUST);
+  const about = nameOf({ cluster: cluster.name, path });
+  if (there.ok) {
+    const files = fileCount(there.index);
+    return files === 0 ? null : { what: `${about} has ${files}`, isKnown: true };
+  }
+  if (there.code === "nothing_there") return null;
+  const isKnown = there.code !== "unreachable" && there.code !== "deadline";
+  return {
+    what: `the client could not read the image that it would replace: ${readingSentence(about, there)}`,
+    isKnown,
+  };
+}
+
+async function isWanted(source: string, { what }: Loss, { json }: ClusterOptions): Promise<boolean> {
+  return (
+    !json && isTerminal() && agrees(`${quoted(source)} has no files, but ${what}. Upload it all the same?`)
+  );
+}
