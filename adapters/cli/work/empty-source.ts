@@ -10,7 +10,6 @@ import { fromOf, read, readingSentence } from "./read.ts";
 import { NO_TRUST } from "./trust.ts";
 import { nameOf } from "../output/sentences.ts";
 import { quoted } from "../output/text.ts";
-import type { Ended } from "./upload.ts";
 import type { Voice } from "../output/voice.ts";
 
 const READ_MS = 30_000;
@@ -18,20 +17,20 @@ const READ_MS = 30_000;
 /** The files that would be lost, and whether the servers could tell. */
 type Loss = { readonly what: string; readonly isKnown: boolean };
 
-/** Null when the jobs with this source may go on; else how the command ends. */
-export async function refusalOfEmpty(
+/** Reports the first loss that the user has not agreed to; null when the jobs with this source may go on. */
+export async function refusedLoss(
   source: string,
   jobs: readonly UploadJob[],
   options: ClusterOptions,
   voice: Voice,
-): Promise<Ended | null> {
+): Promise<Loss | null> {
   for (const job of jobs.filter((each) => each.source === source && each.mode === "replace"))
     for (const cluster of options.clusters) {
       const loss = await lossAt(job, cluster, options);
       if (loss === null || (await isWanted(source, loss, options))) continue;
       const message = `${quoted(source)} has no files, but ${loss.what}: nothing was uploaded; to upload it all the same, add --allow-empty`;
       voice.trouble(SOURCE_EMPTY, message, { source, cluster: cluster.name, path: job.path });
-      return { succeeded: false, sourceFailed: loss.isKnown };
+      return loss;
     }
   return null;
 }

@@ -59,9 +59,9 @@ export async function uploadSources(
       else voice.report(report);
     });
     if (empty === null) return ended;
-    const { refusalOfEmpty } = await import("./empty-source.ts");
-    const refusal = await refusalOfEmpty(empty, jobs, options, voice);
-    if (refusal !== null) return refusal;
+    const { refusedLoss } = await import("./empty-source.ts");
+    const loss = await refusedLoss(empty, jobs, options, voice);
+    if (loss !== null) return { succeeded: false, sourceFailed: loss.isKnown };
     agreed.add(empty);
   }
 }
