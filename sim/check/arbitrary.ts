@@ -27,14 +27,27 @@ export type ScriptBounds = {
 
 const DEFAULT_BOUNDS: ScriptBounds = { nodesMax: 5, linesMax: 12, lengthMs: 20_000 };
 
+const whole = (min: number, max: number): fc.Arbitrary<number> => fc.integer({ min, max });
+const time = (msMax: number): fc.Arbitrary<number> => fc.nat(msMax).map(toMicros);
+const named = (letter: string, min: number, max: number): fc.Arbitrary<string> =>
+  whole(min, max).map((number) => `${letter}${number}`);
+const anyCall = fc.constantFrom("*", ...FAILING_CALLS);
+
+function verbOf<const Kind extends string, Fields>(
+  kind: Kind,
+  fields: { [Name in keyof Fields]: fc.Arbitrary<Fields[Name]> },
+): fc.Arbitrary<{ kind: Kind } & Fields> {
+  return fc.record(fields).map((drawn) => ({ kind, ...(drawn as Fields) }));
+}
+
 export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbitrary<Script> {
   const { nodesMax, linesMax, lengthMs } = bounds;
   return fc
     .record({
       seed: fc.nat(),
-      nodes: fc.integer({ min: 1, max: nodesMax }),
+      nodes: whole(1, nodesMax),
       append: fc.boolean(),
-      disk: fc.constantFrom("weak" as const, "ordered" as const),
+      disk: fc.constantFrom("weak", "ordered"),
       lines: fc.array(arbitraryLine(nodesMax, lengthMs), { maxLength: linesMax }),
     })
     .map(({ seed, nodes, append, disk, lines }) => ({
@@ -53,11 +66,8 @@ function withText(script: Script): Script {
   return Object.defineProperty({ ...script }, fc.toStringMethod, { value: text, enumerable: false });
 }
 
-export function arbitraryLine(nodesMax: number, lengthMs: number): fc.Arbitrary<Line> {
-  return fc.record({
-    at: fc.nat(lengthMs).map((ms) => ms * MILLISECOND),
-    verb: arbitraryVerb(nodesMax),
-  });
+function arbitraryLine(nodesMax: number, lengthMs: number): fc.Arbitrary<Line> {
+  return fc.record({ at: time(lengthMs), verb: arbitraryVerb(nodesMax) });
 }
 
 function withMode(verb: Verb, append: boolean): Verb {
@@ -82,20 +92,14 @@ function within(verb: Verb, nodesMax: number, nodes: number): Verb {
   return { ...verb, host: `n${number}`, peers: folded(verb.peers) };
 }
 
-export function arbitraryVerb(nodesMax: number): fc.Arbitrary<Verb> {
+function arbitraryVerb(nodesMax: number): fc.Arbitrary<Verb> {
   const deed = arbitraryDeed(nodesMax);
-  const when = fc.record({
-    kind: fc.constant("when" as const),
-    host: fc.integer({ min: 1, max: nodesMax }).map((number) => `n${number}`),
+  const when = verbOf("when", {
+    host: named("n", 1, nodesMax),
     phase: fc.constantFrom(...WHEN_PHASES),
-    nth: fc.integer({ min: 1, max: 3 }),
-    call: fc.option(
-      fc.record({
-        name: fc.constantFrom("*" as const, ...FAILING_CALLS),
-        nth: fc.integer({ min: 1, max: 20 }),
-      }),
-    ),
-    delay: fc.nat(2_000).map(toMicros),
+    nth: whole(1, 3),
+    call: fc.option(fc.record({ name: anyCall, nth: whole(1, 20) })),
+    delay: time(2_000),
     // A server that joins exists from then on, whenever that is: the meaning of later lines must not depend on it.
     deed: deed.filter((each) => each.kind !== "join"),
   });
@@ -103,25 +107,23 @@ export function arbitraryVerb(nodesMax: number): fc.Arbitrary<Verb> {
 }
 
 function arbitraryDeed(nodesMax: number): fc.Arbitrary<Deed> {
-  const node = fc.integer({ min: 1, max: nodesMax }).map((number) => `n${number}`);
+  const node = named("n", 1, nodesMax);
   const end = fc.oneof(node, fc.constant("*"));
   const some = fc.uniqueArray(node, { minLength: 1, maxLength: 3 });
-  const upload: fc.Arbitrary<UploadVerb> = fc.record({
-    kind: fc.constant("upload" as const),
-    client: fc.integer({ min: 1, max: 3 }).map((number) => `c${number}`),
+  const upload: fc.Arbitrary<UploadVerb> = verbOf("upload", {
+    client: named("c", 1, 3),
     path: fc.constantFrom("/site/current", "/site/other"),
-    content: fc.integer({ min: 1, max: 9 }),
+    content: whole(1, 9),
     files: fc.nat(8),
     bytes: fc.constantFrom(200, 20_000, 100_000),
-    mode: fc.constantFrom("replace" as const, "append" as const),
-    skew: fc.integer({ min: -10_000, max: 10_000 }).map(toMicros),
+    mode: fc.constantFrom("replace", "append"),
+    skew: whole(-10_000, 10_000).map(toMicros),
     frozen: fc.boolean(),
-    key: fc.constantFrom("known" as const, "second" as const),
+    key: fc.constantFrom("known", "second"),
     old: fc.constant(null),
     to: some,
   });
-  const read: fc.Arbitrary<ReadVerb> = fc.record({
-    kind: fc.constant("read" as const),
+  const read: fc.Arbitrary<ReadVerb> = verbOf("read", {
     client: fc.constantFrom("c8", "c9"),
     path: fc.constantFrom("/site/current", "/site/other"),
     wanted: fc.constantFrom(
@@ -138,93 +140,51 @@ function arbitraryDeed(nodesMax: number): fc.Arbitrary<Deed> {
   return fc.oneof(
     { weight: 3, arbitrary: upload },
     read,
-    fc.record({
-      kind: fc.constantFrom("cut" as const, "heal" as const),
-      from: end,
-      to: end,
-      oneWay: fc.boolean(),
-    }),
-    fc.record({
-      kind: fc.constant("cut" as const),
-      from: end,
-      to: end,
-      oneWay: fc.boolean(),
-      only: fc.constantFrom(...TRAFFIC),
-    }),
-    fc.record({ kind: fc.constant("freeze" as const), host: node, lasting: fc.nat(5_000).map(toMicros) }),
-    fc.record({
-      kind: fc.constant("crash" as const),
+    fc.record({ kind: fc.constantFrom("cut", "heal"), from: end, to: end, oneWay: fc.boolean() }),
+    verbOf("cut", { from: end, to: end, oneWay: fc.boolean(), only: fc.constantFrom(...TRAFFIC) }),
+    verbOf("freeze", { host: node, lasting: time(5_000) }),
+    verbOf("crash", { host: node, disk: fc.constantFrom("weak", "ordered", "kept") }),
+    fc.record({ kind: fc.constantFrom("pause", "resume", "restart"), host: node }),
+    verbOf("start", { host: node, machine: fc.constant(null) }),
+    verbOf("flap", { from: end, to: end, every: whole(50, 2_000).map(toMicros), lasting: time(5_000) }),
+    verbOf("split", { from: some, to: some }),
+    verbOf("hang", { host: node, call: anyCall, lasting: time(5_000) }),
+    verbOf("join", { host: named("n", nodesMax + 1, nodesMax + 2), peers: some, machine: fc.constant(null) }),
+    fc
+      .record({ from: end, to: end, fields: linkFields })
+      .map(({ from, to, fields }) => ({ kind: "link" as const, from, to, ...fields })),
+    verbOf("rate", { host: node, up: whole(2_000, 100_000), down: whole(2_000, 100_000) }),
+    verbOf("clock", {
       host: node,
-      disk: fc.constantFrom("weak" as const, "ordered" as const, "kept" as const),
+      step: whole(-120_000, 120_000).map(toMicros),
+      drift: whole(-1_000, 1_000).map((ppm) => (ppm === 0 ? 0 : ppm)),
     }),
-    fc.record({ kind: fc.constantFrom("pause" as const, "resume" as const, "restart" as const), host: node }),
-    fc.record({ kind: fc.constant("start" as const), host: node, machine: fc.constant(null) }),
-    fc.record({
-      kind: fc.constant("flap" as const),
-      from: end,
-      to: end,
-      every: fc.integer({ min: 50, max: 2_000 }).map(toMicros),
-      lasting: fc.nat(5_000).map(toMicros),
-    }),
-    fc.record({ kind: fc.constant("split" as const), from: some, to: some }),
-    fc.record({
-      kind: fc.constant("hang" as const),
+    verbOf("fail", {
       host: node,
-      call: fc.constantFrom("*" as const, ...FAILING_CALLS),
-      lasting: fc.nat(5_000).map(toMicros),
-    }),
-    fc.record({
-      kind: fc.constant("join" as const),
-      host: fc.integer({ min: nodesMax + 1, max: nodesMax + 2 }).map((number) => `n${number}`),
-      peers: some,
-      machine: fc.constant(null),
-    }),
-    fc.record({ from: end, to: end, fields: linkFields }).map(({ from, to, fields }) => ({
-      kind: "link" as const,
-      from,
-      to,
-      ...fields,
-    })),
-    fc.record({
-      kind: fc.constant("rate" as const),
-      host: node,
-      up: fc.integer({ min: 2_000, max: 100_000 }),
-      down: fc.integer({ min: 2_000, max: 100_000 }),
-    }),
-    fc.record({
-      kind: fc.constant("clock" as const),
-      host: node,
-      step: fc.integer({ min: -120_000, max: 120_000 }).map(toMicros),
-      drift: fc.integer({ min: -1_000, max: 1_000 }).map((ppm) => (ppm === 0 ? 0 : ppm)),
-    }),
-    fc.record({
-      kind: fc.constant("fail" as const),
-      host: node,
-      call: fc.constantFrom("*" as const, ...FAILING_CALLS),
+      call: anyCall,
       code: fc.constantFrom(...FAILING_CODES),
-      count: fc.integer({ min: 1, max: 3 }),
+      count: whole(1, 3),
     }),
-    fc.record({
-      kind: fc.constant("disable" as const),
+    verbOf("disable", {
       host: fc.oneof(node, fc.constantFrom("c1", "c2")),
       features: fc.subarray([...FEATURES]),
     }),
-    fc.record({ kind: fc.constant("slow" as const), host: node, factor: fc.integer({ min: 1, max: 200 }) }),
-    fc.record({ kind: fc.constant("lose" as const), host: node, isTold: fc.boolean() }),
+    verbOf("slow", { host: node, factor: whole(1, 200) }),
+    verbOf("lose", { host: node, isTold: fc.boolean() }),
   );
 }
 
-const share = (most: number) => fc.integer({ min: 0, max: most }).map((hits) => ({ hits, outOf: 100 }));
+const share = (most: number) => whole(0, most).map((hits) => ({ hits, outOf: 100 }));
 
 const linkFields: fc.Arbitrary<LinkFields> = fc.record(
   {
     loss: share(40),
     dup: share(20),
     flip: share(3),
-    burst: fc.nat(2_000).map(toMicros),
-    late: fc.nat(20_000).map(toMicros),
+    burst: time(2_000),
+    late: time(20_000),
     tail: share(5),
-    long: fc.nat(3_000).map(toMicros),
+    long: time(3_000),
     delay: fc.tuple(fc.nat(50_000), fc.nat(400_000)).map(([min, spread]) => ({ min, max: min + spread })),
   },
   { requiredKeys: [] },

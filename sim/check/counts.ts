@@ -11,3 +11,13 @@ export function sumOf(each: readonly Counts[]): Counts {
     for (const [name, count] of Object.entries(counts)) total[name] = (total[name] ?? 0) + count;
   return total;
 }
+
+/** `a 2, b 1`, sorted by name; empty where there are none. */
+export function printCounts(counts: Counts): string {
+  const sorted = Object.entries(counts).toSorted(([a], [b]) => (a < b ? -1 : 1));
+  return sorted.map(([name, count]) => `${name} ${count}`).join(", ");
+}
+
+export function totalOf<Item>(items: readonly Item[], of: (item: Item) => number): number {
+  return items.reduce((total, item) => total + of(item), 0);
+}

@@ -113,18 +113,7 @@ function simplerDeeds(verb: Deed): readonly Deed[] {
       if (verb.to.length > 1) for (const to of verb.to) out.push({ ...verb, to: [to] });
       if (verb.skew !== 0) out.push({ ...verb, skew: 0 });
       if (verb.old !== null) out.push({ ...verb, old: null });
-      if (verb.back !== undefined) {
-        const { back: _, ...plain } = verb;
-        out.push(plain);
-      }
-      if (verb.isPart !== undefined) {
-        const { isPart: _, ...plain } = verb;
-        out.push(plain);
-      }
-      if (verb.looks !== undefined) {
-        const { looks: _, ...plain } = verb;
-        out.push(plain);
-      }
+      out.push(...without(verb, "back", "isPart", "looks"));
       if (verb.files > 0) out.push({ ...verb, files: verb.files >> 1 });
       if (verb.bytes > 200) out.push({ ...verb, bytes: 200 });
       if (verb.bytes > 65_536) out.push({ ...verb, bytes: verb.bytes >> 1 });
@@ -134,10 +123,7 @@ function simplerDeeds(verb: Deed): readonly Deed[] {
       const out: Deed[] = [];
       if (verb.from.length > 1) for (const from of verb.from) out.push({ ...verb, from: [from] });
       if (verb.isSigned) out.push({ ...verb, isSigned: false });
-      if (verb.key !== undefined) {
-        const { key: _, ...plain } = verb;
-        out.push(plain);
-      }
+      out.push(...without(verb, "key"));
       if (!verb.asksOthers) out.push({ ...verb, asksOthers: true });
       if (verb.deadline !== DEFAULT_DEADLINE) out.push({ ...verb, deadline: DEFAULT_DEADLINE });
       return out;
@@ -153,4 +139,12 @@ function simplerDeeds(verb: Deed): readonly Deed[] {
     default:
       return [];
   }
+}
+
+/** One form for each of these options that the verb has. */
+function without<Of extends Deed>(verb: Of, ...options: readonly (keyof Of)[]): readonly Of[] {
+  return options.flatMap((option) => {
+    const { [option]: value, ...plain } = verb;
+    return value === undefined ? [] : [plain as Of];
+  });
 }

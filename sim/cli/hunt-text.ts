@@ -1,6 +1,7 @@
 /** What a campaign has looked at: seeds, time, faults, the kernel, and by name what it has not seen. */
 import { CELLS, FAULT_NAMES } from "../script/kinds.ts";
-import { SIGHTS } from "../run/tally.ts";
+import { printCounts, sumOf, totalOf } from "../check/counts.ts";
+import { type Counts, SIGHTS } from "../run/tally.ts";
 import { SECOND } from "../world/timeline.ts";
 import type { Shares } from "./hunted.ts";
 import type { Reach } from "./reach.ts";
@@ -41,6 +42,20 @@ const RAREST_SHOWN = 8;
 /** With no failure in n seeds, the rate of failing seeds is below 3/n in 95 of 100 such campaigns. */
 const RULE_OF_THREE = 3;
 
+/** What a campaign has to see of each kind. */
+const WANTED = { marks: MARKS, faults: FAULT_NAMES, cells: CELLS } as const;
+type Kind = keyof typeof WANTED;
+const KINDS = Object.keys(WANTED) as readonly Kind[];
+
+function seenIn(results: readonly Result[], kind: Kind | "excuses"): Counts {
+  return sumOf(results.map((each) => each[kind]));
+}
+
+function neverSeen(results: readonly Result[], kind: Kind): readonly string[] {
+  const seen = seenIn(results, kind);
+  return WANTED[kind].filter((name) => seen[name] === undefined);
+}
+
 /** @param reach  what of the kernel was run, where that was counted */
 export function describeHunt(
   results: readonly Result[],
@@ -49,33 +64,41 @@ export function describeHunt(
   shares: Shares | null = null,
 ): string {
   const kernel = reach === null ? { counts: [], lacking: [] } : describeReach(reach);
-  const sum = (of: (each: Result) => number): number => results.reduce((total, each) => total + of(each), 0);
-  const faults = counted(results.map((each) => each.faults));
-  const cells = counted(results.map((each) => each.cells));
-  const marks = counted(results.map((each) => each.marks));
+  const [marks, faults, cells] = [
+    seenIn(results, "marks"),
+    seenIn(results, "faults"),
+    seenIn(results, "cells"),
+  ];
+  const hit = `faults that hit: ${totalOf(Object.values(faults), Number)}: ${printCounts(faults)}`;
   const own = results[0]?.own;
   // Marks, phases and kinds of faults that have to be seen are those of ciruela.
-  if (own !== undefined) {
-    const seen = [
-      `faults that hit: ${sum((each) => total(each.faults))}: ${printed(faults)}`,
-      `marks: ${printed(marks) || "none"}`,
-    ];
-    return [...describeRuns(results, seconds), describeJudged(own), ...seen].join("\n");
-  }
+  if (own !== undefined)
+    return [
+      ...describeRuns(results, seconds),
+      describeJudged(own),
+      hit,
+      `marks: ${printCounts(marks) || "none"}`,
+    ].join("\n");
+  const idle = idleKinds(results);
   const lacking = [
-    ...describeLack("marks", MARKS, marks),
-    ...describeLack("faults", FAULT_NAMES, faults),
-    ...describeLack("cells", CELLS, cells),
-    ...describeIdle(results),
+    ...KINDS.flatMap((kind) => {
+      const never = neverSeen(results, kind);
+      return never.length === 0
+        ? []
+        : `  ${kind} never seen, ${never.length} of ${WANTED[kind].length}: ${never.join(", ")}`;
+    }),
+    ...(idle.length === 0
+      ? []
+      : [`  script lines that never changed anything, ${idle.length}: ${idle.join(", ")}`]),
     ...kernel.lacking,
   ];
-  const impossible = [...cells.keys()].filter((cell) => !CELLS.includes(cell));
+  const impossible = Object.keys(cells).filter((cell) => !CELLS.includes(cell));
   return [
     ...describeRuns(results, seconds),
     ...describeShares(shares),
-    `faults that hit: ${sum((each) => total(each.faults))}: ${printed(faults)}`,
-    `marks: ${printed(new Map(MARKS.flatMap((name) => (marks.has(name) ? [[name, marks.get(name) ?? 0]] : []))))}`,
-    `fault x phase: ${CELLS.length - lackOf(CELLS, cells).length} of ${CELLS.length} cells seen, ${describeRarest(cells)}`,
+    hit,
+    `marks: ${printCounts(Object.fromEntries(Object.entries(marks).filter(([name]) => MARKS.includes(name))))}`,
+    `fault x phase: ${CELLS.length - neverSeen(results, "cells").length} of ${CELLS.length} cells seen, ${describeRarest(cells)}`,
     ...(impossible.length === 0
       ? []
       : [`cells that sim/script/kinds.ts calls impossible: ${impossible.join(", ")}`]),
@@ -93,11 +116,6 @@ export function huntObject(
   reach: Reach | null,
   shares: Shares,
 ): object {
-  const [marks, faults, cells] = [
-    counted(results.map((each) => each.marks)),
-    counted(results.map((each) => each.faults)),
-    counted(results.map((each) => each.cells)),
-  ];
   const isOwn = results[0]?.own !== undefined;
   return {
     seeds: results.filter(({ isKept }) => isKept !== true).length,
@@ -105,13 +123,9 @@ export function huntObject(
     seconds: Math.round(seconds),
     processorSeconds: { seeds: Number(shares.seeds.toFixed(1)), kept: Number(shares.kept.toFixed(1)) },
     failed: results.flatMap(({ name, trouble }) => (trouble === null ? [] : [{ name, trouble }])),
-    seen: Object.fromEntries(
-      Object.entries({ marks, faults, cells }).map(([what, counts]) => [what, Object.fromEntries(counts)]),
-    ),
+    seen: Object.fromEntries(KINDS.map((kind) => [kind, seenIn(results, kind)])),
     neverSeen: {
-      marks: isOwn ? [] : lackOf(MARKS, marks),
-      faults: isOwn ? [] : lackOf(FAULT_NAMES, faults),
-      cells: isOwn ? [] : lackOf(CELLS, cells),
+      ...Object.fromEntries(KINDS.map((kind) => [kind, isOwn ? [] : neverSeen(results, kind)])),
       lines: idleKinds(results),
     },
     kernel: reach === null ? null : reachObject(reach),
@@ -119,7 +133,7 @@ export function huntObject(
 }
 
 function describeRuns(results: readonly Result[], seconds: number | null): readonly string[] {
-  const sum = (of: (each: Result) => number): number => results.reduce((all, each) => all + of(each), 0);
+  const sum = (of: (each: Result) => number): number => totalOf(results, of);
   const failures = results.filter(({ trouble }) => trouble !== null);
   const excused = results.filter((each) => each.excused > 0);
   const seeds = results.filter(({ isKept }) => isKept !== true);
@@ -146,7 +160,7 @@ function describeRuns(results: readonly Result[], seconds: number | null): reado
     ...(results[0]?.own?.hasUploads === false
       ? []
       : [`excused paths: ${sum((each) => each.excused)}, in ${share} % of the runs${named(excused)}`]),
-    ...(excused.length === 0 ? [] : [`  why: ${printed(counted(excused.map((each) => each.excuses)))}`]),
+    ...(excused.length === 0 ? [] : [`  why: ${printCounts(seenIn(excused, "excuses"))}`]),
   ];
 }
 
@@ -161,64 +175,21 @@ function describeShares(shares: Shares | null): readonly string[] {
 function named(results: readonly Result[]): string {
   if (results.length === 0) return "";
   const more = results.length > NAMED_MAX ? ` and ${results.length - NAMED_MAX} more` : "";
-  return `: ${results
-    .slice(0, NAMED_MAX)
-    .map(({ name }) => name)
-    .join(", ")}${more}`;
+  const names = results.slice(0, NAMED_MAX).map(({ name }) => name);
+  return `: ${names.join(", ")}${more}`;
 }
 
-function lackOf(names: readonly string[], seen: ReadonlyMap<string, number>): readonly string[] {
-  return names.filter((name) => !seen.has(name));
-}
-
-function describeLack(
-  what: string,
-  names: readonly string[],
-  seen: ReadonlyMap<string, number>,
-): readonly string[] {
-  const lacking = lackOf(names, seen);
-  return lacking.length === 0
-    ? []
-    : [`  ${what} never seen, ${lacking.length} of ${names.length}: ${lacking.join(", ")}`];
-}
-
-/** Kinds of lines that stood in scripts and never met anything, as a `fail` whose call never came. */
-export function idleKinds(results: readonly Result[]): readonly string[] {
-  const done = counted(results.map(({ lines }) => lines?.done ?? {}));
-  const idle = counted(results.map(({ lines }) => lines?.idle ?? {}));
-  const kinds = [...done].flatMap(([kind, times]) => ((idle.get(kind) ?? 0) >= times ? [kind] : []));
+/** Kinds of lines that scripts had and that never met anything, as a `fail` whose call never came. */
+function idleKinds(results: readonly Result[]): readonly string[] {
+  const done = sumOf(results.map(({ lines }) => lines?.done ?? {}));
+  const idle = sumOf(results.map(({ lines }) => lines?.idle ?? {}));
+  const kinds = Object.entries(done).flatMap(([kind, times]) => ((idle[kind] ?? 0) >= times ? [kind] : []));
   return kinds.toSorted((a, b) => (a < b ? -1 : 1));
 }
 
-function describeIdle(results: readonly Result[]): readonly string[] {
-  const kinds = idleKinds(results);
-  return kinds.length === 0
-    ? []
-    : [`  script lines that never changed anything, ${kinds.length}: ${kinds.join(", ")}`];
-}
-
 /** How sure it is that the next campaign sees all, too. */
-function describeRarest(cells: ReadonlyMap<string, number>): string {
-  const sorted = CELLS.filter((cell) => cells.has(cell)).toSorted(
-    (a, b) => (cells.get(a) ?? 0) - (cells.get(b) ?? 0),
-  );
-  const rarest = sorted.slice(0, RAREST_SHOWN).map((cell) => `${cell} ${cells.get(cell) ?? 0}`);
-  return `the rarest: ${rarest.join(", ")}`;
-}
-
-function total(counts: Readonly<Record<string, number>>): number {
-  return Object.values(counts).reduce((all, one) => all + one, 0);
-}
-
-function counted(each: readonly Readonly<Record<string, number>>[]): ReadonlyMap<string, number> {
-  const total = new Map<string, number>();
-  for (const counts of each) {
-    for (const [name, count] of Object.entries(counts)) total.set(name, (total.get(name) ?? 0) + count);
-  }
-  return total;
-}
-
-function printed(counts: ReadonlyMap<string, number>): string {
-  const sorted = [...counts].toSorted(([a], [b]) => (a < b ? -1 : 1));
-  return sorted.map(([name, count]) => `${name} ${count}`).join(", ");
+function describeRarest(cells: Counts): string {
+  const seen = CELLS.filter((cell) => cells[cell] !== undefined);
+  const rarest = seen.toSorted((a, b) => (cells[a] ?? 0) - (cells[b] ?? 0)).slice(0, RAREST_SHOWN);
+  return `the rarest: ${rarest.map((cell) => `${cell} ${cells[cell]}`).join(", ")}`;
 }

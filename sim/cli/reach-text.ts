@@ -10,10 +10,10 @@ export function describeReach(reach: Reach): ReachText {
   const wrong = entered.filter(isImpossible);
   return {
     counts: [
-      `functions of kernel/ entered: ${entered.length} of ${functions}; ${neverEntered.length - lacking.length} of the others cannot be, with the reasons in sim/cli/out-of-reach.ts`,
+      `functions of kernel/ entered: ${entered.length} of ${functions}; ${neverEntered.length - lacking.length} of the others cannot be, with the reasons in sim/cli/out-of-reach.txt`,
       ...(wrong.length === 0
         ? []
-        : [`entered, although sim/cli/out-of-reach.ts calls them out of reach: ${printPlaces(wrong)}`]),
+        : [`entered, although sim/cli/out-of-reach.txt calls them out of reach: ${printPlaces(wrong)}`]),
     ],
     lacking:
       lacking.length === 0

@@ -2,21 +2,11 @@
 import type { Finding } from "../check/check.ts";
 import { type LineCounts, lineCountsOf } from "./line-kinds.ts";
 
-export type Result = Pick<
-  Finding,
-  | "digest"
-  | "steps"
-  | "time"
-  | "serverTime"
-  | "excused"
-  | "excuses"
-  | "convergedAfter"
-  | "isValid"
-  | "marks"
-  | "faults"
-  | "cells"
-  | "own"
-> & {
+const COUNTED = ["digest", "steps", "time", "serverTime", "excused", "excuses", "convergedAfter"] as const;
+const SEEN = ["isValid", "marks", "faults", "cells", "own"] as const;
+type Copied = Pick<Finding, (typeof COUNTED)[number] | (typeof SEEN)[number]>;
+
+export type Result = Copied & {
   readonly name: string;
   readonly trouble: string | null;
   /** Files of older versions lack it. */
@@ -26,29 +16,14 @@ export type Result = Pick<
 };
 
 export function resultOf(name: string, finding: Finding): Result {
-  const { digest, steps, time, serverTime, excused, excuses, convergedAfter, isValid, marks, faults, cells } =
-    finding;
-  const trouble =
-    finding.trouble === null
-      ? null
-      : finding.trouble.kind === "violation"
-        ? finding.trouble.failure.detail
-        : "two runs differed";
+  const { trouble } = finding;
+  const detail = trouble?.kind === "violation" ? trouble.failure.detail : "two runs differed";
+  const copied = [...COUNTED, ...SEEN].filter((key) => key in finding).map((key) => [key, finding[key]]);
+  const lines = lineCountsOf(finding);
   return {
     name,
-    trouble,
-    digest,
-    steps,
-    time,
-    serverTime,
-    excused,
-    excuses,
-    convergedAfter,
-    isValid,
-    marks,
-    faults,
-    cells,
-    lines: lineCountsOf(finding),
-    ...(finding.own === undefined ? {} : { own: finding.own }),
+    trouble: trouble === null ? null : detail,
+    ...(Object.fromEntries(copied) as Copied),
+    lines,
   };
 }

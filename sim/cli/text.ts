@@ -1,7 +1,7 @@
 /** What a campaign says to people: its findings, and how to see a bad one again. */
 import { shellWord } from "./shell-word.ts";
 import type { Finding, Own } from "../check/check.ts";
-import { countOf, sumOf } from "../check/counts.ts";
+import { countOf, printCounts, sumOf, totalOf } from "../check/counts.ts";
 import type { Counts } from "../run/tally.ts";
 import { linesIn } from "./code.ts";
 import { histogramOf } from "../measure/histogram.ts";
@@ -17,8 +17,9 @@ export type Repeat = {
 };
 
 export function describeGreen(name: string, findings: readonly Finding[], seconds: number): string {
-  const sum = (of: (finding: Finding) => number): number =>
-    findings.reduce((total, finding) => total + of(finding), 0);
+  const sum = (of: (finding: Finding) => number): number => totalOf(findings, of);
+  const counts = (of: (finding: Finding) => Counts): string =>
+    printCounts(sumOf(findings.map(of))) || "nothing";
   const virtual = sum(({ time }) => time) / SECOND;
   const slowest = Math.max(...findings.map(({ convergedAfter }) => convergedAfter ?? 0)) / SECOND;
   const agreed = `slowest to agree after the last fault: ${slowest.toFixed(2)} s; excused paths: ${sum(({ excused }) => excused)}`;
@@ -31,8 +32,8 @@ export function describeGreen(name: string, findings: readonly Finding[], second
     ...(own?.hasUploads === false
       ? [`sent: ${megabytes(sum(({ traffic }) => traffic.total))}`]
       : [describeTraffic(findings), agreed]),
-    `seen: ${describeCounts(findings.map(({ marks }) => marks))}`,
-    `done: ${describeCounts(findings.map(({ script }) => verbsOf(script)))}`,
+    `seen: ${counts(({ marks }) => marks)}`,
+    `done: ${counts(({ script }) => verbsOf(script))}`,
     ...(findings.some(({ marks }) => ALWAYS_DUE in marks)
       ? [
           `${ALWAYS_DUE}: a server wakes without a pause. Let \`wakeAt\` return a later time than now.mono, or Infinity`,
@@ -53,8 +54,8 @@ export function describeJudged({ promises, hasUploads }: Own): string {
 }
 
 function describeTraffic(findings: readonly Finding[]): string {
-  const total = findings.reduce((sum, { traffic }) => sum + traffic.total, 0);
-  const clients = findings.reduce((sum, { traffic }) => sum + traffic.clients, 0);
+  const total = totalOf(findings, ({ traffic }) => traffic.total);
+  const clients = totalOf(findings, ({ traffic }) => traffic.clients);
   const up = Math.max(...findings.map(({ traffic }) => traffic.upMost));
   const down = Math.max(...findings.map(({ traffic }) => traffic.downMost));
   const reached = histogramOf(findings.flatMap(({ efficiencies }) => efficiencies));
@@ -78,11 +79,6 @@ function hours(seconds: number): string {
 function verbsOf(script: string): Counts {
   const verbs = script.split("\n").flatMap((line) => /^(?:at \S+ )?(\w+)/.exec(line)?.[1] ?? []);
   return countOf(verbs.filter((verb) => verb !== "seed" && verb !== "cluster"));
-}
-
-function describeCounts(each: readonly Counts[]): string {
-  const sorted = Object.entries(sumOf(each)).toSorted(([a], [b]) => (a < b ? -1 : 1));
-  return sorted.map(([name, count]) => `${name} ${count}`).join(", ") || "nothing";
 }
 
 export function describeTrouble(name: string, finding: Finding, repeat: Repeat): string {

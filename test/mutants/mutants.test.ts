@@ -19,8 +19,8 @@ const { fed } = simulator();
  * for when the plans have changed.
  */
 const BY_SEEDS: Readonly<Record<string, readonly [oracle: RegExp, seeds: string]>> = {
-  files_not_synced: [/mixed_tree/, "7..66"],
-  moved_bytes_not_owed: [/too_fast/, "38..57"],
+  files_not_synced: [/mixed_tree/, "208..267"],
+  moved_bytes_not_owed: [/too_fast/, "243..302"],
   reported_early: [/acked_lost|false_success/, "4..23"],
 };
 const BUGS = allMutants().filter(({ name, scripts }) => scripts.length > 0 || name in BY_SEEDS);

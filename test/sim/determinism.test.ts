@@ -76,8 +76,8 @@ const BUGS = {
 describe("what makes runs differ is found", { timeout: 240_000 }, () => {
   const alone = Object.values(BUGS).map((bug) => [bug]);
   aroundAll((tests) => withWarmWorkers(alone, tests));
-  const found = (bug: Change): Promise<Finding> =>
-    findingOf({ mutant: [bug] }, { of: { seed: SEED }, twice: true });
+  const found = (bug: Change, seed = SEED): Promise<Finding> =>
+    findingOf({ mutant: [bug] }, { of: { seed }, twice: true });
 
   test("a clock that is read in the kernel, with the event", async () => {
     const { trouble } = await found(BUGS.clock);
@@ -87,7 +87,7 @@ describe("what makes runs differ is found", { timeout: 240_000 }, () => {
   });
 
   test("a clock that was taken along from before the run, with the field of the state", async () => {
-    const { trouble } = await found(BUGS.clockTaken);
+    const { trouble } = await found(BUGS.clockTaken, 4); // any run shows it, and this one is short
     if (trouble?.kind !== "nondeterminism") throw new Error("not found");
     expect(trouble.where).toMatch(
       /^the runs part at event 1 at 0s, in state\.(?:\w+\.)*view\.read \(\d+ and \d+\):\n {2}1 /,

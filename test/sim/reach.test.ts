@@ -98,10 +98,11 @@ test("a run of the simulator enters what it needs of the kernel, and the digest 
 });
 
 test("each function that is called out of reach is still in the kernel, and a test enters it", () => {
+  expect(OUT_OF_REACH.length).toBeGreaterThan(20);
   for (const { file, names, reason, test: path } of OUT_OF_REACH) {
     if (path !== null) expect(existsSync(path), `${file}: ${path}`).toBe(true);
     expect(existsSync(file), `${file}: ${reason}`).toBe(true);
-    const text = file.endsWith("/") ? "" : readFileSync(file, "utf8");
+    const text = readFileSync(file, "utf8");
     // V8 gives the fields of a class a name of its own.
     for (const name of (names ?? []).filter((each) => !each.startsWith("<")))
       expect(text, `${file} has no ${name}`).toMatch(new RegExp(`\\b${name.replace("in ", "")}\\b`));

@@ -1,0 +1,36 @@
+/** Bugs that are switched on and off in one program. */
+import { expect, onTestFinished, test } from "vitest";
+import { switchesOf } from "../../sim/cli/bugs/switches.ts";
+import { allMutants, type Change } from "../../sim/cli/mutant.ts";
+import { pack } from "../../sim/cli/pack.ts";
+
+const file = "test/mutants/toy.ts";
+const plus: Change = { file, before: "a + b", after: "a - b" };
+const twice: Change = { file, before: "sum * FACTOR", after: "2 * sum * FACTOR" };
+const factor: Change = { file, before: "FACTOR = 10", after: "FACTOR = 100" };
+
+test("one program has each combination of the bugs of a function, also behind a table; a constant gets its own program", async () => {
+  const switches = switchesOf([[plus, twice, factor]]);
+  expect(switches.settingOf([plus, twice]).fixed).toEqual([]);
+  expect(switches.settingOf([plus, factor]).fixed).toEqual([factor]);
+  const { program, remove } = await pack(new URL("./toy.ts", import.meta.url), [factor], { switches });
+  onTestFinished(remove);
+  const { setSwitches, TABLE } = (await import(program.href)) as typeof import("./toy.ts");
+  const results = [[], [plus], [twice], [twice, plus], []].map((bugs) => {
+    setSwitches(switches.settingOf(bugs).versions);
+    return TABLE.scaled(5, 2);
+  });
+  expect(results).toEqual([700, 300, 1_400, 600, 700]);
+});
+
+test("bugs of different groups in one function are planted in the text", () => {
+  expect(switchesOf([[plus], [twice]]).settingOf([plus, twice]).fixed).toEqual([plus, twice]);
+});
+
+test("nearly all bugs of this folder can be switched", () => {
+  const bugs = allMutants();
+  const switches = switchesOf(bugs.map((bug) => [bug]));
+  expect(bugs.filter((bug) => switches.settingOf([bug]).fixed.length > 0).length).toBeLessThan(
+    bugs.length / 10,
+  );
+});

@@ -1,0 +1,10 @@
+/** A program for `switches.test.ts`, which changes its lines. */
+export { setSwitches } from "../../sim/cli/bugs/switched.ts";
+
+const FACTOR = 10;
+export const TABLE = { scaled };
+
+function scaled(a: number, b: number): number {
+  const sum = a + b;
+  return sum * FACTOR;
+}
