@@ -90,13 +90,18 @@ test("an upload that failed says why and how far it came", () => {
   );
 });
 
-test.each(["check_refused", "canary_failed", "after_failed"])("%s is no error of the network", (reason) => {
-  for (const refusal of [{ ...ABORTED, reason } as Report, rejected(reason)]) {
-    const reports = [SCANNED, refusal, finished(false)];
-    expect(linesOf(reports).err.at(-1)).toMatch(/^Upload error: some hosts rejected the download\. /);
-    expect(objectsOf(reports, 3).at(-1)).toMatchObject({ status: 3, reason: "rejected" });
-  }
-});
+test.each(["check_refused", "canary_failed", "after_failed"])(
+  "%s begins with the words that scripts look for",
+  (reason) => {
+    for (const refusal of [{ ...ABORTED, reason } as Report, rejected(reason)]) {
+      const reports = [SCANNED, refusal, finished(false)];
+      expect(linesOf(reports).err.at(-1)).toMatch(
+        /^Upload error: network error: some hosts rejected the download\. /,
+      );
+      expect(objectsOf(reports, 3).at(-1)).toMatchObject({ status: 3, reason: "rejected" });
+    }
+  },
+);
 
 test("bytes that went to several servers, or of a source that grew, are no part of a smaller whole", () => {
   const more = { bytes: 6, bytesTotal: 3 };
@@ -121,7 +126,7 @@ test("at the deadline the client names the servers that it still waited for", ()
     unmet: ["hosts", "fraction"],
   } as Report;
   expect(linesOf([SCANNED, late]).err.at(-1)).toBe(
-    "Upload error: deadline reached. Overall progress: n1.example.org:/site/current: fetched from n1, n2 (out of 3 hosts), 1 servers left: n3 in 1.2s; to succeed with fewer servers, lower --early-hosts and --early-fraction",
+    "Upload error: network error: deadline reached. Overall progress: n1.example.org:/site/current: fetched from n1, n2 (out of 3 hosts), 1 servers left: n3 in 1.2s; to succeed with fewer servers, lower --early-hosts and --early-fraction",
   );
   const none = linesOf([SCANNED, { ...late, received: [], unmet: [] } as Report]).err.at(-1);
   expect(none).toMatch(/, 1 servers left: n3 in 1.2s$/);

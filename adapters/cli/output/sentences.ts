@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { failedEvent } from "../../../kernel/hook-report.ts";
-import type { Report, Why } from "../../../kernel/report.ts";
+import type { Report } from "../../../kernel/report.ts";
 import { labelOf } from "../words/entry-points.ts";
 import type { Facts, UploadFacts } from "./facts.ts";
 import { WHY_WORDS, wordsOf, wordsOfSource } from "./reasons.ts";
@@ -228,7 +228,8 @@ export function finishedSentence(upload: UploadFacts): string {
   if (!finished.ok) {
     const { why } = finished;
     const words = why === "received" ? WHY_WORDS.rejected : WHY_WORDS[why];
-    const where = isNetworkError(upload, why) ? "network error: " : "";
+    // Scripts look for these words, also where the network was not the reason.
+    const where = why === "source" || why === "hook" || why === "may_not_read" ? "" : "network error: ";
     const holders = holdersOf(upload);
     // `known` lacks a server that has refused at once, and the lines below name each one.
     const all = Math.max(finished.known, holders.length + upload.missing.length);
@@ -239,14 +240,6 @@ export function finishedSentence(upload: UploadFacts): string {
     return `Upload to ${nameOf(upload)}: skipped, the destination keeps its image${failuresOf(upload)}${time}`; // append_weak
   }
   return `Upload to ${nameOf(upload)}: fetched from ${hostsOf(holdersOf(upload), finished.known)}${confirmedBy(upload)}${failuresOf(upload)}${time}`;
-}
-
-const OF_HOOKS = ["check_refused", "canary_failed", "after_failed"];
-
-/** Scripts of 0.6.12 look for these words also where a server has refused the upload. That release has no hooks. */
-function isNetworkError({ rejected, aborted }: UploadFacts, why: Why): boolean {
-  if (why !== "rejected" && why !== "received") return why === "unreachable";
-  return ![...rejected.values(), ...aborted.values()].some((reason) => OF_HOOKS.includes(reason));
 }
 
 /** Why an upload has failed, in one sentence: what a command of an operator has said comes before its consequences on other servers. */
