@@ -3,7 +3,7 @@ import { canaryOf } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import { compareVersions, type Rank } from "../catalog/version.ts";
 import { type DirectoryConfig, type DirectorySettings, directoryAt, settingsOf } from "../config.ts";
-import { type Download, placeOf } from "../fetch/state.ts";
+import { commitOf, type Download, placeOf } from "../fetch/state.ts";
 import { HOOK_EVENTS } from "../hook-events.ts";
 import { type ImageId, keyOf, type VPath } from "../ids.ts";
 import { type NodeState, type Waiting, disk } from "../node/state.ts";
@@ -73,7 +73,11 @@ export function putMark(
   { root }: DirectoryConfig,
 ): void {
   const place = { path: about.path, root };
-  disk(node, { kind: "hook_marked", ...about }, { kind: "put_mark", place, mark });
+  // A commit that has begun writes its mark first: this one takes its place, and must not lose what the next version is owed.
+  const download = node.downloads.running.get(about.path);
+  const next = download === undefined || commitOf(download) === null ? null : markFor(node, download);
+  const written = { ...mark, owed: next?.owed ?? mark.owed };
+  disk(node, { kind: "hook_marked", ...about }, { kind: "put_mark", place, mark: written });
 }
 
 /** Signed again, a version has the command run once more that had failed for it: its cause may be mended. */
