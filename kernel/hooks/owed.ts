@@ -61,6 +61,9 @@ export function afterDue(node: NodeState, download: Download): void {
   const mark = markFor(node, download);
   if (mark === null) return;
   remember(node, path, mark);
+  // The turn of a replaced version is over: if that comes back, it has replaced another one.
+  for (const each of hooks.due.splice(0))
+    if (each.kind !== "after" || each.path !== path || each.image === promised.image) hooks.due.push(each);
   const owed = mark.owed.find((each) => isSame(promised, each));
   if (owed !== undefined) hooks.due.push({ kind: "after", path, ...owed });
 }
