@@ -236,7 +236,13 @@ export function changeTree(disk: SimDisk, root: RootName, before: Content, conte
   runProgram(disk, plant(root, rest));
 }
 
-function isSame(a: ContentEntry, b: ContentEntry): boolean {
+/** The entries of a tree that another one lacks, or has in another way. */
+export function newIn(content: Content, before: Content): Content {
+  return new Map([...content].filter(([path, entry]) => !isSame(entry, before.get(path))));
+}
+
+function isSame(a: ContentEntry, b: ContentEntry | undefined): boolean {
+  if (b === undefined) return false;
   if (a.kind === "file" && b.kind === "file")
     return a.executable === b.executable && equalBytes(a.bytes, b.bytes);
   if (a.kind === "link" && b.kind === "link") return a.target === b.target;

@@ -82,9 +82,15 @@ export function judgeConvergence(
   function judgeAt(path: string, here: readonly Upload[], group: readonly Site[]): void {
     if (group.length === 0) return;
     const isHeld = (id: number): boolean =>
-      sites.some(({ host, levels }) => {
+      sites.some(({ host, key, levels }) => {
         const { ids, spoilt } = trees.shownAt(host, path);
-        return ids.includes(id) && !spoilt && trees.isReadable(host) && levels === levelOf(path);
+        return (
+          ids.includes(id) &&
+          !spoilt &&
+          trees.isReadable(host) &&
+          key === keyOf(path) &&
+          levels === levelOf(path)
+        );
       });
     // The servers that accepted it never had it all, and its client is gone: no server can have it.
     // Of what came before a winner that is lost itself, the copies were replaced by it.
@@ -107,7 +113,7 @@ export function judgeConvergence(
     const winning = ids.filter((id) => sameVersion(ledger.signed.get(id) ?? null, winner));
     isOffered ||= winning.every(lost);
     // An image that a server has removed by the rules is expected of no server, lost or not.
-    const wanted = isWanted(path, winner);
+    const wanted = isWanted(path, winner, winning.some(isHeld));
     if (winning.every(lost) && wanted) {
       const isWhole = winning.some((id) => trees.wasWhole(id));
       const isSafe = winning.some((id) => trees.isSafe(id));
@@ -150,13 +156,15 @@ export function judgeConvergence(
       missing ??= `${path} is ${printIds(held[0] ?? [])} here and ${printIds(apart)} there`;
   }
 
-  /** No server has removed the winner, or would: one that has removed or hidden it does not offer it to the others. */
-  function isWanted(path: string, winner: Signed | null): boolean {
+  /**
+   * No server has removed the winner, or would: one that has removed or hidden it does not offer it to the others. A keep list brings it
+   * back from a server that holds it.
+   */
+  function isWanted(path: string, winner: Signed | null, isHeld: boolean): boolean {
     if (winner === null || sites.every(({ clean }) => clean === null)) return true;
-    return !sites.some(
-      (site) =>
-        retention.hasRemoved(site.host, path, winner) || retention.isUnwanted(site, path, winner.image, time),
-    );
+    const isGone = ({ host }: Site): boolean =>
+      retention.hasRemoved(host, path, winner) && !(isHeld && retention.wantsBack(host, path, winner, time));
+    return !sites.some((site) => isGone(site) || retention.isUnwanted(site, path, winner.image, time));
   }
 
   /** Images from before `num-levels` was changed are kept, as are promises of them: nothing comes into them, or in their place. */

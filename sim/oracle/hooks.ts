@@ -12,10 +12,10 @@ import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { Content } from "../disk/content.ts";
 import type { Judge } from "./judge.ts";
 import { isLess, type Ledger, levelOf, placeOf, printIds } from "./ledger.ts";
-import { insideOf, type Site, type Trees } from "./trees.ts";
+import { insideOf, inUse, type Site, type Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-export type Hooks = Judge<"shows" | "started" | "stepped" | "forget"> & {
+export type Hooks = Judge<"shows" | "said" | "started" | "stepped" | "forget"> & {
   /** A command begins. Returns the bytes of the files that it sees at the top of the directory. */
   begins(site: Site, run: HookRun): ReadonlyMap<string, Uint8Array>;
   /** It has ended by itself, or because its time is over. */
@@ -24,6 +24,8 @@ export type Hooks = Judge<"shows" | "started" | "stepped" | "forget"> & {
   unseen(host: string): void;
   /** The operator has given a running server these commands, or none. What it has accepted by then may be treated either way. */
   changed(site: Site): void;
+  /** The command after the swap has to run for the image that a path shows, or still runs. */
+  isDue(host: string, path: string, image: string): boolean;
   /** A client is told that a server has received its upload. */
   received(site: Site, upload: number): void;
   /** A server gives up a version because its check has refused it, and will know that after a start, too. */
@@ -45,6 +47,8 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
   const ended = new Set<string>();
   /** The same where it has not ended well. */
   const failed = new Set<string>();
+  /** By place, where it has failed in the present process: how often its image was signed when it ended. */
+  const again = new Map<string, number>();
   /** By place, the image that its check has refused last, and how often that had been signed. */
   const refused = new Map<string, { readonly image: string; readonly signings: number }>();
   /** By server, what it had accepted when its commands were changed. */
@@ -119,8 +123,10 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
   function written(host: string, { place: { path }, mark }: Mark): void {
     const at = placeOf(host, path);
     const now = present.get(at);
-    if (now?.after === "ended" && !mark.owed.some(({ image }) => image === now.image))
-      present.set(at, { ...now, after: "over" });
+    if (now === undefined || mark.owed.some(({ image }) => image === now.image)) return;
+    if (now.after === "ended") present.set(at, { ...now, after: "over" });
+    if (now.after === "due" && !again.has(at))
+      throw new Violation("hook_forgotten", `${host} writes down that it owes no command for ${path}`);
   }
 
   return {
@@ -136,6 +142,8 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       const now = present.get(at);
       ended.add(`${at} ${image}`);
       if (end.kind !== "ok") failed.add(`${at} ${image}`);
+      again.delete(at);
+      if (end.kind !== "ok" && now?.image === image) again.set(at, signingsOf(place.path, image));
       if (now?.image === image) present.set(at, { image, after: now.after === "over" ? "over" : "ended" });
     },
     shows(site, path, ids, isCut) {
@@ -143,6 +151,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       const image = imageOf(ids);
       const at = placeOf(host, path);
       if (hooks === null || present.get(at)?.image === image) return;
+      again.delete(at);
       if (image === null) {
         present.delete(at);
         return;
@@ -157,17 +166,35 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       const isCertain = hooks.after !== null && !isCut && !hasLost;
       present.set(at, { image, after: isCertain ? "due" : "unknown" });
     },
-    started: (host) => void writing.delete(host),
+    isDue(host, path, image) {
+      const now = present.get(placeOf(host, path));
+      return now?.image === image && now.after === "due" && !again.has(placeOf(host, path));
+    },
+    // Signed again, a version has the command run once more that has failed for it.
+    said({ host, site, mark, fields, path, image }) {
+      const at = placeOf(host, path);
+      if (mark !== "upload_accepted" || present.get(at)?.image !== image || site.isChanged) return;
+      const times = ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0);
+      const isNews = times.slice(0, again.get(at)).every((time) => time < Number(fields["timestamp"]));
+      if (again.has(at) && isNews && !isDisturbed(host)) present.set(at, { image, after: "due" });
+    },
+    started(host) {
+      writing.delete(host);
+      for (const [place, now] of present)
+        if (place.startsWith(`${host} `) && again.delete(place) && now.after === "due")
+          present.set(place, { ...now, after: "unknown" });
+    },
     unseen(host) {
       for (const [place, now] of present)
         if (now.after === "over" && place.startsWith(`${host} `))
           present.set(place, { ...now, after: "unknown" });
     },
-    changed({ host, key }) {
+    changed(site) {
+      const { host } = site;
       const ids = between.get(host) ?? new Set();
       between.set(host, ids);
       for (const [id, hosts] of ledger.accepted) if (hosts.has(host)) ids.add(id);
-      for (const path of ledger.pathsBelow(key)) {
+      for (const path of inUse(site, ledger).flatMap(({ key }) => ledger.pathsBelow(key))) {
         const at = placeOf(host, path);
         const image = imageOf(trees.shownAt(host, path).ids);
         const now = present.get(at);
@@ -228,7 +255,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       });
     },
     unended(sites) {
-      for (const { host, key, levels } of sites)
+      for (const { host, key, levels } of sites.flatMap((site) => inUse(site, ledger)))
         for (const path of ledger.pathsBelow(key))
           if (levelOf(path) === levels && present.get(placeOf(host, path))?.after === "due")
             return `${host} has ${path}, and its command has not ended`;

@@ -38,7 +38,7 @@ import { createRetention } from "./retention.ts";
 import { createSpares } from "./spares.ts";
 import { createSilence } from "./silence.ts";
 import { createTraffic } from "./traffic.ts";
-import { createTrees, type Site } from "./trees.ts";
+import { createTrees, inUse, type Site, siteAt } from "./trees.ts";
 import { createVerdicts } from "./verdicts.ts";
 import { createIdentities } from "./views.ts";
 import { Violation } from "./violation.ts";
@@ -363,14 +363,16 @@ export function createOracle(options: OracleOptions): Oracle {
       });
     },
     isFetchingRefused: (sites) =>
-      sites.some((site) =>
-        ledger.pathsBelow(site.key).some((path) => {
-          const image = verdicts.fetchedAt(site.host, path);
-          return (
-            image !== null && ledger.uploadsOf(path, image).some(({ content }) => isRefused(site, content))
-          );
-        }),
-      ),
+      sites
+        .flatMap((site) => inUse(site, ledger))
+        .some((site) =>
+          ledger.pathsBelow(site.key).some((path) => {
+            const image = verdicts.fetchedAt(site.host, path);
+            return (
+              image !== null && ledger.uploadsOf(path, image).some(({ content }) => isRefused(site, content))
+            );
+          }),
+        ),
     cleanEnds(sites) {
       const time = clock();
       for (const site of sites) {
@@ -391,7 +393,7 @@ export function createOracle(options: OracleOptions): Oracle {
       const { host } = site;
       const word = (name: string): string => String(fields[name] ?? "");
       const [path, image, reason] = [word("path"), word("image"), word("reason")];
-      const said = { host, site, mark, fields, path, image, reason, time, latest, doubt };
+      const said = { host, site: siteAt(site, path), mark, fields, path, image, reason, time, latest, doubt };
       claims(said);
       if (!isHostile(host)) says(said);
     },
@@ -423,13 +425,14 @@ export function createOracle(options: OracleOptions): Oracle {
       trees.review(site, true);
       isCut = false;
       // What a server says after it began to lie is not believed, also that it has given something up.
-      if (speaks && !isHostile(site.host)) database.crashed(site);
+      if (speaks && !isHostile(site.host)) for (const each of inUse(site, ledger)) database.crashed(each);
     },
     convergence(circumstances) {
       // An image that was signed again changes no name on a disk.
       for (const site of circumstances.sites) if (!trees.isCurrent(site.host)) trees.review(site, false);
       return judgeConvergence(ledger, trees, retention, database, {
         ...circumstances,
+        sites: circumstances.sites.flatMap((site) => inUse(site, ledger)),
         isChanged: (host, path, image) => changed.has(`${placeOf(host, path)} ${image}`),
       });
     },
@@ -445,7 +448,7 @@ export function createOracle(options: OracleOptions): Oracle {
     restEnds: (end) => rest.end(end),
     wrongPage(site, keys, isSteady, page) {
       const { host } = site;
-      const paths = ledger.pathsBelow(site.key);
+      const paths = inUse(site, ledger).flatMap(({ key }) => ledger.pathsBelow(key));
       const imagesAt = (path: string): readonly string[] =>
         trees.shownAt(host, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
       const fetched = paths.flatMap((path) => {
@@ -498,6 +501,7 @@ function changesNames(call: FsCall): call is NameCall {
   return call.call === "rename" || call.call === "unlink" || call.call === "remove_directory";
 }
 
-function changesImages({ disk, root }: Site, call: NameCall): boolean {
-  return disk.rootOf(call.call === "rename" ? call.toDir : call.dir) === root;
+function changesImages({ disk, root, beside = [] }: Site, call: NameCall): boolean {
+  const changed = disk.rootOf(call.call === "rename" ? call.toDir : call.dir);
+  return changed === root || beside.some((each) => each.root === changed);
 }

@@ -143,7 +143,7 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       const { path } = verb;
       const named = new Set<string>();
       const known = new Set<string>();
-      for (const { address, machine, answered, features, holdings } of machines) {
+      for (const { address, machine, answered, features, holdings, versions } of machines) {
         const host = hostOf(address) ?? address;
         const about = `${client} is told of ${host}`;
         // An old server with two addresses does not say that they are of one machine.
@@ -156,6 +156,9 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
         if (!isSettled(host, path, since)) continue;
         const complete = holdings.find((each) => each.path === path && each.state === "complete");
         const { ids } = trees.shownAt(host, path);
+        const present = versions?.find(({ isPresent }) => isPresent);
+        if (versions !== null && !ids.some((id) => ledger.signed.get(id)?.image === present?.image))
+          throw new Violation("wrong_survey", `${about} that another version is the present one`);
         if (ids.some((id) => ledger.signed.get(id)?.image === complete?.image)) continue;
         const has = complete === undefined ? "nothing" : complete.image.slice(0, 8);
         throw new Violation(

@@ -10,6 +10,7 @@
 import type { DirectoryConfig } from "../../kernel/config.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { byteString, byteStringOfText, fromHex } from "../../kernel/text.ts";
+import { KEY } from "../network/addresses.ts";
 import { SECOND } from "../world/timeline.ts";
 import type { Ages } from "./ages.ts";
 import {
@@ -42,6 +43,8 @@ export type Retention = Judge<
   removed(site: Site, path: string, image: string, time: number): void;
   /** What a server has removed at a path, it or something greater. */
   hasRemoved(host: string, path: string, version: Signed): boolean;
+  /** It has removed this very version, and its keep list names the path by now. */
+  wantsBack(host: string, path: string, version: Signed, time: number): boolean;
   /** Some server has. */
   wasRemoved(path: string, version: Signed): boolean;
   /** A server need not have it: it would not stay there. */
@@ -331,8 +334,9 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     },
     configured(host, directories) {
       const life = lives.get(host);
-      const hasList = directories.some(({ keepListFile }) => keepListFile !== null);
-      if (life === undefined || directories.length === 0 || life.hasList === hasList) return;
+      const own = directories.find(({ key }) => key === KEY);
+      const hasList = own?.keepListFile !== null;
+      if (life === undefined || own === undefined || life.hasList === hasList) return;
       life.hasList = hasList;
       life.lists.length = 0;
       life.hadNames = false;
@@ -369,6 +373,10 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       throw new Violation("came_back", `${host} has removed ${path} and takes ${printIds(ids)} of before`);
     },
     hasRemoved: (host, path, version) => covers(floors.get(placeOf(host, path)), version),
+    wantsBack: (host, path, version, time) =>
+      sameVersion(floors.get(placeOf(host, path)) ?? null, version) &&
+      signings(path, version.image).length === 1 &&
+      mustStay(listsOf(host).slice(-1), path, time, () => false),
     wasRemoved: (path, version) => covers(everRemoved.get(path), version),
     isUnwanted: (site, path, image, time) => !stays(site, path, image, time, site.wall()),
     overdue(site, time) {

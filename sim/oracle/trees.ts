@@ -11,7 +11,7 @@ import type { HookRules } from "../script/hook-rules.ts";
 import type { SigningKey } from "../script/life.ts";
 import { fileOfForeign, hasForeign, isForeign } from "../disk/foreign.ts";
 import { createTimes } from "./times.ts";
-import { isLess, type Ledger, placeOf, printIds } from "./ledger.ts";
+import { isLess, keyOf, type Ledger, placeOf, printIds } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
 /** A server's images: the root of the directory whose key is `key`. */
@@ -42,6 +42,8 @@ export type Site = {
   readonly hooks: HookRules | null;
   /** Its wall clock, in milliseconds since 1970. */
   readonly wall: () => number;
+  /** Other directories of its server. */
+  readonly beside?: readonly Site[];
 };
 
 /** What a path shows: uploads of equal content cannot be told apart. */
@@ -305,7 +307,7 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
   /** A cut may have brought a stage back from under its name: then it is one again. */
   function forgetInodes(site: Site): void {
     inodes.delete(site.host);
-    for (const path of ledger.pathsBelow(site.key)) noted.delete(placeOf(site.host, path));
+    for (const place of noted.keys()) if (place.startsWith(`${site.host} `)) noted.delete(place);
   }
 
   function review(site: Site, afterCut: boolean): void {
@@ -313,6 +315,10 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
     checkStray(site);
     checkForeign(site);
     if (afterCut) forgetInodes(site);
+    for (const each of inUse(site, ledger)) reviewPaths(each, afterCut);
+  }
+
+  function reviewPaths(site: Site, afterCut: boolean): void {
     for (const path of ledger.pathsBelow(site.key)) {
       const now = look(site, path);
       noteInodes(site, path, now);
@@ -334,10 +340,8 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
     differenceAt(site, inside, content) {
       const subtree = site.disk.subtree(site.root, inside);
       if (subtree === null) return "nothing is there";
-      // A stage that is made of a spare has files of the visible image, as they are.
-      const folders = [`${inside}/`, `${inside}/`.replace(IN_STAGE, "$1$2/")];
       return differenceOf(subtree, content, (name, inode) =>
-        folders.some((folder) => damages.has(`${site.host} ${inode} ${folder}${name}`)),
+        damages.has(`${site.host} ${inode} ${inside}/${name}`),
       );
     },
     wasWhole: (upload) => everShown.has(upload),
@@ -413,6 +417,22 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
       review(site, true);
     },
   };
+}
+
+/** A site, and the other directories of its server for which something was uploaded. */
+export function inUse(site: Site, ledger: Ledger): readonly Site[] {
+  return [site, ...(site.beside ?? []).filter(({ key }) => ledger.pathsBelow(key).length > 0)];
+}
+
+/** The directory of the same server that a path belongs to. */
+export function siteAt(site: Site, path: string): Site {
+  return site.beside?.find(({ key }) => key === keyOf(path)) ?? site;
+}
+
+/** The same object as long as nothing of it has changed. */
+export function treeAt(site: Site, path: string): Subtree | null {
+  const own = siteAt(site, path);
+  return own.disk.subtree(own.root, insideOf(own, path));
 }
 
 /** The path in a base directory, one byte a character as on disks. */

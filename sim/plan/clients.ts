@@ -3,6 +3,7 @@
  * troubles, where its disk fails or is slow, or what servers send it is damaged.
  */
 import { below, chance, type Prng } from "../../kernel/prng.ts";
+import { one } from "./dice.ts";
 import type { UploadVerb, Verb } from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
@@ -124,8 +125,4 @@ export function addClientTrouble({ draw, uploads, add }: ClientOptions): void {
     default:
       return add(at, { kind: "slow", host, factor: 100 + below(stream, 20_000) });
   }
-}
-
-function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
 }

@@ -43,6 +43,14 @@ export type Dice = Omit<Plan, "moment" | "lasting"> &
     readonly lasting: () => number;
   };
 
+/** What a story may draw. */
+export type Draw = {
+  /** Some time from here on, as the time of a line. */
+  readonly at: (ms: number) => string;
+  readonly below: (bound: number) => number;
+  readonly one: (...words: readonly string[]) => string;
+};
+
 /** An entry of a table: one in `each` runs has the fault. `host` and `at` are drawn for it. */
 export type Fault<More = object> = {
   readonly each: number;
@@ -67,11 +75,15 @@ export function drawsOf(stream: Prng): Draws {
   return {
     below: (bound) => below(stream, bound),
     chance: (hits, outOf) => chance(stream, hits, outOf),
-    one: <T>(items: readonly T[]) => items[below(stream, items.length)] as T,
+    one: (items) => one(stream, items),
     some: (items, count) => sample(stream, items, count),
     mixed: (items) => shuffle(stream, items),
     ms: (least, more) => (least + below(stream, more)) * MILLISECOND,
   };
+}
+
+export function one<T>(stream: Prng, items: readonly T[]): T {
+  return items[below(stream, items.length)] as T;
 }
 
 /** Throws if the text is wrong: that is a mistake in a table. */

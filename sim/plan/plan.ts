@@ -12,7 +12,7 @@ import { addAim, AIMS_MAX } from "./aim.ts";
 import { addClean, addLate, CLEAN, drawRules } from "./clean.ts";
 import { addCached, addClientTrouble, addEmpty, addHalf, addToAll } from "./clients.ts";
 import { COMMON } from "./common.ts";
-import { type Dice, diceOf, drawsOf, type Plan, verbOf } from "./dice.ts";
+import { type Dice, diceOf, drawsOf, one, type Plan, verbOf } from "./dice.ts";
 import { addHooks, HOOKED } from "./hooks.ts";
 import { addLife } from "./life.ts";
 import { addMixed, MIXED } from "./features.ts";
@@ -20,7 +20,6 @@ import { addReads } from "./reads.ts";
 import { addRare } from "./rare.ts";
 import { addSecurity, SECURED } from "./security.ts";
 import { storyOf } from "./stories.ts";
-import { drawnStoryOf } from "./stories/drawn.ts";
 import { addUploads, BEGIN } from "./uploads.ts";
 import { addVersions } from "./versions.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
@@ -52,7 +51,7 @@ const TICK = 100 * MILLISECOND; // times are drawn in these, and nudged by singl
 
 /** `asked`: a number of servers instead of a drawn one; the faults are of the same kinds and number. */
 export function planScript(seed: number, asked: number | null = null): Script {
-  return (asked === null ? (storyOf(seed) ?? drawnStoryOf(seed)) : null) ?? drawScript(seed, asked);
+  return (asked === null ? storyOf(seed) : null) ?? drawScript(seed, asked);
 }
 
 function drawScript(seed: number, asked: number | null): Script {
@@ -230,8 +229,4 @@ function anyMoment(stream: Prng): number {
 
 function lasting(stream: Prng): number {
   return (100 + below(stream, chance(stream, 1, 2) ? 900 : 12_000)) * MILLISECOND;
-}
-
-function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
 }

@@ -1,5 +1,6 @@
 /** Clients that read what is uploaded, as plans draw them: at rest, while it spreads, and while their servers have troubles. */
 import { below, chance, type Prng, sample } from "../../kernel/prng.ts";
+import { one } from "./dice.ts";
 import { fileNameOf } from "../disk/content.ts";
 import { type Deed, DEFAULT_DEADLINE, type ReadVerb, type UploadVerb, type Verb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
@@ -96,8 +97,4 @@ function addTrouble(
         to: [host],
       });
   }
-}
-
-function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
 }

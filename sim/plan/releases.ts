@@ -2,13 +2,7 @@
  * A release to which something happens at one of its moments: while its version waits, while a command looks at it, while it takes its
  * name, and while the version before comes back. Then a user releases it once more, and servers start again.
  */
-/** What a story may draw. */
-export type Draw = {
-  /** Some time from here on, as the time of a line. */
-  readonly at: (ms: number) => string;
-  readonly below: (bound: number) => number;
-  readonly one: (...words: readonly string[]) => string;
-};
+import type { Draw } from "./dice.ts";
 
 const MOMENTS = [
   "n2 held",

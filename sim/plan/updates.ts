@@ -3,7 +3,7 @@
  * trees and versions meanwhile. Few things change, so that they often change back.
  */
 import { SMALL_CHANGES } from "../disk/content.ts";
-import type { Draw } from "./releases.ts";
+import type { Draw } from "./dice.ts";
 
 /** `nth`: the upload that it follows. `upload`: the line of the version of that number once more, from another client. */
 type Moment = Draw & {

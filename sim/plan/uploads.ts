@@ -4,6 +4,7 @@
  */
 import { unreachable } from "../../kernel/assert.ts";
 import { below, chance, type Prng, sample } from "../../kernel/prng.ts";
+import { one } from "./dice.ts";
 import { ALIKE_FROM } from "../disk/content.ts";
 import type { UploadVerb, Verb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
@@ -162,8 +163,4 @@ function addOddUpload(stream: Prng, at: number, upload: UploadVerb, { servers, a
         to: [one(stream, servers)],
       });
   }
-}
-
-function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
 }

@@ -1,5 +1,6 @@
 /** Servers that keep replaced versions, and clients that bring one back or change one without having its files. */
 import { below, chance, type Prng } from "../../kernel/prng.ts";
+import { one } from "./dice.ts";
 import type { UploadVerb, Verb } from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
@@ -56,8 +57,4 @@ export function addVersions({ draw, servers, uploads, moment, add }: VersionsOpt
     add(at, upload(count + 1, { client: "c59", files: size.files + below(stream, 2), old, isPart: true }));
   }
   return versions;
-}
-
-function one<T>(stream: Prng, items: readonly T[]): T {
-  return items[below(stream, items.length)] as T;
 }

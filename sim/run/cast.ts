@@ -79,9 +79,8 @@ function configOf(spec: NodeSpec, limits: Limits): Config {
 }
 
 function directoriesOf(spec: NodeSpec): readonly DirectoryConfig[] {
-  if (!spec.isServing) return [];
   const beside = spec.beside ?? [];
-  return [...beside, ...spec.directories].map(({ key, root }, at) =>
+  return [...beside, ...(spec.isServing ? spec.directories : [])].map(({ key, root }, at) =>
     directoryConfig({
       key,
       root,

@@ -290,7 +290,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
   }
 
   const signedBy = (client: string): Signed | null => witness.signed.get(client) ?? null;
-  const watch = createWatch({ script, world, oracle, nodes, clients, hostile, signedBy }, cast.speaks);
+  const watch = createWatch({ script, world, oracle, nodes, sites, clients, hostile, signedBy }, cast.speaks);
   const cluster: Cluster = {
     script,
     world,

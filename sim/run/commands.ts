@@ -7,6 +7,7 @@ import type { HookRules } from "../script/hook-rules.ts";
 import type { Command } from "../world/commands.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 import type { Oracle, Site } from "../oracle/oracle.ts";
+import { siteAt } from "../oracle/trees.ts";
 import type { Script } from "../script/script.ts";
 import type { World } from "../world/world.ts";
 
@@ -26,13 +27,15 @@ const LONG = 3;
 
 export function commandAt(cluster: Surroundings, host: string, run: HookRun, draw: Prng): Command {
   const { script, oracle, sites, healed } = cluster;
-  const site = sites.get(host);
+  const own = sites.get(host);
   const rules = script.cluster.hooks;
-  if (site === undefined || rules === undefined) throw new Error(`${host} has no commands`);
+  if (own === undefined || rules === undefined) throw new Error(`${host} has no commands`);
+  const site = siteAt(own, run.place.path);
   const number = numberIn(oracle.hooks.begins(site, run));
   const limit = rules.timeout === null || healed ? null : rules.timeout;
+  const usual = healed ? SOON : Math.max(SOON, rules.takes ?? 0);
   const micros =
-    limit === null || !chance(draw, 1, LONG) ? below(draw, SOON) : below(draw, limit + (limit >> 2));
+    limit === null || !chance(draw, 1, LONG) ? below(draw, usual) : below(draw, limit + (limit >> 2));
   const isLate = limit !== null && micros >= limit;
   if (isLate) cluster.hookFailedAt = cluster.world.timeline.now() + limit;
   return {

@@ -3,7 +3,7 @@ import type { VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import { historyPagePath } from "../../kernel/page.ts";
 import type { HistoryPage } from "../../kernel/status.ts";
-import { utf8Decode } from "../../kernel/text.ts";
+import { entryAt, pageAt } from "../watch/watcher.ts";
 import type { KeptRow } from "../oracle/history.ts";
 import { type Oracle, type Site, Violation } from "../oracle/oracle.ts";
 import { deedOf, type Script } from "../script/script.ts";
@@ -22,10 +22,7 @@ type Cluster = {
 
 /** The present image of a path; null for none. */
 export function imageAt({ world }: Pick<Cluster, "world">, host: string, path: string): string | null {
-  const state: Partial<NodeState> | null = world.host(host)?.inspect() ?? null;
-  const at = path.lastIndexOf("/");
-  const entries = state?.catalog?.bases.get(path.slice(0, at) as VPath)?.entries;
-  return entries?.get(path.slice(at + 1))?.committed?.image ?? null;
+  return entryAt(world.host(host)?.inspect() ?? null, path).committed;
 }
 
 /** Whether a complete version waits there, for its check or for other servers. */
@@ -80,9 +77,4 @@ function keptBy(cluster: Cluster, host: Host): readonly KeptRow[] {
       state === "kept" ? [{ path, image, isTakenBack: taken_back }] : [],
     );
   });
-}
-
-function pageAt(host: Host, path: string): unknown {
-  const body = host.station.ear.page(path);
-  return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
 }

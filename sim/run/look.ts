@@ -1,6 +1,6 @@
 /** An operator reads the status pages of a server while it runs. */
 import type { Health } from "../../kernel/status.ts";
-import { utf8Decode } from "../../kernel/text.ts";
+import { pageAt } from "../watch/watcher.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Host } from "../world/host-types.ts";
 import { Violation } from "../oracle/oracle.ts";
@@ -41,7 +41,7 @@ function wrongAt({ oracle, sites, nodes, spoilt, hostile, faults }: Cluster, hos
   // After a call that failed a server may not know which of two names an image has.
   const hasFailed = (faults.get(host.name) ?? []).some(({ left, count }) => left < count);
   const isSteady = !hasFailed && !CHANGING.some((kind) => host.requests().has(kind as never));
-  const keys = spec.isServing ? [...(spec.beside ?? []), ...spec.directories].map(({ key }) => key) : [];
+  const keys = [...(spec.beside ?? []), ...spec.directories].map(({ key }) => key);
   return oracle.wrongPage(site, keys, isSteady, (path) => pageAt(host, path));
 }
 
@@ -51,9 +51,4 @@ function wrongHealth(host: Host): string | null {
   const isOpen = host.station.state === "up";
   if (ok === isOpen || (isOpen && reason === "the server is stopping")) return null;
   return `${host.name} ${isOpen ? "accepts" : "refuses"} connections, and tells probes: ${reason}`;
-}
-
-function pageAt(host: Host, path: string): unknown {
-  const body = host.station.ear.page(path);
-  return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
 }

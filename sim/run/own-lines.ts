@@ -43,6 +43,8 @@ const OF_DISKS: Kinds = ["fail", "slow", "hang", "freeze", "lose", "save"];
 const OF_UPLOADS: Kinds = ["upload", "config", "rot", "edit", "remove"];
 const OF_OPERATORS: Kinds = ["reload", "keys", "put", "space"];
 const CLIENT = /\bc\d/;
+/** Other protocols have one directory. */
+const BESIDE = / \/beside-/;
 const PHASES_OF_ALL: readonly WhenPhase[] = ["down", "running"];
 
 export function withOwnLines({ seed, cluster, lines }: Script, cast: Cast, has: Has): Script {
@@ -54,7 +56,7 @@ export function withOwnLines({ seed, cluster, lines }: Script, cast: Cast, has: 
     ...(cast.reader === undefined ? [] : (["read"] as const)),
   ];
   const isKept = ({ verb }: Line): boolean =>
-    kinds.includes(deedOf(verb).kind) && (has.uploads || !CLIENT.test(printVerb(verb)));
+    kinds.includes(deedOf(verb).kind) && !(has.uploads ? BESIDE : CLIENT).test(printVerb(verb));
   // Without uploads no server comes to a phase of ciruela: the fault comes by the clock.
   const inTime = ({ at, verb }: Line): Line =>
     verb.kind !== "when" || has.uploads || PHASES_OF_ALL.includes(verb.phase)

@@ -16,7 +16,7 @@ import { type Oracle, type Site, Violation } from "../oracle/oracle.ts";
 import { keepsVersion } from "../oracle/versions.ts";
 import { OF_THE_IMAGE } from "../oracle/readings.ts";
 import { judgeTimes } from "../oracle/told-times.ts";
-import { insideOf } from "../oracle/trees.ts";
+import { treeAt } from "../oracle/trees.ts";
 import type { Subtree } from "../disk/trees.ts";
 import { deedOf, type ReadVerb, type Script } from "../script/script.ts";
 import { COPY } from "./reader.ts";
@@ -75,10 +75,9 @@ type Client = {
   blocks: WantedBlocks | null;
 };
 
-/** The same object as long as nothing of it has changed. */
-function treeAt({ sites, hostile }: Cluster, server: string, { path }: ReadVerb): Subtree | null {
+function treeOf({ sites, hostile }: Cluster, server: string, { path }: ReadVerb): Subtree | null {
   const site = hostile.has(server) ? undefined : sites.get(server);
-  return site?.disk.subtree(site.root, insideOf(site, path)) ?? null;
+  return site === undefined ? null : treeAt(site, path);
 }
 
 /** Then it has ended. */
@@ -213,7 +212,7 @@ export function createReaders(): Readers {
     oracle.readings.read({ client: name, verb, since, copy: null, isLiedTo: hostile.size > 0 }, reading);
     const sender = origin.address === null ? undefined : world.network.stationAt(origin.address)?.name;
     const tree = sender === undefined ? undefined : client.trees.get(sender);
-    const isSame = tree !== undefined && sender !== undefined && treeAt(cluster, sender, verb) === tree;
+    const isSame = tree !== undefined && sender !== undefined && treeOf(cluster, sender, verb) === tree;
     const isClockSet = cluster.script.lines.some((line) => {
       const deed = deedOf(line.verb);
       return deed.kind === "clock" && deed.host === sender;
@@ -280,7 +279,7 @@ export function createReaders(): Readers {
         steady,
         server: null,
         silent: null,
-        trees: new Map(verb.from.map((server) => [server, treeAt(cluster, server, verb)])),
+        trees: new Map(verb.from.map((server) => [server, treeOf(cluster, server, verb)])),
         isShutOut: areClosed(cluster),
         isDisturbed: false,
         told: null,

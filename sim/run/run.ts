@@ -4,21 +4,20 @@
  */
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import { keyed, shuffle } from "../../kernel/prng.ts";
-import { utf8Decode } from "../../kernel/text.ts";
+import { pageAt } from "../watch/watcher.ts";
+import { ABANDON, allowancesOf, HOOKED } from "./allowances.ts";
 import { addNode } from "./servers.ts";
 import { type Cluster, coreSites, createCluster, isCore } from "./cluster.ts";
 import { MachineFailure } from "../world/failure.ts";
 import { perform } from "./faults.ts";
-import { hasRivals, heal } from "./heal.ts";
+import { heal } from "./heal.ts";
 import { judgeHistories } from "./histories.ts";
-import { NOT_TEXT } from "../disk/content.ts";
 import type { Host } from "../world/host-types.ts";
 import { withoutChance } from "../world/jail.ts";
 import { judgeLevels, judgeViews } from "../oracle/known-peers.ts";
 import {
   type Convergence,
   type Excuse,
-  roundsToConverge,
   type Site,
   transferMicros,
   Violation,
@@ -69,29 +68,15 @@ export type Failure = {
   readonly time: number;
 };
 
-const SLOWEST_BITS = 10_000_000; // a line without a bound is judged as if it were this slow
-const UNLISTED = 10 * SECOND; // a server that no peer file names hears no peer: so often it asks
-const LIED_TO = 40 * SECOND; // a server that lies is asked again and again, each time a while later
-const ABANDON = 125 * SECOND; // a download without a source is given up after two minutes without a block
-const REFUSED = 120 * SECOND; // an image whose exchange was refused is not taken again for so long
-/** Codes after which an image of a peer rests for as long as the disk has said so, and no longer than that. */
-const OBSTACLES: readonly string[] = ["read_only", "not_permitted"];
-/** Lines after which servers may take other images than each other, and do not agree. */
-const OPERATED: readonly string[] = ["reload", "keys"];
-const OLD = 30 * SECOND; // copies of packets that come so late
-const NARROW_BITS = 100_000; // gossip alone fills such a line
 const CALM_MIN = 2; // datagrams a server, before the first fault
 const WHEN_WAIT = 5 * SECOND; // after the last line, for phases that lines wait for
 const CLEAN_WAIT = 16 * SECOND; // two looks at what is old, or a turn of the indexes
-const BROKEN = 35 * SECOND; // a server that never answers is asked three times
 const OLD_WAIT_MAX = 400 * SECOND; // for the clocks of servers and of signatures may be five minutes apart
 const CLEANED = 60 * SECOND; // two looks, and a try again
 const POLL = 50 * MILLISECOND;
 const POLLED_MAX = 50; // servers: more are looked at as much more seldom
 const AFTERMATH = 3 * SECOND; // what was reached has to stay
 const REPAIRED = 30 * SECOND; // an image or two in each round are read after such a start
-const HOOKED = 15 * SECOND; // commands that began before the faults ended, a few at once
-const UNREAD = 9 * SECOND; // a directory that the disk does not show is looked at again no sooner
 const TOLD = 12 * SECOND; // a problem that is over may come back before that
 const REST = 5 * SECOND; // and then nothing happens
 
@@ -105,14 +90,8 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
   const idle: string[] = [];
   const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };
   const { gossipIntervalMs, gossipFanout, requestMs } = limits;
-  /** Some server is configured in another way than at the beginning. */
-  const isOperated = script.lines.some(({ verb }) => OPERATED.includes(deedOf(verb).kind));
-  /** Some servers take what the check of others refuses, in the place of what those wait for. */
-  const isMixed =
-    script.cluster.hooks !== undefined &&
-    script.lines.some(
-      ({ verb }) => verb.kind === "config" && (verb.isHookless === true || verb.old === true),
-    );
+  const allowed = allowancesOf(cluster);
+  const { isOperated, isMixed, unheard, unchecked } = allowed;
   const round = gossipIntervalMs * MILLISECOND;
   options.built?.(world);
 
@@ -169,9 +148,13 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       }
     }
     heal(cluster);
-    const rounds = roundsToConverge(nodes.size, 1) * Math.max(SECOND, round);
-    const transfer = transferMicros(cluster.bytes, nodes.size, Math.min(slowest(), slowestBound()));
-    const span = rounds + transfer + patience();
+    const rounds = allowed.rounds();
+    const transfer = transferMicros(
+      cluster.bytes,
+      nodes.size,
+      Math.min(allowed.slowest(), allowed.slowestBound()),
+    );
+    const span = rounds + transfer + allowed.patience();
     let bound = healAt + span;
     let now = healAt;
     let wasOffered = false;
@@ -213,10 +196,10 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       script.cluster.core === undefined &&
       judge().excused.length === 0 &&
       cluster.hostile.size === 0 &&
-      !isNeverQuiet()
+      !allowed.isNeverQuiet()
     ) {
       // No more copies of old packets arrive; and a server that was cut off has read all its images, and repaired them.
-      const quietAt = healAt + Math.max(latest(), cluster.spoilt ? REPAIRED : 0);
+      const quietAt = healAt + Math.max(allowed.latest(), cluster.spoilt ? REPAIRED : 0);
       // A version whose check has not ended in time is tried again; all others may hold it until then.
       const checkedAt = unchecked() === 0 ? 0 : world.timeline.now() + unchecked() + HOOKED + rounds;
       world.runUntil(Math.max(world.timeline.now(), quietAt, checkedAt));
@@ -236,8 +219,8 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       judgeHistories(cluster, sites);
       judgeViews(cluster, sites);
       cluster.watch.settle(hostsOf(sites.map(({ host }) => host)), "rests");
-      if (isSteady()) oracle.clientsRest(waitingClients());
-      if (isCalm()) oracle.calmEnds(sites.map(({ host }) => host));
+      if (allowed.isSteady()) oracle.clientsRest(waitingClients());
+      if (allowed.isCalm()) oracle.calmEnds(sites.map(({ host }) => host));
     }
     for (const site of sites) oracle.check(site);
     const unended = oracle.hooks.unended(sites);
@@ -270,8 +253,9 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
   function judgeLogs(sites: readonly Site[]): void {
     const unended = (): readonly string[] =>
       hostsOf(sites.map(({ host }) => host)).flatMap((host) => {
-        const page = host.station.ear.page("/status/");
-        return page === null ? [] : oracle.unendedProblems(host.name, problemsOn(page));
+        const page = pageAt(host, "/status/") as { readonly problems: readonly { about: string }[] } | null;
+        const told = page?.problems.map(({ about }) => about);
+        return told === undefined ? [] : oracle.unendedProblems(host.name, told);
       });
     const before = unended();
     if (before.length === 0) return;
@@ -304,117 +288,6 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     else go();
   }
 
-  /** What some faults cost beyond the rounds, also when they are over. */
-  function patience(): number {
-    const listed = everyoneIsListed() ? 0 : UNLISTED;
-    const deeds = script.lines.map(({ verb }) => deedOf(verb));
-    const flips = deeds.some((verb) => verb.kind === "link" && (verb.flip?.hits ?? 0) > 0);
-    const lied = cluster.hostile.size === 0 && !flips ? 0 : LIED_TO; // a damaged block looks like a lie
-    // On a link that loses nothing only a question that was damaged has no answer.
-    const ended = deeds.some(({ kind }) => kind === "halve" || kind === "stall");
-    const hanging = Math.max(0, cluster.hangsUntil - world.timeline.now());
-    const broken = script.cluster.core === undefined ? 0 : BROKEN;
-    // While a listed server is off, the others cannot know whether it can hold names that are not UTF-8.
-    const isRefused = (verb: Verb): boolean =>
-      verb.kind === "upload" ? verb.content >= NOT_TEXT : verb.kind === "fail" && verb.code === "unsupported";
-    const refused = deeds.some(isRefused) ? REFUSED : 0;
-    // Where a path keeps its first image, an incomplete one without a source is in the way until it is given up.
-    const keeps = deeds.some((deed) => "append" in deed && deed.append === true);
-    const robbed = script.lines.some(({ verb }) => isRobbery(deedOf(verb)));
-    const kept =
-      keeps || (script.cluster.append && (robbed || cluster.spoilt || cluster.hostile.size > 0))
-        ? ABANDON
-        : 0;
-    const steps = deeds.reduce(
-      (most, verb) => Math.max(most, verb.kind === "upload" ? (verb.canary?.length ?? 0) : 0),
-      0,
-    );
-    return (
-      listed +
-      steps * roundsToConverge(nodes.size, 1) * Math.max(SECOND, round) +
-      (flips || ended ? requestMs * MILLISECOND : 0) +
-      lied +
-      hanging +
-      broken +
-      (script.cluster.hooks === undefined ? 0 : HOOKED) +
-      Math.max(refused, kept, rested(), unchecked(), unread(), givenUp())
-    );
-  }
-
-  /** For as long as a disk has hidden a directory, its server may wait before it looks again. */
-  function unread(): number {
-    const since = world.timeline.now() - cluster.unreadSince;
-    return since < 0 ? 0 : Math.max(UNREAD, since);
-  }
-
-  /** With a shorter bound than usual servers may have given up what the only one that has it could not store, and leave it alone. */
-  function givenUp(): number {
-    const { abandonMs = Infinity } = script.cluster.limits ?? {};
-    return world.timeline.now() < abandonMs * MILLISECOND ? 0 : REFUSED;
-  }
-
-  /** A server leaves a version alone for a while whose check has not ended in time. */
-  function unchecked(): number {
-    return Math.max(0, cluster.hookFailedAt + REFUSED - world.timeline.now());
-  }
-
-  /**
-   * Since when a disk may have said that it takes nothing: so long it may be left alone from now on. A further signature of an image
-   * that it has rests for the longest time.
-   */
-  function rested(): number {
-    const first = script.lines.find(isObstacle);
-    if (first === undefined) return 0;
-    const places = [...clients.values()].map(({ upload }) => `${upload.path} ${upload.content}`);
-    const isSignedAgain = new Set(places).size < places.length;
-    return isSignedAgain ? REFUSED : Math.min(REFUSED, world.timeline.now() - first.at);
-  }
-
-  function isObstacle({ verb }: Line): boolean {
-    const deed = deedOf(verb);
-    return deed.kind === "fail" && OBSTACLES.includes(deed.code);
-  }
-
-  /** No client waits for a server that is not there, or that cannot be known by its name. */
-  function isSteady(): boolean {
-    const deeds = script.lines.map(({ verb }) => deedOf(verb));
-    return !deeds.some(
-      (verb) => ["leave", "peers", "names", "config", ...OPERATED].includes(verb.kind) || isClone(verb),
-    );
-  }
-
-  function isClone(verb: Verb): boolean {
-    return (verb.kind === "join" || verb.kind === "start") && verb.machine !== null;
-  }
-
-  function isCalm(): boolean {
-    if (script.cluster.clean !== undefined) return false; // what is removed soon is not everywhere
-    const refused = script.cluster.hooks?.check ?? [];
-    return script.lines.every(
-      ({ at, verb }) =>
-        (verb.kind === "secure" && at === 0) ||
-        verb.kind === "disable" ||
-        verb.kind === "read" ||
-        verb.kind === "look" ||
-        verb.kind === "record" ||
-        // A client that wants the reports of a few servers does not wait for all.
-        (verb.kind === "upload" &&
-          !refused.includes(verb.content) &&
-          // The way back of a failed release wins, and has no client.
-          (verb.canary === undefined || script.cluster.hooks?.after?.includes(verb.content) !== true) &&
-          verb.key === "known" &&
-          verb.skew === 0 &&
-          typeof verb.confirm !== "number"),
-    );
-  }
-
-  /** A server starts with another disk: peers that have heard of its images wait for blocks that no server has any more. */
-  function isRobbery(verb: Verb): boolean {
-    return (
-      verb.kind === "remove" || (verb.kind === "crash" && !["weak", "ordered", "kept"].includes(verb.disk))
-    );
-  }
-
   function waitingClients(): readonly number[] {
     return (
       [...clients.values()]
@@ -427,60 +300,6 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     );
   }
 
-  /**
-   * Append-only conflicts stay, and so do differing configurations: such servers tell each other so. Old copies of
-   * packets, and lines that are behind by minutes, bring news that no longer are.
-   */
-  function isNeverQuiet(): boolean {
-    if (latest() > OLD || slowest() < NARROW_BITS) return true;
-    if (isOperated || script.lines.some(({ verb }) => verb.kind === "config")) return true;
-    // A server keeps a version out whose files were changed during its check.
-    const isEdited = script.lines.some(({ verb }) => deedOf(verb).kind === "edit");
-    if (isEdited && script.cluster.hooks?.check != null) return true;
-    // Where only a signature was refused, the image is here, and it rests longest: until then two listings differ.
-    if (isSignedAgain() && script.lines.some(isObstacle)) return true;
-    // A server that keeps other images than its peers tells them so, and so does one that cannot know how old an image is.
-    const differs = ["keep", "clock"];
-    if (
-      script.cluster.clean !== undefined &&
-      (isSignedAgain() || script.lines.some(({ verb }) => differs.includes(deedOf(verb).kind)))
-    )
-      return true;
-    return script.cluster.append && (hasRivals(cluster) || isPutInTheWay());
-  }
-
-  /** Another program has put a directory where an image belongs, and an append-only server never replaces it. */
-  function isPutInTheWay(): boolean {
-    const paths = new Set([...clients.values()].map(({ upload }) => upload.path));
-    return script.lines
-      .map(({ verb }) => deedOf(verb))
-      .some((verb) => verb.kind === "put" && paths.has(verb.path));
-  }
-
-  /** To a server that has removed an image already it is new, and to another one as old as before. */
-  function isSignedAgain(): boolean {
-    const all = script.lines.flatMap(({ at, verb }) => {
-      const deed = deedOf(verb);
-      return deed.kind === "upload" ? [{ ...deed, signed: at + deed.skew }] : [];
-    });
-    return all.some((a) =>
-      all.some(
-        (b) =>
-          a.path === b.path &&
-          a.content === b.content &&
-          (a.signed < b.signed || (a !== b && b.looks === true)),
-      ),
-    );
-  }
-
-  /** How late a second copy of a packet may be. */
-  function latest(): number {
-    return script.lines.reduce(
-      (late, { verb }) => Math.max(late, (verb.kind === "link" && verb.late) || 0),
-      0,
-    );
-  }
-
   /** A client may still be about to be accepted; what it then brings has to spread, too. */
   function uploading(): boolean {
     return pathsAwaited().size > 0;
@@ -490,31 +309,6 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
   function pathsAwaited(): ReadonlySet<string> {
     const running = [...clients.values()].filter(({ name }) => world.host(name)?.state() === "running");
     return new Set(running.map(({ upload }) => upload.path));
-  }
-
-  function everyoneIsListed(): boolean {
-    return [...nodes.keys()].every((name) => cluster.left.has(name) || isListed(name));
-  }
-
-  function isListed(host: string): boolean {
-    return [...nodes.values()].some(
-      ({ name, peers }) => !cluster.left.has(name) && peers.some((peer) => peer.name === host),
-    );
-  }
-
-  /** Number of peers that a server greets in every round because none may answer it. */
-  function unheard(host: string): number {
-    return isListed(host) ? 0 : (nodes.get(host)?.peers.length ?? 0);
-  }
-
-  function slowest(): number {
-    const lanes = world.hosts().flatMap(({ station }) => [station.up, station.down]);
-    return lanes.reduce((least, lane) => Math.min(least, lane.bitsPerSecond), SLOWEST_BITS);
-  }
-
-  function slowestBound(): number {
-    const { uploadRate = Infinity, downloadRate = Infinity } = script.cluster;
-    return 8 * Math.min(uploadRate, downloadRate);
   }
 
   function hostsOf(named: Iterable<string>): readonly Host[] {
@@ -599,10 +393,4 @@ function hostOf(verb: Verb): string {
   if (verb.kind === "split") return verb.from[0] ?? "*";
   if (verb.kind === "run") return "*";
   return "host" in verb ? verb.host : "client" in verb ? verb.client : verb.from;
-}
-
-/** What the problems of a status page are about. */
-function problemsOn(page: Uint8Array): readonly string[] {
-  const { problems } = JSON.parse(utf8Decode(page) ?? "{}") as { problems: readonly { about: string }[] };
-  return problems.map(({ about }) => about);
 }

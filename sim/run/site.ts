@@ -11,7 +11,7 @@ export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | und
   if (directory === undefined) return null;
   const now = spec.keys.map(({ key }) => key);
   const rulesOf = (key: string): NodeSpec["keys"] => spec.keys.filter((each) => each.key === key);
-  return {
+  const site: Site = {
     host: name,
     disk,
     key: directory.key,
@@ -28,4 +28,19 @@ export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | und
     hooks: spec.hooks ?? null,
     wall: () => clock.now().wall,
   };
+  // Other directories name no group of keys.
+  const masters: Pick<Site, "keys" | "lasting" | "takes"> = {
+    keys: site.keys.filter((key) => key !== "second"),
+    lasting: site.lasting.filter((key) => key !== "second"),
+    takes: (key, timestamp) => key !== "second" && site.takes(key, timestamp),
+  };
+  const beside = (spec.beside ?? []).map(({ key, root }) => ({
+    ...site,
+    ...masters,
+    key,
+    root,
+    levels,
+    clean,
+  }));
+  return { ...site, beside };
 }

@@ -1,6 +1,6 @@
 /** Commands of the operator that the servers of a script have. */
 import { type ByEvent, HOOK_EVENTS } from "../../kernel/hook-events.ts";
-import { type Form, form, type Piece, usual } from "./form.ts";
+import { type Form, form, optional, type Piece, usual } from "./form.ts";
 import { fail, listOf, oneOf, or, orEmpty, TIME, whole, type Word } from "./parse-words.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
@@ -8,6 +8,8 @@ import { MILLISECOND } from "../world/timeline.ts";
 export type HookRules = ByEvent<readonly number[] | null> & {
   /** Microseconds; null: no command comes near its time limit. */
   readonly timeout: number | null;
+  /** Microseconds that a command takes at most, while faults last; without it, a moment. */
+  readonly takes?: number;
 };
 
 const NUMBERS = listOf(whole(0, 1e9));
@@ -31,6 +33,7 @@ const RULES = form(
     { ...TIME, parse: (word: string) => Math.max(MILLISECOND, TIME.parse(word)) },
     null,
   ),
+  optional("hook-takes as takes", TIME, "so long a command may take"),
 ) as Form<HookRules>;
 
 export const HOOKS: Piece<{ hooks?: HookRules }> = {
@@ -38,6 +41,7 @@ export const HOOKS: Piece<{ hooks?: HookRules }> = {
   parse(words) {
     const hooks = RULES.parse(words);
     if (HOOK_EVENTS.some((event) => words.option(event) !== undefined)) return { hooks };
+    if (hooks.takes !== undefined) return fail("hook-takes is the time of a check or after");
     return hooks.timeout === null ? {} : fail("hook-timeout is the time limit of a check or after");
   },
   print: ({ hooks }) => (hooks === undefined ? [] : RULES.print(hooks)),

@@ -486,7 +486,7 @@ export const CLUSTER = form(
   optional(
     "beside",
     whole(0, 1_000),
-    "more directories, where nothing is uploaded; every second server has one less",
+    "more directories, which only master keys may write; every second server has one less",
   ),
   optional(
     "turn",

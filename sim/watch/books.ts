@@ -130,7 +130,7 @@ const ALWAYS: Rules = {
     all(standstill.disks.asked.keys(), (op) => life.operations.waiting.has(op)),
   "readings of images": (books) =>
     Number(books.scrub.open) === awaited(books, "scrub") &&
-    Math.sign(books.scrub.rechecks.length) === Math.sign(awaited(books, "recheck")),
+    new Set(books.scrub.rechecks.map(({ root }) => root)).size === awaited(books, "recheck"),
   commands: (books) => books.hooks.running.size === awaited(books, "hook") + awaited(books, "hook_changes"),
   removals: (books) =>
     books.retention.running.size === awaited(books, "remove") + books.chores.unremoved.length &&
@@ -140,7 +140,11 @@ const ALWAYS: Rules = {
 /** These hold when the servers agree, and are quiet. */
 const AT_REST: Rules = {
   "uploads that wait": ({ publish }) => publish.uploads.size === 0,
-  "commands that are due": ({ hooks }) => hooks.due.length === 0,
+  "commands that are due": ({ hooks }) => hooks.due.length + hooks.running.size === 0,
+  "parts of downloads": ({ chores, downloads }) => chores.heirs.size + downloads.following.own.size === 0,
+  "readings that wait": ({ scrub }) => scrub.rechecks.length + scrub.postponed.size === 0,
+  removals: ({ retention }) => retention.running.size + retention.waiting.length === 0,
+  "images that it lacks": ({ catalog }) => all(catalog.rare.values(), ({ isMissing }) => !isMissing),
   "canary releases": ({ canary }) => canary.running.size === 0,
   "offers that wait": ({ reconcile }) => reconcile.backlog.length + reconcile.asking.size === 0,
   "trees to be deleted": ({ chores }) => chores.oldTrees.length + chores.uncleaned.length === 0,

@@ -2,18 +2,29 @@
  * Bad ends need a cause. A server works on each upload that it accepts. It gives one up, and a client fails, only for something that
  * has happened.
  */
+import { UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
-import type { VPath } from "../../kernel/ids.ts";
-import type { NodeState } from "../../kernel/node.ts";
 import type { Report } from "../../kernel/report.ts";
 import { Violation } from "../oracle/oracle.ts";
 import type { ClientSpec } from "../run/participants.ts";
+import { imageAt } from "../run/histories.ts";
 import type { Host } from "../world/host-types.ts";
 import { MILLISECOND } from "../world/timeline.ts";
-import { failsAfter, type Has, OF_DISK, OF_LIES, type Watched, type Watcher } from "./watcher.ts";
+import {
+  type Cause,
+  entryAt,
+  failsAfter,
+  type Has,
+  OF_DISK,
+  OF_LIES,
+  type Watched,
+  type Watcher,
+} from "./watcher.ts";
 
 /** A receipt does not make up for these: the server has a newer version, or does not take this signature. */
 const LASTING = /newer|older|taken_back|canary|signature|removed|append_only|future/;
+/** After these a client may not learn of each server, or not get its index. */
+const UNCONFIRMABLE: readonly Cause[] = ["leave", "join", "peers", "names", "speak", "clone", ...OF_DISK];
 /** Of a bound of time: clocks may be fast. */
 const SHARE = 0.9;
 
@@ -24,16 +35,14 @@ type Told = {
   /** Servers with a refusal that ends the upload badly, and those with a receipt. */
   readonly fatal: Set<string>;
   readonly received: Set<string>;
+  readonly accepted: Set<string>;
   /** A server has said itself that it has the image. */
   isDirect: boolean;
 };
 
 function isComing(host: Host, path: string, image: string): boolean {
-  const at = path.lastIndexOf("/");
-  const { bases } = (host.inspect() as NodeState).catalog;
-  const { committed, promised } =
-    bases.get(path.slice(0, at) as VPath)?.entries.get(path.slice(at + 1)) ?? {};
-  return committed?.image === image || promised?.image === image;
+  const { committed, promised } = entryAt(host.inspect(), path);
+  return committed === image || promised === image;
 }
 
 export function watchEndings(cluster: Watched, has: Has): Watcher {
@@ -58,7 +67,8 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
 
   function serverOf(report: Report): string | undefined {
     const all = [...nodes.values()];
-    if (report.type === "rejected") return all.find(({ address }) => address === report.host)?.name;
+    if (report.type === "rejected" || report.type === "accepted")
+      return all.find(({ address }) => address === report.host)?.name;
     return "machine" in report ? all.find(({ machine }) => machine === report.machine)?.name : undefined;
   }
 
@@ -71,6 +81,14 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     const lacking = [...own.fatal].find((server) => !own.received.has(server));
     if (ok && lacking !== undefined && upload.confirm === undefined)
       throw wrong(`well, and ${lacking} has refused its image`);
+    const open = [...own.accepted].find((server) => !own.received.has(server) && !own.refusals.has(server));
+    if (
+      ok &&
+      open !== undefined &&
+      upload.confirm === undefined &&
+      report.elapsedMs < UPLOADER_DEFAULTS.earlyMs
+    )
+      throw wrong(`well before its early time, and has no word of ${open}, which has accepted its image`);
     const hasFailed = failsAfter(cluster, path, image);
     if (why === "hook" && !hasFailed && script.cluster.hooks?.timeout == null)
       throw wrong("badly for a command that has not failed");
@@ -96,12 +114,28 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
           `${name} gives ${path} up as ${reason}, after ${Math.round(ms)} ms`,
         );
     },
+    // It asks each server at least twice a minute.
+    rests() {
+      if (has("*", ...UNCONFIRMABLE)) return null;
+      const waiting = [...cluster.clients.values()].find(
+        ({ name, upload: { path, confirm } }) =>
+          (confirm === "all" || (confirm ?? Infinity) <= nodes.size) &&
+          world.host(name)?.state() === "running" &&
+          [...nodes.keys()].every((each) => imageAt(cluster, each, path) === cluster.signedBy(name)?.image),
+      );
+      if (waiting === undefined) return null;
+      return new Violation(
+        "client_forgotten",
+        `${waiting.name} still waits, and all servers can confirm its image`,
+      );
+    },
     reported(client, report) {
       if (!areKnown) return;
       const none = {
         refusals: new Map(),
         fatal: new Set<string>(),
         received: new Set<string>(),
+        accepted: new Set<string>(),
         isDirect: false,
       };
       const own: Told = told.get(client.name) ?? none;
@@ -113,6 +147,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
         if (!LASTING.test(own.refusals.get(server) ?? "")) own.refusals.set(server, report.reason);
         if (report.type === "aborted" || report.fatal) own.fatal.add(server);
       }
+      if (report.type === "accepted") own.accepted.add(server);
       if (report.type !== "received") return;
       own.received.add(server);
       own.isDirect ||= !report.forwarded;

@@ -2,14 +2,31 @@
 import type { VPath } from "../../kernel/ids.ts";
 import { historyPagePath } from "../../kernel/page.ts";
 import type { HistoryPage, Metric } from "../../kernel/status.ts";
+import { contentBytes, newIn } from "../disk/content.ts";
+import { imageAt } from "../run/histories.ts";
 import { Violation } from "../oracle/oracle.ts";
 import type { Host } from "../world/host-types.ts";
-import { type Has, OF_DISK, pageAt, type Watched, type Watcher } from "./watcher.ts";
+import { SECOND } from "../world/timeline.ts";
+import {
+  contentAt,
+  failsAfter,
+  type Has,
+  OF_DISK,
+  OF_LIES,
+  pageAt,
+  type Said,
+  type Watched,
+  type Watcher,
+} from "./watcher.ts";
 
 /** Of the downloads that one process has completed. */
 type Moved = { fetched: number; linked: number };
 
-export function watchFigures({ clients, nodes }: Watched, has: Has): Watcher {
+export function watchFigures(cluster: Watched, has: Has): Watcher {
+  const { script, world, clients, nodes } = cluster;
+  /** By `SERVER PATH`, when a download has ended last, and what the next one has found there a while later. */
+  const doneAt = new Map<string, number>();
+  const found = new Map<string, string | null>();
   const moved = new Map<string, Moved>();
   /** What the last process of a server has shown; nothing where its disk was about to change that. */
   const shown = new Map<string, ReadonlyMap<string, string>>();
@@ -33,6 +50,30 @@ export function watchFigures({ clients, nodes }: Watched, has: Has): Watcher {
         ),
       ]),
     );
+  }
+
+  /** A file that the version before has is linked, and not fetched. */
+  function judgeFetched({ name }: Host, { mark, fields, path, image }: Said): void {
+    const [place, now] = [`${name} ${path}`, world.timeline.now()];
+    if (mark === "download_started")
+      found.set(place, now - (doneAt.get(place) ?? 0) > SECOND ? imageAt(cluster, name, path) : null);
+    if (mark !== "download_done") return;
+    doneAt.set(place, now);
+    if (has(name, ...OF_DISK, "reload", "slow", "hang", "freeze", "pause") || has("*", ...OF_LIES)) return;
+    const before = contentAt(cluster, path, found.get(place) ?? null);
+    const most = contentBytes(newIn(contentAt(cluster, path, image), before));
+    if (Number(fields["fetched_bytes"]) > most)
+      throw new Violation("fetched_again", `${name} fetches more of ${path} than its ${most} new bytes`);
+  }
+
+  /** The first path whose page says wrongly whether the command after the swap has failed. */
+  function misjudgedAt(host: Host): string | undefined {
+    if (script.cluster.hooks?.timeout != null || has(host.name, ...OF_DISK)) return undefined;
+    return [...historiesOf(host)].find(([path, rows]) =>
+      rows.some(({ state, image, after_failed }) =>
+        failsAfter(cluster, path, image) ? state === "present" && !after_failed : after_failed,
+      ),
+    )?.[0];
   }
 
   /** By metric, the least and the most that it may say. */
@@ -65,7 +106,9 @@ export function watchFigures({ clients, nodes }: Watched, has: Has): Watcher {
       if (host.requests().size === 0 && !has(host.name, ...OF_DISK, "reload"))
         shown.set(host.name, textsOf(host));
     },
-    said(host, { mark, fields }) {
+    said(host, said) {
+      const { mark, fields } = said;
+      judgeFetched(host, said);
       const own = moved.get(host.name);
       if (mark === "download_done" && own !== undefined) {
         own.fetched += Number(fields["fetched_bytes"]);
@@ -83,6 +126,9 @@ export function watchFigures({ clients, nodes }: Watched, has: Has): Watcher {
         );
     },
     rests(host) {
+      const path = misjudgedAt(host);
+      if (path !== undefined)
+        return new Violation("wrong_history", `${host.name} shows another end of its command for ${path}`);
       const metrics = pageAt(host, "/metrics") as readonly Metric[];
       for (const [name, [least, most]] of Object.entries(expected(host))) {
         const samples = metrics.find((each) => each.name === `ciruela_${name}`)?.samples ?? [];

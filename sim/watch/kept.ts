@@ -8,12 +8,14 @@ import { nameOf, type VPath } from "../../kernel/ids.ts";
 import { recordFile, stageName } from "../../kernel/storage/names.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
-import { DB, IMAGES, KEY } from "../network/addresses.ts";
+import { DB } from "../network/addresses.ts";
 import { isLess, type Signed } from "../oracle/ledger.ts";
 import { Violation } from "../oracle/oracle.ts";
+import { siteAt } from "../oracle/trees.ts";
+import { imageAt } from "../run/histories.ts";
 import type { Host } from "../world/host-types.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
-import type { Has, Watched, Watcher } from "./watcher.ts";
+import { type Has, OF_DISK, signersOf, type Watched, type Watcher } from "./watcher.ts";
 
 /** `asked`: its record may be on the disk, or not; `dropped`: it is being deleted. */
 type Kept = Signed & {
@@ -41,10 +43,28 @@ const LOWERED = 55 * SECOND;
 /** Of more replaced trees of one path the oldest go at once. */
 const OLD_TREES_MAX = 8;
 
-export function watchKept({ script, world, nodes }: Watched, has: Has): Watcher {
+export function watchKept(cluster: Watched, has: Has): Watcher {
+  const { script, world, nodes, sites } = cluster;
   const servers = new Map<string, Server>();
   const grace = 0.95 * (script.cluster.limits?.oldTreeGraceMs ?? DEFAULT_LIMITS.oldTreeGraceMs) * MILLISECOND;
   const isCleaned = script.cluster.clean !== undefined || has("*", "config");
+
+  /** A canary release goes on only after this server, and its image has just come there. */
+  function isTriedAt(name: string, path: string, image: string): boolean {
+    const [only, other] = signersOf(cluster, path, image);
+    const isBack = [...cluster.clients.values()].some(({ canary }) => canary?.before === image);
+    const isAwaited = only?.upload.canary?.flat().includes(name) === true && other === undefined && !isBack;
+    return isAwaited && imageAt(cluster, name, path) === image && !has(name, ...OF_DISK);
+  }
+
+  function judgeIndex({ name }: Host, { kept }: Server, image: string): void {
+    const needing = [...kept.values()].find((each) => each.image === image && each.record === "written");
+    if (needing !== undefined && !isCleaned && !has(name, "reload", "fail"))
+      throw new Violation(
+        "index_lost",
+        `${name} drops the index of a version of ${needing.path} that it keeps`,
+      );
+  }
 
   function judgeDrop({ name }: Host, server: Server, kept: Kept): void {
     const { ended, most, before } = server;
@@ -55,7 +75,9 @@ export function watchKept({ script, world, nodes }: Watched, has: Has): Watcher 
         each.path === kept.path && each.record !== "dropped" && !each.isTakenBack && isLess(kept, each),
     );
     const isSoon = ended.length === 0 && world.timeline.now() < before.until;
-    const least = isSoon ? Math.max(most, before.most) : most;
+    // A version that is tried pushes none out: it may be taken back.
+    const tried = most > 0 && ended.some((image) => isTriedAt(name, kept.path, image)) ? 1 : 0;
+    const least = isSoon ? Math.max(most, before.most) : most + tried;
     if (newer.length < least)
       throw new Violation(
         "version_lost",
@@ -82,11 +104,14 @@ export function watchKept({ script, world, nodes }: Watched, has: Has): Watcher 
 
   /** The first version that was written down and is not on the disk. */
   function missingAt({ name, disk }: Host): Kept | undefined {
+    const site = sites.get(name);
+    if (site === undefined) return undefined;
     return [...(servers.get(name)?.kept ?? [])].find(([stage, { path, record, isTakenBack }]) => {
       if (record !== "written" || isTakenBack) return false;
-      const folder = byteStringOfText(path.slice(KEY.length + 2, path.lastIndexOf("/") + 1));
-      const tree = disk.subtree(IMAGES, `${folder}${stageName(nameOf(path), stage)}`);
-      return tree === null || !disk.names(DB, `history/${KEY}`).includes(recordFile(path, stage));
+      const { key, root } = siteAt(site, path);
+      const folder = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
+      const tree = disk.subtree(root, `${folder}${stageName(nameOf(path), stage)}`);
+      return tree === null || !disk.names(DB, `history/${key}`).includes(recordFile(path, stage));
     })?.[1];
   }
 
@@ -121,6 +146,7 @@ export function watchKept({ script, world, nodes }: Watched, has: Has): Watcher 
       for (const effect of effects) {
         if (effect.kind !== "disk") continue;
         const { op, request: next } = effect;
+        if (next.kind === "drop_index") judgeIndex(host, server, next.image);
         if (next.kind === "delete_old") judgeDeletion(host, server, next.stage);
         if (next.kind !== "commit" && next.kind !== "keep_version" && next.kind !== "forget_version")
           continue;

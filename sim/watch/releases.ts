@@ -3,12 +3,28 @@
  * fails only for a server that has had trouble.
  */
 import type { HookRun } from "../../kernel/effect.ts";
+import { utf8Decode } from "../../kernel/text.ts";
+import { type Content, newIn } from "../disk/content.ts";
 import { Violation } from "../oracle/oracle.ts";
 import { imageAt } from "../run/histories.ts";
 import type { Host } from "../world/host-types.ts";
-import { type Has, OF_DISK, OF_LIES, signersOf, type Watched, type Watcher } from "./watcher.ts";
+import { contentAt, type Has, OF_DISK, OF_LIES, signersOf, type Watched, type Watcher } from "./watcher.ts";
 
 const TROUBLES = ["hook_failed", "download_aborted", "upload_refused"];
+const CHANGES = ["added", "removed", "changed"];
+
+/** How many files and links there are for each of `CHANGES`. */
+function changesBetween(old: Content, content: Content): readonly number[] {
+  const isLeaf = (path: string): boolean =>
+    [old, content].every((each) => each.get(path)?.kind !== "directory");
+  const other = [...newIn(content, old).keys()].filter(isLeaf);
+  const added = other.filter((path) => !old.has(path)).length;
+  return [
+    added,
+    [...old.keys()].filter((path) => isLeaf(path) && !content.has(path)).length,
+    other.length - added,
+  ];
+}
 
 export function watchReleases(cluster: Watched, has: Has): Watcher {
   if (has("*", ...OF_LIES, "clone", "swap")) return {};
@@ -53,6 +69,17 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
       );
   }
 
+  /** The index of a replaced version may be gone: then all counts as added. */
+  function judgeChanges({ name }: Host, { event, place: { path }, image, old, changes }: HookRun): void {
+    const words = (utf8Decode(changes) ?? "").match(/^\w+/gm) ?? [];
+    const told = CHANGES.map((word) => words.filter((each) => each === word).length).join();
+    const olds = event === "check" ? [old] : [old, null];
+    const isTrue = (each: string | null): boolean =>
+      changesBetween(contentAt(cluster, path, each), contentAt(cluster, path, image)).join() === told;
+    if (!olds.some(isTrue) && !has(name, ...OF_DISK, "reload"))
+      throw new Violation("hook_blind", `${name} tells its command ${event} other changes of ${path}`);
+  }
+
   return {
     started({ name }) {
       for (const key of replaced.keys()) if (key.startsWith(`${name} `)) replaced.delete(key);
@@ -77,6 +104,7 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
         if (effect.kind !== "run_hook") continue;
         running.set(`${host.name} ${effect.op}`, effect);
         judgeOld(host, effect);
+        judgeChanges(host, effect);
       }
       if (blamed.length === 0) return;
       const wrong = blamed.find(({ server, path, image }) => !troubled.has(`${server} ${path} ${image}`));

@@ -7,7 +7,7 @@ import type { Event } from "../../kernel/event.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { KEY } from "../network/addresses.ts";
 import { readFrame } from "../oracle/frames.ts";
-import { levelOf } from "../oracle/ledger.ts";
+import { keyOf, levelOf } from "../oracle/ledger.ts";
 import { Violation } from "../oracle/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../run/participants.ts";
 import type { Host } from "../world/host-types.ts";
@@ -51,7 +51,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
     );
     const accepts = `${host.name} accepts the upload of ${client.name}`;
     if (!counts) throw new Violation("unauthorised", `${accepts}, whose key counts no more`);
-    if (!spec.isServing || spec.levels !== levelOf(path))
+    if ((!spec.isServing && keyOf(path) === KEY) || spec.levels !== levelOf(path))
       throw new Violation("unauthorised", `${accepts}, and has no directory for it`);
     if (spec.append && mode === "replace")
       throw new Violation(
@@ -62,7 +62,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
 
   function judgeRefused(host: Host, client: ClientSpec, reason: string): void {
     const spec = rulesFor(host, client)?.spec;
-    if (spec === undefined || !spec.isServing) return;
+    if (spec === undefined || !spec.isServing || keyOf(client.upload.path) !== KEY) return;
     const latest = Math.max(host.clock.now().wall, signedBy(client.name)?.timestamp ?? 0);
     const counts = spec.keys.some(
       (each) => each.key === client.upload.key && each.uploads && latest <= (each.until ?? Infinity),
@@ -94,6 +94,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
     if (
       (request.kind === "commit" || request.kind === "remove") &&
       root !== undefined &&
+      keyOf(request.place.path) === KEY &&
       request.place.root !== root
     )
       throw new Violation(

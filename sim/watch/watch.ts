@@ -4,6 +4,7 @@ import type { Event } from "../../kernel/event.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import type { Host } from "../world/host-types.ts";
 import { SECOND } from "../world/timeline.ts";
+import { watchAnswers } from "./answers.ts";
 import { watchBooks } from "./books.ts";
 import { watchCauses } from "./causes.ts";
 import { watchEndings } from "./endings.ts";
@@ -16,6 +17,7 @@ import { watchRules } from "./rules.ts";
 import { causesIn, type Has, type Watched, type Watcher } from "./watcher.ts";
 
 const WATCHERS: readonly ((cluster: Watched, has: Has) => Watcher)[] = [
+  watchAnswers,
   watchBooks,
   watchCauses,
   watchEndings,

@@ -2,6 +2,7 @@
  * Watchers are judges that know the script and the files of each server, and may look into a server. So they can ask for a cause:
  * they judge what must happen at least, where the judges of `oracle/` know what may happen at most.
  */
+import type { VPath } from "../../kernel/ids.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
@@ -10,7 +11,7 @@ import type { Report } from "../../kernel/report.ts";
 import { utf8Decode } from "../../kernel/text.ts";
 import type { Content } from "../disk/content.ts";
 import type { Signed } from "../oracle/ledger.ts";
-import type { Oracle, Violation } from "../oracle/oracle.ts";
+import type { Oracle, Site, Violation } from "../oracle/oracle.ts";
 import type { ClientSpec, NodeSpec } from "../run/participants.ts";
 import { deedOf, type Script, type Verb } from "../script/script.ts";
 import type { Host } from "../world/host-types.ts";
@@ -51,6 +52,7 @@ export type Watched = {
   readonly world: World;
   readonly oracle: Oracle;
   readonly nodes: ReadonlyMap<string, NodeSpec>;
+  readonly sites: ReadonlyMap<string, Site>;
   readonly clients: ReadonlyMap<string, ClientSpec>;
   readonly hostile: ReadonlySet<string>;
   readonly signedBy: (client: string) => Signed | null;
@@ -92,6 +94,16 @@ function specialOf(deed: Verb): readonly Cause[] {
 /** Whether the script has no other verbs than these. */
 export function hasOnly({ lines }: Script, kinds: readonly Verb["kind"][]): boolean {
   return lines.every(({ verb }) => kinds.includes(deedOf(verb).kind));
+}
+
+/** The images that a server has and fetches at a path. Another protocol has none. */
+export function entryAt(
+  state: Partial<NodeState> | null,
+  path: string,
+): Record<"committed" | "promised", string | null> {
+  const at = path.lastIndexOf("/");
+  const entry = state?.catalog?.bases.get(path.slice(0, at) as VPath)?.entries.get(path.slice(at + 1));
+  return { committed: entry?.committed?.image ?? null, promised: entry?.promised?.image ?? null };
 }
 
 /** The clients that have signed an image for a path. */

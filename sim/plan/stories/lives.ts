@@ -1,5 +1,5 @@
 /** Some days in the life of a small cluster, one story for each ability. Each draws a few steps of that ability in any order. */
-import type { Draw } from "../releases.ts";
+import type { Draw } from "../dice.ts";
 
 const SMALL = "files=2 bytes=2000";
 

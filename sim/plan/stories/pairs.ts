@@ -2,7 +2,7 @@
  * Two faults in one download at one server, out of a table of pairs. A plan that draws each fault for itself hardly ever brings two
  * of them so near. A run has three such downloads, each at another server and path: a later one must not mend what is stuck.
  */
-import type { Draw } from "../releases.ts";
+import type { Draw } from "../dice.ts";
 
 /** One download: what client `cN` uploads replaces the image of client `cN0`. */
 type Scene = Draw & {

@@ -2,7 +2,7 @@
  * A server stops, mostly in order, and starts in another world: with older disks, another clock, at another address, or with other
  * files of its operator. After an orderly stop a start reads no image again, and so believes most.
  */
-import type { Draw } from "../releases.ts";
+import type { Draw } from "../dice.ts";
 
 /** Lines for the time in which n2 is down. */
 type World = (draw: Draw) => readonly string[];

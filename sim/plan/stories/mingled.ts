@@ -1,0 +1,262 @@
+/**
+ * Abilities meet each other. A seed switches each of them on or off, and aims the steps of those that are on at the same path, one soon
+ * after the other: so a step finds commands that still run, versions that wait, and trees that are missing.
+ */
+import type { Draw } from "../dice.ts";
+
+/** An upload with files. `content`: as its line has it. */
+type Version = { readonly client: string; readonly content: string };
+
+/** One step. Its lines begin at its time, unless they have one of their own. */
+type Scene = Draw & {
+  readonly server: string;
+  readonly other: string;
+  readonly others: readonly string[];
+  readonly path: string;
+  readonly paths: readonly string[];
+  /** So many milliseconds later, as the time of a line. */
+  readonly after: (ms: number) => string;
+  /** Each begins the line of a new client: with a new version, the last one once more, an earlier one without files, or one that reads. */
+  readonly next: (path?: string) => string;
+  readonly again: (path?: string) => string;
+  readonly back: () => string;
+  readonly read: () => string;
+  /** The client of the last version. */
+  readonly last: () => string;
+};
+type Step = (scene: Scene) => string | readonly string[];
+
+type Ability = {
+  /** One in so many seeds has it, unless it has one of `without` already. */
+  readonly each: number;
+  readonly without?: readonly string[];
+  /** Words for the line `cluster`, and lines of the beginning. */
+  readonly settings?: (draw: Draw) => string;
+  readonly first?: (draw: Draw) => string;
+  readonly paths?: readonly string[];
+  readonly steps: readonly Step[];
+};
+
+/** The first directory of `beside`, which each server has. */
+const BESIDE = `/beside-0000-${"long".repeat(12)}`;
+
+const clientOf = (line: string): string => line.split(" ")[1] ?? "";
+const waiting = ({ one }: Draw): string => one("", "", "confirm=all", "confirm=all", "confirm=1", "look=yes");
+const upload: Step = (scene) => `${scene.next()} ${waiting(scene)} to ${scene.server}`;
+const repeat: Step = (scene) => `${scene.again()} ${waiting(scene)} to ${scene.server}`;
+const rollback: Step = (scene) => `${scene.back()} ${waiting(scene)} to ${scene.server}`;
+const reading: Step = ({ read, one, server, other }) =>
+  `${read()} ${one("", "file=plain0", "blocks=3s", "list=yes", "servers=yes", "signed=yes")} from ${server} ${one("", other)}`;
+
+/** The server ends, at once or in one of these phases. */
+function ending(...phases: readonly string[]): Step {
+  return ({ server, one, below, after }) => [
+    `${phases.length === 0 ? "" : `when ${server} ${one(...phases)} +${below(200)}ms`} ${one(`restart ${server}`, `crash ${server} disk=${one("kept", "weak")}`)}`,
+    `${after(500 + below(2_500))} start ${server}`,
+  ];
+}
+
+function all(...steps: readonly Step[]): Step {
+  return (scene) => steps.flatMap((step) => step(scene));
+}
+
+function later(ms: number, step: Step): Step {
+  return (scene) => `${scene.after(ms + scene.below(ms))} ${[step(scene)].flat().join("\n")}`;
+}
+
+const release: Step = ({ next, one, server, other }) =>
+  `${next()} canary=${one(server, other, `${server}/${other}`)} to ${server}`;
+
+const ABILITIES: Readonly<Record<string, Ability>> = {
+  always: { each: 1, steps: [upload, repeat, reading, ending(), ({ server }) => `look ${server}`] },
+  removal: {
+    each: 4,
+    settings: ({ one }) => `clean=1,${one("2", "100")},${one("1s", "1s", "25s")},list`,
+    first: ({ one }) =>
+      `at 1s keep * /site/other\n${one("config n2 clean=no", "at 1s keep n2 /site/a,/site/b")}`,
+    paths: ["/site/b", "/site/c"],
+    steps: [
+      ({ one, paths }) => `keep ${one("n1", "n1", "*")} ${one(...paths)}`,
+      ({ one, paths }) => `when n1 removing +${one("1ms", "3s")} keep n1 ${paths.join()}`,
+      ({ one, path }) => `keep n1 ${one("/site/other", "broken", path)}`,
+    ],
+  },
+  canary: {
+    each: 3,
+    without: ["removal"],
+    steps: [release, release, all(release, ending("held", "committing")), all(release, later(300, rollback))],
+  },
+  // A tree is deleted, or is not in a backup. The start misses it, and other servers may be out of reach for long.
+  missing: {
+    each: 2,
+    without: ["removal", "canary"],
+    settings: () => "abandonMs=8000",
+    steps: [
+      all(({ server, path }) => `remove ${server} ${path}`, repeat),
+      all(
+        ({ server, others, path, one, after }) => [
+          `remove ${server} ${path}`,
+          `restart ${server}`,
+          ...others.map((each) => `cut ${server} ${each}`),
+          `${after(Number(one("4000", "14000")))} heal`,
+        ],
+        later(2_100, reading),
+      ),
+    ],
+  },
+  second: {
+    each: 3,
+    without: ["removal"],
+    settings: () => "beside=2",
+    paths: [`${BESIDE}/a`],
+    steps: [
+      ({ again, paths, server }) => paths.map((path) => `${again(path)} to ${server}`),
+      ({ next, paths, server }) => paths.map((path) => `${next(path)} to ${server}`),
+    ],
+  },
+  commands: {
+    each: 2,
+    settings: ({ one }) =>
+      `check=${one("no", "no", "yes", "4,7")} after=${one("yes", "3,6", "5,6")} hook-takes=${one("300ms", "1500ms")}`,
+    steps: [
+      all(upload, later(100, upload), later(700, repeat)),
+      all(upload, later(50, repeat)),
+      all(upload, ending("hooking", "hooking nth=2")),
+    ],
+  },
+  versions: {
+    each: 2,
+    settings: ({ one }) => `versions=${one("1", "2")} indexCollectMs=4000`,
+    steps: [upload, rollback, all(reading, later(20, upload))],
+  },
+  // Servers have different versions, and a reader has to change from one to the other.
+  apart: {
+    each: 3,
+    steps: [
+      ({ server, other, others, next, read, one, below, after }) => {
+        const [uploader, reader] = [next(), read()];
+        const [ahead, behind] = below(2) === 0 ? [server, other] : [other, server];
+        const client = clientOf(reader);
+        return [
+          ...others.map((each) => `cut ${server} ${each}`),
+          `${uploader} to ${ahead}`,
+          `cut ${clientOf(uploader)} ${behind}`,
+          `${after(1_000 + below(400))} reset ${server} ${client}`,
+          `${after(900)} ${reader} ${one("file=plain0", "file=plain0", "", "blocks=2s")} from ${server} ${other}`,
+          `${after(900)} rate ${client} up=0 down=1500`,
+          `${after(2_500)} heal`,
+        ];
+      },
+    ],
+  },
+  damage: {
+    each: 4,
+    without: ["canary", "missing"],
+    settings: ({ one }) => `scrubAfterMs=3000 scrubEveryMs=5000 ${one("", "readAtOnceBlocks=1")}`,
+    steps: [({ one, below }) => `${one("rot", "edit")} n1 images nth=${below(9)}`],
+  },
+  operator: {
+    each: 4,
+    without: ["canary", "missing"],
+    steps: [
+      ({ server, one, below, after }) => {
+        const option = one("directory", "directory", "hooks");
+        return [`reload ${server} ${option}=no`, `${after(below(2_000))} reload ${server} ${option}=yes`];
+      },
+      ({ server, one }) => `reload ${server} ${one("versions=1", "versions=2", "moved=yes")}`,
+    ],
+  },
+  disk: {
+    each: 4,
+    steps: [
+      ({ server, one }) => `slow ${server} factor=${one("1", "30", "100")}`,
+      all(
+        ({ server, one, below }) =>
+          `when ${server} ${one("promising", "committing")} call=*:${1 + below(40)} fail ${server} * io count=1`,
+        upload,
+      ),
+    ],
+  },
+  rivals: {
+    each: 4,
+    steps: [
+      ({ next, again, server, other, one, below }) => [
+        `${next()} clock=frozen to ${server}`,
+        `${below(2) === 0 ? again() : next()} clock=frozen key=second to ${one(server, other)}`,
+      ],
+      ({ next, last, server, one }) => {
+        const old = `old=${last()}`;
+        return `${next()} ${one(old, `${old} part=yes`, "skew=-1s", "mode=append")} to ${server}`;
+      },
+    ],
+  },
+  spares: { each: 4, settings: () => "spareEntriesMin=1", steps: [upload] },
+  closed: { each: 6, first: () => "secure * closed keys=K1", steps: [reading] },
+};
+
+const STEPS = 6;
+/** The last step uses what a server claims, mostly after a start: it knows then only what it has written down. */
+const EXAMINATIONS = [repeat, rollback, reading].flatMap((step) => [
+  later(3_000, step),
+  all(ending(), later(3_000, step)),
+]);
+
+export function mingledStory(draw: Draw): string {
+  const { at, below, one } = draw;
+  const on = new Map<string, Ability>();
+  for (const [name, ability] of Object.entries(ABILITIES))
+    if (below(ability.each) === 0 && ability.without?.some((each) => on.has(each)) !== true)
+      on.set(name, ability);
+  const abilities = [...on.values()];
+  const servers = below(on.has("canary") ? 2 : 4) === 0 ? ["n1", "n2", "n3"] : ["n1", "n2"];
+  const paths = ["/site/a", ...abilities.flatMap((each) => each.paths ?? [])];
+  const size = on.has("apart") ? "files=1 bytes=150000" : "files=2 bytes=2000";
+  const versions = new Map<string, Version[]>(paths.map((path) => [path, []]));
+  let [clients, contents, time] = [0, 0, 2_500];
+
+  function sceneOf(own: string): Scene {
+    const server = one("n1", ...servers);
+    const others = servers.filter((each) => each !== server);
+    const ofPath = (path: string): Version[] => versions.get(path) ?? [];
+    const line = (path: string, version?: Version): string =>
+      `upload c${++clients} ${path} ${version?.content}`;
+    return {
+      ...draw,
+      server,
+      other: one(...others),
+      others,
+      path: own,
+      paths,
+      after: (ms) => `at ${time + ms}ms`,
+      next(path = own) {
+        ofPath(path).push({ client: `c${clients + 1}`, content: `#${++contents} ${size}` });
+        return line(path, ofPath(path).at(-1));
+      },
+      again: (path = own) => line(path, ofPath(path).at(-1)),
+      back() {
+        const [last, earlier] = [ofPath(own).at(-1), ofPath(own).at(-2 - below(2)) ?? ofPath(own)[0]];
+        return `${line(own, earlier)} back=${earlier?.client} ${one("", `old=${last?.client}`, `stop=${last?.client}`)}`;
+      },
+      last: () => ofPath(own).at(-1)?.client ?? "",
+      read: () => `read c${++clients} ${own}`,
+    };
+  }
+
+  const lines = [...paths, "/site/a"].map(
+    (path, nth) => `${at(1_000 + 250 * nth)} ${sceneOf(path).next()} to n1`,
+  );
+  const drawn = Array.from({ length: STEPS }, () => (abilities[below(abilities.length)] as Ability).steps);
+  for (const steps of [...drawn, EXAMINATIONS]) {
+    const text = [(steps[below(steps.length)] ?? upload)(sceneOf(one("/site/a", ...paths)))]
+      .flat()
+      .join("\n");
+    lines.push(text.replaceAll(/^(?!at )/gm, `at ${time}ms `));
+    // Images are removed after some 20 seconds.
+    time += on.has("removal") ? 2_000 + below(4_000) : 1 + below(Number(one("100", "1500", "5000")));
+  }
+  return [
+    `cluster ${servers.length} ${abilities.map((each) => each.settings?.(draw) ?? "").join(" ")}`,
+    ...abilities.map((each) => each.first?.(draw) ?? ""),
+    ...lines,
+  ].join("\n");
+}
