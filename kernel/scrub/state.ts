@@ -82,6 +82,11 @@ export function scrubAgainAt(state: ScrubState, path: VPath, at: MonoMs): void {
   if (known !== undefined) state.damaged.set(path, { ...known, at });
 }
 
+/** The copy is damaged, or an uploader waits for it to be read: the server does not confirm it. */
+export function isInDoubt(state: ScrubState, path: VPath): boolean {
+  return isKnownWrong(state, path) || state.rechecks.some((each) => each.path === path);
+}
+
 export function isKnownWrong(state: ScrubState, path: VPath): boolean {
   return state.damaged.get(path)?.isWrong === true;
 }

@@ -5,6 +5,7 @@ import { type ConnId, type ImageId, levelOf } from "../ids.ts";
 import { disk, type NodeState } from "../node/state.ts";
 import { hostsFor } from "../publish/publish.ts";
 import { speaks } from "../rpc/links.ts";
+import { isInDoubt } from "../scrub/state.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { answer, answerError } from "./answers.ts";
 import type { Asker, BulkRequest, IndexQuestion } from "./state.ts";
@@ -78,7 +79,8 @@ export function indexRead(node: NodeState, waiting: Reading, result: DiskResult)
     return answer(node, asker, { type: "GetIndex", data, ...form });
   }
   const hosts = hostsFor(node, question.path);
-  const owing = isOwing(node, question.path, image) ? ({ isOwing: true } as const) : {};
+  const isUnready = isOwing(node, question.path, image) || isInDoubt(node.scrub, question.path);
+  const owing = isUnready ? ({ isOwing: true } as const) : {};
   // A difference ends with the same line.
   const told = question.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
   answer(node, asker, { type: "GetIndexAt", hosts, ...told, ...owing });

@@ -108,3 +108,15 @@ open
   disk scrub_shape /site/b B
   disk scrub_blocks /site/b
   open: nothing
+
+# a server does not confirm an image while it reads or repairs its copy
+define confirm: send c1 GetIndexAt; done read_index bytes=1
+two; again; watch GetIndexAt=isOwing; confirm
+----
+  to c1: answer GetIndexAt isOwing=true
+done scrub_shape wrong="missing: a"; confirm
+----
+  to c1: answer GetIndexAt isOwing=true
+mends; done commit; confirm
+----
+  to c1: answer GetIndexAt (no isOwing)
