@@ -9,6 +9,7 @@ delete process.env["NODE_EXTRA_CA_CERTS"];
 const LONG = [
   "test/cli/{client,keys,pipes,sources}.test.ts",
   "test/e2e/!(typed).test.ts",
+  "test/kernel/catalog/full-listing.test.ts",
   "test/mutants/mutants.test.ts",
   "test/programs/{conflicts,fuzz,interop}/*.test.ts",
   "test/sim/!(scripts).test.ts",

@@ -13,7 +13,17 @@ import { differenceOf } from "../../sim/check/difference.ts";
 import { withoutChance } from "../../sim/world/jail.ts";
 
 const WORKER = new URL("../../sim/cli/worker.ts", import.meta.url);
-const SEED = 41; // six servers, crashes, losses, a clock that is set: and soon done
+const SEED = 1; // a plan of faults, and soon done
+/** Servers that are heard in another order than they are listed, and some that are never heard. */
+const SCRIPT = `seed 1
+cluster 6
+at 0s crash n5
+at 0s crash n6
+at 0s link *>* loss=1/10
+at 1s upload c1 /site/current #1 files=2 to n1
+at 2s start n5
+at 2s start n6
+`;
 
 const healthy = await pack(WORKER, null);
 afterAll(healthy.remove);
@@ -76,8 +86,8 @@ const BUGS = {
 describe("what makes runs differ is found", { timeout: 240_000 }, () => {
   const alone = Object.values(BUGS).map((bug) => [bug]);
   aroundAll((tests) => withWarmWorkers(alone, tests));
-  const found = (bug: Change, seed = SEED): Promise<Finding> =>
-    findingOf({ mutant: [bug] }, { of: { seed }, twice: true });
+  const found = (bug: Change): Promise<Finding> =>
+    findingOf({ mutant: [bug] }, { of: { script: SCRIPT }, twice: true });
 
   test("a clock that is read in the kernel, with the event", async () => {
     const { trouble } = await found(BUGS.clock);
@@ -87,7 +97,7 @@ describe("what makes runs differ is found", { timeout: 240_000 }, () => {
   });
 
   test("a clock that was taken along from before the run, with the field of the state", async () => {
-    const { trouble } = await found(BUGS.clockTaken, 4); // any run shows it, and this one is short
+    const { trouble } = await found(BUGS.clockTaken);
     if (trouble?.kind !== "nondeterminism") throw new Error("not found");
     expect(trouble.where).toMatch(
       /^the runs part at event 1 at 0s, in state\.(?:\w+\.)*view\.read \(\d+ and \d+\):\n {2}1 /,

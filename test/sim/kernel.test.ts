@@ -123,7 +123,8 @@ describe("promises are kept", () => {
   test("for some seeds of a campaign, with one digest in each order of the servers", {
     timeout: 240_000,
   }, () => {
-    for (const seed of [1, 2, 4, 5, 6, 8, 12, 21, 22, 30, 98]) {
+    // Twelve seeds in a row have each kind of plan.
+    for (let seed = 1; seed <= 12; seed++) {
       const script = planScript(seed);
       const digest = judge(script);
       const other = { crypto: createCrypto(fast), shuffle: 1 + (seed % 3) };
