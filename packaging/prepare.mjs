@@ -72,7 +72,7 @@ function undoLink() {
   renameSync(join(dirname(place), aside[0]), place);
 }
 
-if (env._PACOTE_NO_PREPARE_ !== undefined) {
+if ("_PACOTE_NO_PREPARE_" in env) {
   // The second npm; the first prepares the package itself when this has ended.
   if (env.npm_config_global === "true") undoLink();
 } else {

@@ -311,5 +311,7 @@ test("help is there at once: it loads no package but the one that parses the com
 });
 
 test("the files of all commands load without the code for sockets and hashes", () => {
-  expect(packagesOf("completion", "bash").filter((name) => name === "ws" || name === "hash-wasm")).toEqual([]);
+  expect(packagesOf("completion", "bash").filter((name) => name === "ws" || name === "hash-wasm")).toEqual(
+    [],
+  );
 });
