@@ -7,10 +7,11 @@ delete process.env["NODE_EXTRA_CA_CERTS"];
 
 /** `npm run test:long`: clusters of real servers, searches of the simulator, and the programs that test the product. */
 const LONG = [
-  "test/cli/{client,keys,pipes,sources}.test.ts",
+  "test/adapters/mount/{commit-random,tree-model}.test.ts",
+  "test/cli/{client,disk,keys,patch-put,pipes,raw-words,sources}.test.ts",
   "test/e2e/!(typed).test.ts",
   "test/kernel/catalog/full-listing.test.ts",
-  "test/mutants/mutants.test.ts",
+  "test/mutants/{by-test,mutants}.test.ts",
   "test/programs/{conflicts,fuzz,interop}/*.test.ts",
   "test/sim/!(scripts).test.ts",
 ];
