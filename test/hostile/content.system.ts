@@ -82,6 +82,7 @@ test.each(LIES)(
     const files = { large: `${lie} is large `.repeat(1_000_000), small: lie };
     const source = victims.tree(name, files);
     const liars = await announced(idOf(files), lie);
+    process.kill(rig.pidOf(2), "SIGSTOP"); // a server asks such connections only when no peer fetches the image with it
     const uploader = rig.spawnClient(
       rig.signed("sync", "--json", "--replace", `${source}:/site/${name}`, rig.addressOf(1)),
     );
@@ -89,7 +90,9 @@ test.each(LIES)(
     uploader.stdout?.on("data", (bytes: Buffer) => (said += bytes.toString()));
     await until("it is accepted", () => said.includes('"accepted"'));
     uploader.kill("SIGKILL");
-    await until("the liars are asked", () => countOf(liars) > 0);
+    await until("the liars are asked", () => countOf(liars) > 0).finally(() =>
+      process.kill(rig.pidOf(2), "SIGCONT"),
+    );
     const asked = countOf(liars);
     await victims.upload(name, files);
     for (const liar of liars) liar.close();
