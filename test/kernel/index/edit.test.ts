@@ -144,6 +144,13 @@ const TREE: Tree = {
 };
 const at = (text: string) => text as ByteString;
 
+test.each(["/copy/b", "/d/b"])("a directory and its copy are changed separately: %s is removed", (gone) => {
+  const copy = { kind: "copy", from: at("/d"), to: at("/copy") } as const;
+  const edited = applyEdits(indexOf(TREE), [copy, { kind: "remove", path: at(gone) }]);
+  const { [gone]: _, ...left }: Tree = { ...TREE, "/copy/b": TREE["/d/b"] as Leaf };
+  expect(edited.ok && treeOf(edited.value.base)).toEqual(left);
+});
+
 test.each([
   [{ kind: "remove", path: at("/x") }, "no_such_entry"],
   [{ kind: "remove", path: at("/a/x") }, "not_a_directory"],
