@@ -46,7 +46,17 @@ export function allMutants(): readonly Mutant[] {
 export function readMutant(name: string): Mutant {
   const names = mutantNames();
   if (!names.includes(name)) throw new Usage(`${name} is none of the mutants ${names.join(", ")}`);
-  return fileOf(name);
+  return fitting(fileOf(name));
+}
+
+/** A bug that fits no place would plant nothing, and its run would pass. @throws Usage */
+export function fitting(mutant: Mutant): Mutant {
+  try {
+    mutate(sourceOf(mutant.file), mutant);
+    return mutant;
+  } catch (error) {
+    throw new Usage(`test/mutants/${mutant.name}${SUFFIX} does not fit: ${(error as Error).message}`);
+  }
 }
 
 function fileOf(name: string): Mutant {
@@ -54,7 +64,8 @@ function fileOf(name: string): Mutant {
 }
 
 /** @throws Usage */
-export function parseMutant(name: string, text: string): Mutant {
+export function parseMutant(name: string, saved: string): Mutant {
+  const text = saved.replaceAll("\r\n", "\n");
   const wrong = (what: string): Usage => new Usage(`test/mutants/${name}${SUFFIX} ${what}`);
   const strange = text.split("\n").find((line) => !LINE.test(line));
   if (strange !== undefined) throw wrong(`has a line of no known kind: ${strange}`);

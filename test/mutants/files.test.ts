@@ -2,7 +2,15 @@
 import { expect, test } from "vitest";
 import { readMistakes } from "../../sim/cli/bugs/mistakes.ts";
 import { REPORT, type Result, reportWith, resultsOn, summaryOf, tableOf } from "../../sim/cli/bugs/report.ts";
-import { allMutants, mutate, type NamedTest, ORIGINS, parseMutant, sourceOf } from "../../sim/cli/mutant.ts";
+import {
+  allMutants,
+  fitting,
+  mutate,
+  type NamedTest,
+  ORIGINS,
+  parseMutant,
+  sourceOf,
+} from "../../sim/cli/mutant.ts";
 
 const bugs = allMutants();
 const mistakes = readMistakes();
@@ -102,6 +110,14 @@ test.each([
 ])("a wrong file is refused with its name: %j", (text, what) => {
   expect(() => parseMutant("X1-x", text)).toThrow(what);
   expect(() => parseMutant("X1-x", text)).toThrow("X1-x.mutant");
+});
+
+test.each([
+  ["kernel/nowhere.ts", /x\.mutant does not fit: ENOENT/],
+  ["kernel/assert.ts", /x\.mutant does not fit: kernel\/assert\.ts has 0 times: no such line$/],
+])("a bug in %s that fits no place is refused, also with the line ends of Windows", (file, words) => {
+  const bug = parseMutant("x", `// why\r\norigin planted\r\nfile ${file}\r\n- no such line\r\n`);
+  expect(() => fitting(bug)).toThrow(words);
 });
 
 test("a bug whose line is not there, or there twice, is refused", () => {

@@ -4,13 +4,14 @@ import type { Event } from "../../../kernel/event.ts";
 import type { Digest, UnixMs } from "../../../kernel/ids.ts";
 import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
 import type { DiskResult, DiskValue, FoundImage } from "../../../kernel/storage/request.ts";
+import { DISK_WORDS } from "../../../kernel/storage/words.ts";
 import { encodeFrame } from "../../../kernel/wire/frame.ts";
 import { NO_MARK } from "../../../kernel/wire/hook-file.ts";
 import type { Request, Response } from "../../../kernel/wire/message.ts";
 import type { Listing } from "../../../kernel/wire/signed-state.ts";
 import { digestOfListing } from "../../../kernel/wire/state-file.ts";
 import { addressOf, fullBlocks, indexOf, LAST_RUN, pathOf, stageLacking, stateOf, WALL } from "../rig.ts";
-import { type Fields, filled } from "./notation.ts";
+import { type Fields, filled, known } from "./notation.ts";
 import type { Scene } from "./scene.ts";
 import type { Said } from "./topics.ts";
 
@@ -75,11 +76,32 @@ export function success(scene: Scene, question: Said, options: Fields, found: re
   }
 }
 
+/** All that a disk can answer: the compiler misses none. */
+const CODES: Record<Extract<DiskResult, { ok: false }>["code"], unknown> = {
+  ...DISK_WORDS,
+  block_hash_mismatch: null,
+  exchange_unsupported: null,
+  exists: null,
+  index_invalid: null,
+  index_missing: null,
+  index_not_text: null,
+  index_too_large: null,
+  is_a_directory: null,
+  is_special: null,
+  locked: null,
+  older_than_present: null,
+  queue_full: null,
+  source_changed: null,
+  state_changed: null,
+  unsupported: null,
+};
+
 /** `code` and `detail` are those of the disk; a command ends as `refused` or `failed`, and a response has only a text. */
 export function failure(question: Said, code: string, detail: string): Event {
   const { effect } = question;
   switch (effect.kind) {
     case "disk":
+      known("code of a disk", code, Object.keys(CODES));
       return { kind: "disk_done", op: effect.op, result: { ok: false, code, detail } as DiskResult };
     case "verify":
       return { kind: "verified", op: effect.op, holds: effect.checks.map(() => false) };

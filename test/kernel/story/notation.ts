@@ -52,6 +52,8 @@ function word(text: string): unknown {
 export function filled<Defaults extends Fields>(defaults: Defaults, options: Fields): Defaults {
   const typed = Object.entries(options).map(([name, value]) => {
     const usual = defaults[known("option", name, Object.keys(defaults))];
+    if (typeof usual === "boolean" && typeof value !== "boolean") throw new Error(`${name} is true or false`);
+    if (typeof usual === "number" && typeof value === "string") throw new Error(`${name} is a number`);
     if (usual instanceof Uint8Array) return [name, new Uint8Array(value as number[])];
     return [name, usual instanceof Map ? new Map(Object.entries(value as Fields)) : value];
   });

@@ -8,17 +8,21 @@ const INDENT = "  ";
 /** A command ends at a semicolon. One that ends at a colon takes the rest of the line as its body. */
 const COMMAND = /^\s*([^\s;:]*)((?:"[^"]*"|[^;:"]|:\S)*)([;:]?)(.*)$/;
 
+/** Their words are topics and members, some of which have the name of a command. */
+const SHOWS = ["watch", "open", "count", "page"];
+
 /** `first`: the number of its first line in the file. */
 export type Part = { readonly first: number; readonly lines: readonly string[] };
 
 /** The lines before the first title, then each story with its title. */
 export function partsOf(text: string): readonly Part[] {
   let next = 1;
-  return text.split(/\n(?=# )/).map((part) => {
-    const [first, lines] = [next, part.split("\n")];
+  const parts = text.split(/\r?\n(?=# )/).map((part) => {
+    const [first, lines] = [next, part.split(/\r?\n/)];
     next += lines.length;
     return { first, lines };
   });
+  return text.startsWith("# ") ? [{ first: 1, lines: [] }, ...parts] : parts;
 }
 
 /** The lines of a story, with what comes out now. `preface` has the definitions of its file. */
@@ -67,7 +71,11 @@ export function player(...commands: readonly string[]): Story {
       const command =
         COMMANDS[name] ??
         COMMANDS[known("command", name, [...Object.keys(COMMANDS), "define", ...defined.keys()])]!;
-      command(story, parseArguments(words), end === ":" ? rest.trim() : "");
+      const given = parseArguments(words);
+      const lost = given.words.find((word) => typeof word === "string" && Object.hasOwn(COMMANDS, word));
+      if (typeof lost === "string" && !SHOWS.includes(name))
+        throw new Error(`a ; is missing before "${lost}"`);
+      command(story, given, end === ":" ? rest.trim() : "");
       scene?.listen();
     }
     if (end === ";") run(rest);

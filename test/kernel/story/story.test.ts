@@ -13,7 +13,19 @@ test("the output of before is replaced, and all else stays", () => {
   );
 });
 
+test("a file may begin with a title, and have the line ends of Windows", () => {
+  expect(partsOf("# one\r\nstart\r\n# two\r\n")).toEqual([
+    { first: 1, lines: [] },
+    { first: 1, lines: ["# one", "start"] },
+    { first: 3, lines: ["# two", ""] },
+  ]);
+});
+
 test.each([
+  ["start appendOnly=no", /appendOnly is true or false$/],
+  ["start keepMin=two", /keepMin is a number$/],
+  ["begun; upload a A@0; fail put_promise nospace", /no code of a disk "nospace"; there are: .*no_space/],
+  ["begun; upload a A@0 done put_promise", /a ; is missing before "done"$/],
   ["strat", /^x.story:4: there is no command "strat"; there are: has, .* define, begun$/],
   ["begun\nupload a A@0 bye=c2", /^x.story:5: there is no option "bye"; there are: by, /],
   ["start keepMn=1", /^x.story:4: there is no option "keepMn"; there are: .*keepMin/],

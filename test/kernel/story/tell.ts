@@ -6,21 +6,22 @@ import { partsOf, play } from "./play.ts";
 
 export function tell(path: string): void {
   const file = relative(".", path);
-  const text = readFileSync(path, "utf8");
-  const parts = partsOf(text);
-  const written = parts.map(({ lines }) => lines.join("\n"));
+  const parts = partsOf(readFileSync(path, "utf8"));
+  const written = parts.map(({ lines }) => lines);
+  const text = written.flat().join("\n");
   for (const [at, part] of parts.entries()) {
     if (at === 0) continue;
     test(part.lines[0]!.slice("# ".length), () => {
       const lines = play(file, parts[0]!, part);
-      if (expect.getState().snapshotState.snapshotUpdateState === "all") written[at] = lines.join("\n");
+      if (expect.getState().snapshotState.snapshotUpdateState === "all") written[at] = lines;
       const line = part.first + lines.findIndex((each, nth) => each !== part.lines[nth]);
       expect(lines.join("\n"), `${file}:${line}: something else came out; -u writes it down`).toBe(
-        written[at],
+        written[at]?.join("\n"),
       );
     });
   }
   afterAll(() => {
-    if (written.join("\n") !== text) writeFileSync(path, written.join("\n"));
+    const now = written.flat().join("\n");
+    if (now !== text) writeFileSync(path, now);
   });
 }
