@@ -151,7 +151,7 @@ function readBlocks(node: NodeState, recheck: Recheck, reading: Blocks): void {
 function nextBlocks(node: NodeState, path: VPath, last: Blocks | null, answer: ScrubAnswer): Blocks | null {
   if (answer.kind === "shape") {
     const { index, wrong } = answer;
-    const isRead = wrong === null && readsAtOnce(node, path, index.blockCount);
+    const isRead = wrong === null && readsAtOnce(node, path, index);
     return isRead ? { index, from: 0 } : null;
   }
   if (answer.kind !== "blocks" || answer.wrong !== null || last === null) return null;

@@ -54,6 +54,8 @@ export type Wrong = { readonly kind: "wrong"; readonly what: string; readonly is
 const SUSPECTS_MAX = 1_000;
 /** So long scrubbing takes for a block: 8 MiB a second, which is not exceeded on average however often one uploads. */
 const BLOCK_MS = 4;
+/** So many blocks of small files count as one full block: 64 MiB may lie in about 20,000 files. */
+const SHORT_PER_BLOCK = 10;
 
 /** Once a round: what is to be read now, or null. */
 export function scrubNext(node: NodeState): ScrubAsk | null {
@@ -229,8 +231,9 @@ function readOthersAgain(state: ScrubState, path: VPath): void {
  * The image at a path was uploaded again and has its names. Its blocks are read while the uploader waits when they are
  * few, and there was not much of that just before; else here, before the others, but not after each of many uploads.
  */
-export function readsAtOnce(node: NodeState, path: VPath, blocks: number): boolean {
-  if (blocks === 0) return false;
+export function readsAtOnce(node: NodeState, path: VPath, index: PackedIndex): boolean {
+  if (index.blockCount === 0) return false;
+  const blocks = Math.ceil(Math.max(index.totalBytes / index.blockBytes, index.blockCount / SHORT_PER_BLOCK));
   const { readAtOnceBlocks } = node.config.limits;
   const from = Math.max(node.scrub.atOnceUntil, node.now.mono);
   if (blocks <= readAtOnceBlocks && from - node.now.mono <= readAtOnceBlocks * BLOCK_MS) {

@@ -4,7 +4,7 @@ import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { MonoMs } from "../../../kernel/ids.ts";
 import { readsAtOnce } from "../../../kernel/scrub/scrub.ts";
 import { createScrub, scrubBases } from "../../../kernel/scrub/state.ts";
-import { createRig, pathOf } from "../rig.ts";
+import { createRig, imageOf, indexOf, pathOf } from "../rig.ts";
 import { player } from "../story/play.ts";
 
 const { scrubAfterMs, scrubBlocks } = DEFAULT_LIMITS;
@@ -42,13 +42,24 @@ test("directories that are to be read anew take their place behind the others at
   ]);
 });
 
+test.each([
+  [3_000, true],
+  [21_000, false],
+])(
+  "an image of 40 MiB in %i blocks, most of them short, is read while its uploader waits: %s",
+  (blockCount, isRead) => {
+    const index = { ...indexOf(imageOf(1), 1), blockCount, totalBytes: 40 * 2 ** 20 };
+    expect(readsAtOnce(createRig().node, A, index)).toBe(isRead);
+  },
+);
+
 test("however often a client uploads, on average no more is read at once than scrubbing reads", () => {
   const { node } = createRig({ limits: { readAtOnceBlocks: 2_048 } });
   const seconds = 100;
   let read = 0;
   for (let at = 0; at < 10 * seconds; at++) {
     node.now = { ...node.now, mono: (node.now.mono + 100) as MonoMs };
-    if (readsAtOnce(node, A, scrubBlocks)) read += 1;
+    if (readsAtOnce(node, A, indexOf(imageOf(1), scrubBlocks))) read += 1;
   }
   expect(read).toBeGreaterThan(0.9 * seconds);
   expect(read).toBeLessThan(1.2 * seconds);
