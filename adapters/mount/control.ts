@@ -66,11 +66,14 @@ export function openControl(
   rmSync(join(folder, CONTROL), { force: true });
   const sockets = new Set<Socket>();
   let holder: Socket | null = null;
+  /** While changes are settled or dropped, their folder is not whole. */
+  let isAnswering = false;
 
   async function reply(socket: Socket, demand: Demand): Promise<Reply> {
-    if (holder !== null && holder !== socket) return { trouble: BUSY };
+    if (isAnswering || (holder !== null && holder !== socket)) return { trouble: BUSY };
     holder = demand.ask === "hold" ? socket : null;
-    return answer(demand);
+    isAnswering = holder === null;
+    return answer(demand).finally(() => (isAnswering = false));
   }
 
   const server = createServer((socket) => {

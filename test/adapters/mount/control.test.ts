@@ -1,11 +1,20 @@
-/** A side that ends with unread bytes resets the connection: the other one goes on. */
+/** The socket of a mount: a side that ends with unread bytes resets the connection, and commands take turns. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { CONTROL, ENDED, openControl, talkTo } from "../../../adapters/mount/control.ts";
+import {
+  BUSY,
+  CONTROL,
+  type Demand,
+  ENDED,
+  openControl,
+  type Reply,
+  talkTo,
+} from "../../../adapters/mount/control.ts";
+import type { ImageId } from "../../../kernel/ids.ts";
 import { until } from "../until.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "ciruela-control-"));
@@ -33,4 +42,20 @@ test("a mount takes back what a command has begun that was killed before its ans
   await until(() => isDropped);
   control.close();
   expect(isDropped).toBe(true);
+});
+
+test("a second command waits until the upload of the first one is settled", async () => {
+  let settled: ((reply: Reply) => void) | null = null;
+  const answer = async ({ ask }: Demand): Promise<Reply> =>
+    ask === "settle" ? new Promise((done) => (settled = done)) : { trouble: null };
+  const control = await openControl(folder, answer, () => {});
+  const [first, second] = [await talkTo(folder), await talkTo(folder)];
+  await first?.ask({ ask: "hold" });
+  const settling = first?.ask({ ask: "settle", image: "ab".repeat(32) as ImageId });
+  await until(() => settled !== null);
+  expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: BUSY });
+  settled!({ trouble: null });
+  await settling;
+  expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: null });
+  control.close();
 });
