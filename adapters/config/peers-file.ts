@@ -3,8 +3,8 @@
  * HOST:PORT, services (`_ciruela._tcp.example.org`, by the SRV records of DNS), notes, commas, dashes, quotes or colours, which
  * this program accepts. An invalid line is skipped, and never stops the start.
  */
-import { isIP, isIPv6 } from "node:net";
-import { isOddAddress, normalHost } from "../net/address.ts";
+import { isIP } from "node:net";
+import { isIPv6, isOddAddress, normalHost } from "../net/address.ts";
 import { type Problem, shown, wholeFile } from "./problem.ts";
 
 export type PeerEntry = {

@@ -2,10 +2,15 @@
  * `IP:PORT` and back, one text for one address, because addresses are compared as texts: IPv6 in brackets and as sockets
  * spell it, and IPv4 that is mapped into IPv6 as plain IPv4.
  */
-import { isIPv4, isIPv6, SocketAddress as SystemAddress } from "node:net";
+import { isIPv4, isIPv6 as matchesIPv6, SocketAddress as SystemAddress } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
 
 export type SocketAddress = { readonly host: string; readonly port: number };
+
+/** Node compiles a long pattern for its first answer, a thirtieth of a small upload. Most texts need none. */
+export function isIPv6(text: string): boolean {
+  return text.indexOf(":") !== text.lastIndexOf(":") && matchesIPv6(text);
+}
 
 /** @param host  of a socket */
 export function formatAddress(host: string, port: number): Address {

@@ -2,9 +2,9 @@
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { isIPv4, isIPv6 } from "node:net";
+import { isIPv4 } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
-import { formatAddress, splitAddress } from "./address.ts";
+import { formatAddress, isIPv6, splitAddress } from "./address.ts";
 import { plainBytes } from "../plain-bytes.ts";
 import type { Datagrams } from "../port.ts";
 import { limitStrangers } from "./stranger-limit.ts";

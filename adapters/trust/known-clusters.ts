@@ -10,13 +10,12 @@
  */
 import { randomBytes } from "node:crypto";
 import { chmodSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { isIPv6 } from "node:net";
 import { dirname, join } from "node:path";
 import type { KeyId } from "../../kernel/security.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { type Problem, shown } from "../config/problem.ts";
 import { errnoOf, foreignEncoding, readTextFile } from "../config/text-file.ts";
-import { isOddAddress, normalHost, normalName } from "../net/address.ts";
+import { isIPv6, isOddAddress, normalHost, normalName } from "../net/address.ts";
 import { splitName } from "../net/names.ts";
 
 export type KnownClusters = {

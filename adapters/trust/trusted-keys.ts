@@ -6,7 +6,6 @@
  * A line that cannot be read gives no trust, and the others still count.
  */
 import { appendFileSync, mkdirSync } from "node:fs";
-import { isIPv6 } from "node:net";
 import { dirname, join } from "node:path";
 import { keyOf, parseVPath, type VPath } from "../../kernel/ids.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
@@ -14,7 +13,7 @@ import { linesOf } from "../../kernel/text.ts";
 import { type Problem, printProblem, shown, wholeFile } from "../config/problem.ts";
 import { errnoOf, foreignEncoding, readTextFile, strangeBlank } from "../config/text-file.ts";
 import { joinedKeys, type PublicKeys, parsePublicKeys, printPublicKey } from "../keys/public.ts";
-import { normalHost, normalName } from "../net/address.ts";
+import { isIPv6, normalHost, normalName } from "../net/address.ts";
 import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
 
 /** A path in a cluster, as the user has named both. */

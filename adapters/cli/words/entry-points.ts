@@ -1,5 +1,6 @@
 /** Entry points: a name, an IPv4 address, `[IPv6]`, each with or without a port; and how they form clusters. */
-import { isIPv4, isIPv6 } from "node:net";
+import { isIPv4 } from "node:net";
+import { isIPv6 } from "../../net/address.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import type { ClusterJob } from "../../../kernel/client/uploader.ts";
 import { quoted } from "../output/text.ts";
