@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { parseClusterKeys } from "../../adapters/trust/cluster-key.ts";
 import { build } from "../adapters/built.ts";
 import { securePage } from "../rig/closed.ts";
-import { start, until } from "../rig/process.ts";
+import { pause, start, until } from "../rig/process.ts";
 import { Rig } from "../rig/rig.ts";
 import { SERVER } from "../rig/server.ts";
 
@@ -51,6 +51,7 @@ function uploadSteadily(): Uploads {
       writeFileSync(join(tree, "file"), `version ${results.length}`);
       const { status, stderr } = await rig.sync("--replace", `${tree}:/site/x`, rig.addressOf(server));
       results.push(status === 0 ? "stored" : `${status}: ${stderr}`);
+      await pause(300); // uploads without a pause take the processors from other tests
     }
   })();
   return {

@@ -41,7 +41,7 @@ function sim(...words: readonly string[]): Promise<Ended> {
   return new Promise((done) => {
     execFile(
       process.execPath,
-      [join(ROOT, "node_modules/tsx/dist/cli.mjs"), join(ROOT, "sim/main.ts"), ...words],
+      [join(ROOT, "node_modules/tsx/dist/cli.mjs"), join(ROOT, "sim/start.ts"), ...words],
       { cwd: rig.path() },
       (error, stdout, stderr) => done({ status: error === null ? 0 : Number(error.code), stdout, stderr }),
     );

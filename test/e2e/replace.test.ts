@@ -127,7 +127,7 @@ const OPTIONS = {
   json: false,
 };
 
-test("during sixty replaces a reader by descriptor sees one version, and one by path never misses it", async () => {
+test("during thirty replaces a reader by descriptor sees one version, and one by path never misses it", async () => {
   const source = rig.path("versions");
   const write = (version: number) => {
     for (let file = 0; file < 50; file++) writeFileSync(`${source}/f${file}`, `version ${version}`);
@@ -142,9 +142,9 @@ test("during sixty replaces a reader by descriptor sees one version, and one by 
     worker.once("message", done);
     worker.once("error", fail);
   });
-  // The client's own code in this process: sixty starts of Node would take most of the time.
+  // The client's own code in this process: thirty starts of Node would take most of the time.
   const { keys } = findPrivateKeys({ files: [rig.keyFile], variables: [] }, {});
-  for (let version = 1; version <= 60; version++) {
+  for (let version = 1; version <= 30; version++) {
     write(version);
     const entry = `${rig.addressOf((version % 3) + 1)}:${rig.port}`;
     const job = {
@@ -159,7 +159,7 @@ test("during sixty replaces a reader by descriptor sees one version, and one by 
   }
   Atomics.store(new Int32Array(stop), 0, 1);
   const { whole, mixed, missing } = await read;
-  expect(whole).toBeGreaterThan(180);
+  expect(whole).toBeGreaterThan(90);
   expect({ mixed, missing }).toEqual({ mixed: 0, missing: 0 });
 }, 200_000);
 

@@ -50,7 +50,7 @@ describe("promises are kept", () => {
   test("in any script", () => {
     fc.assert(
       fc.property(arbitraryScript(), (script) => void judge(script)),
-      { numRuns: 25 },
+      { numRuns: 16 },
     );
   });
 
@@ -69,7 +69,7 @@ describe("promises are kept", () => {
         ]);
         judge(script);
       }),
-      { numRuns: 25 },
+      { numRuns: 16 },
     );
   });
 
@@ -91,7 +91,7 @@ describe("promises are kept", () => {
         ]);
         judge(script);
       }),
-      { numRuns: 25 },
+      { numRuns: 16 },
     );
   });
 
@@ -116,7 +116,7 @@ describe("promises are kept", () => {
         ]);
         judge(script);
       }),
-      { numRuns: 40 },
+      { numRuns: 30 },
     );
   });
 

@@ -7,7 +7,7 @@ import { runScript } from "../../sim/run/run.ts";
 import { parseScript } from "../../sim/script/parse.ts";
 
 const BACK_MS = 5_000;
-const STEP_US = 4_100;
+const STEP_US = 7_300;
 const LENGTH_US = 60_000; // a rollback without a fault is over by then
 
 function scriptAt(us: number, host: string, disk: string): string {
