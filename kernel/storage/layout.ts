@@ -1,4 +1,4 @@
-/** The directories of an index with what stands directly in each, for programs that follow it through open handles. */
+/** The directories of an index with the entries directly in each, for programs that follow it through open handles. */
 import { assert } from "../assert.ts";
 import { KIND_DIRECTORY, KIND_EXECUTABLE, type PackedIndex } from "../index/packed.ts";
 import { kindOf, ownNameOf, pathOf } from "../index/view.ts";
