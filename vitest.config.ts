@@ -5,14 +5,18 @@ import { PACKED_FLAGS } from "./sim/cli/pack.ts";
 // Each program of a test would read them at its start, which takes longer than the rest of it; nothing here speaks TLS.
 delete process.env["NODE_EXTRA_CA_CERTS"];
 
-/** `npm run test:long`: clusters of real servers, searches of the simulator, and the programs that test the product. */
+/** `npm run test:long`: clusters of real servers, searches of the simulator, and other tests that start many programs or draw many cases. */
 const LONG = [
+  "test/adapters/{code-cache,keys-private,storage-threads}.test.ts",
   "test/adapters/mount/{commit-random,tree-model}.test.ts",
   "test/cli/{client,disk,keys,patch-put,pipes,raw-words,sources}.test.ts",
   "test/e2e/!(typed).test.ts",
-  "test/kernel/catalog/full-listing.test.ts",
+  "test/kernel/{catalog/full-listing,index/merge}.test.ts",
   "test/mutants/{by-test,mutants}.test.ts",
+  "test/packed.test.ts",
   "test/programs/{conflicts,fuzz,interop}/*.test.ts",
+  "test/readers/*.test.ts",
+  "test/recording/!(kept).test.ts",
   "test/sim/!(scripts).test.ts",
 ];
 

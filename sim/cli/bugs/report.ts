@@ -49,7 +49,7 @@ The reader had only \`docs/dev/architecture.md\` and the kernel, and chose place
 plans and oracles had not seen these bugs, so this table says most about the next mistake. The bugs are model-labelled. Here and in the
 next two tables many bugs were planted at once, and a seed that failed counts for the bug that makes it fail alone.
 
-The simulator does not run the edits of \`patch\` and the merges of mounts. \`npm test\` finds each bug of this table that seeds miss.`,
+The simulator does not run the edits of \`patch\` and the merges of mounts. Unit tests find each bug of this table that seeds miss.`,
   ],
   [
     "planted",
