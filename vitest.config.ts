@@ -23,8 +23,11 @@ const LONG = [
 /** Each needs a process of its own: it replaces a module of Node, or counts all connections of the process. */
 const ALONE = ["test/adapters/{key-files,sockets,admission,stranger-limit}.test.ts"];
 
-/** They take longest, whatever their size: a run that ended with one of them would leave a processor idle. */
-const FIRST = ["sim/scripts", "adapters/sockets", "e2e/replace", "e2e/mount", "e2e/edit", "mutants/mutants"];
+/** They take longest or wait most, whatever their size: a run that ended with one of them would leave a processor idle. */
+const FIRST = [
+  ...["sim/scripts", "adapters/sockets", "sim/kernel", "programs/interop/interop", "mutants/mutants"],
+  ...["mount", "edit", "cleanup", "confirm", "arriving", "closed-keys", "last-run", "demo"].map((name) => `e2e/${name}`),
+];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
