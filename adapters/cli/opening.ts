@@ -8,7 +8,7 @@ import { jsonObject } from "./output/objects.ts";
 import type { TrustLine } from "./output/trust-news.ts";
 import type { Voice } from "./output/voice.ts";
 import type { AccessOptions, ClusterOptions, ReadOptions } from "./words/options.ts";
-import type { Trust } from "./work/trust.ts";
+import type { Trust } from "./steps/trust.ts";
 
 type Keys = readonly SigningKey[];
 type Runner<Command> = (command: Command, run: Run) => Promise<number>;
@@ -32,7 +32,7 @@ export function reading<Command extends ReadOptions & { readonly path: VPath | n
 ): Runner<Command> {
   return (command, run) =>
     withAccess(command, run, isOneCluster(command), async () => {
-      const trust = await (await import("./work/trust.ts")).trustOf(command, command.path);
+      const trust = await (await import("./steps/trust.ts")).trustOf(command, command.path);
       if (!trust.ok) return run.voice.fail("keys", trust.detail, run.exits.keys);
       return perform(command, run.voice, trust.value, run.stop);
     });

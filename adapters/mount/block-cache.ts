@@ -5,7 +5,7 @@
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { createBlake2b } from "../blake2b.ts";
-import { cacheFolder } from "../cli/work/shelves.ts";
+import { cacheFolder } from "../cli/steps/shelves.ts";
 import { createSegments, type Given } from "./cache/segments.ts";
 import { HASH_BYTES } from "./cache/table.ts";
 import { createCacheWriter } from "./cache/writer.ts";

@@ -11,10 +11,10 @@ import {
 } from "../../kernel/client/reader.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import { type Result, accepted } from "../../kernel/result.ts";
-import { drive } from "../cli/work/drive.ts";
-import { remembering } from "../cli/work/last-indexes.ts";
-import { type From, reasonOf, withSigner } from "../cli/work/read.ts";
-import type { Trust } from "../cli/work/trust.ts";
+import { drive } from "../cli/steps/drive.ts";
+import { remembering } from "../cli/steps/last-indexes.ts";
+import { type From, reasonOf, withSigner } from "../cli/steps/read.ts";
+import type { Trust } from "../cli/steps/trust.ts";
 import { refusalAt } from "../cli/output/unreachable.ts";
 import { now } from "../clock.ts";
 import { shareBlockCache } from "./block-cache.ts";

@@ -8,7 +8,7 @@
 import type { ImageId } from "../../kernel/ids.ts";
 import { mergeTrees } from "../../kernel/index/merge.ts";
 import type { ByteString } from "../../kernel/text.ts";
-import { type Printed, printTree } from "../cli/work/local-index.ts";
+import { type Printed, printTree } from "../cli/steps/local-index.ts";
 import { SYSEXIT } from "../cli/exit.ts";
 import { jsonObject } from "../cli/output/objects.ts";
 import { READING_REASONS, type Reason, sentenceOf } from "../cli/output/reasons.ts";

@@ -6,7 +6,7 @@
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ImageId } from "../../kernel/ids.ts";
-import { indexOfText, type Printed } from "../cli/work/local-index.ts";
+import { indexOfText, type Printed } from "../cli/steps/local-index.ts";
 import { syncFolder } from "./tree/journal.ts";
 
 export type Sent = Printed & {

@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writ
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { shelfOf } from "../../adapters/cli/work/shelves.ts";
-import { createSourceStorage } from "../../adapters/cli/work/source-storage.ts";
+import { shelfOf } from "../../adapters/cli/steps/shelves.ts";
+import { createSourceStorage } from "../../adapters/cli/steps/source-storage.ts";
 import type { BlockHash } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
 import type { SyncCommand } from "../../adapters/cli/commands/sync.ts";
 import { hostWords } from "../../adapters/cli/words/entry-points.ts";
-import { parseChanges } from "../../adapters/cli/work/patch-changes.ts";
+import { parseChanges } from "../../adapters/cli/steps/patch-changes.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { wordsOf } from "../../adapters/cli/output/reasons.ts";
 import { parseDestination, parseDirectory } from "../../adapters/cli/words/upload-argument.ts";

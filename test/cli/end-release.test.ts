@@ -1,6 +1,6 @@
 /** When a canary release is signed once more. That upload has no plan, so it must not come before the steps have ended. */
 import { expect, test } from "vitest";
-import { lastUploadsOf } from "../../adapters/cli/work/end-release.ts";
+import { lastUploadsOf } from "../../adapters/cli/steps/end-release.ts";
 import type { ImageId, MachineId } from "../../kernel/ids.ts";
 import { Bench, IMAGE, PATH } from "./bench.ts";
 

@@ -1,6 +1,6 @@
 /** Which version `ciruela watch` takes for the present one of a server. */
 import { expect, test } from "vitest";
-import { isLater, versionThere } from "../../adapters/cli/work/version-there.ts";
+import { isLater, versionThere } from "../../adapters/cli/steps/version-there.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 
 const PATH = "/site/current" as VPath;

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { createBar } from "../../adapters/cli/output/bar.ts";
 import { createJson } from "../../adapters/cli/output/json.ts";
 import { createLines } from "../../adapters/cli/output/lines.ts";
-import { readingSentence } from "../../adapters/cli/work/read.ts";
+import { readingSentence } from "../../adapters/cli/steps/read.ts";
 import type { Voice } from "../../adapters/cli/output/voice.ts";
 import type { Address } from "../../kernel/ids.ts";
 import type { Report } from "../../kernel/report.ts";

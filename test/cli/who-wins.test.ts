@@ -1,6 +1,6 @@
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
-import { whoWins } from "../../adapters/cli/work/who-wins.ts";
+import { whoWins } from "../../adapters/cli/steps/who-wins.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 
 test("looking for the winner leaves no listener behind, however long the upload takes", async () => {

@@ -17,8 +17,8 @@ import {
   writeSync,
 } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { read } from "../../adapters/cli/work/read.ts";
-import { NO_TRUST } from "../../adapters/cli/work/trust.ts";
+import { read } from "../../adapters/cli/steps/read.ts";
+import { NO_TRUST } from "../../adapters/cli/steps/trust.ts";
 import { voiceWith } from "../cli/told.ts";
 import { readTree } from "../../adapters/demo/tree.ts";
 import { ErrnoError } from "../../adapters/disk/libc.ts";

@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { NO_TRUST } from "../../adapters/cli/work/trust.ts";
+import { NO_TRUST } from "../../adapters/cli/steps/trust.ts";
 import { ErrnoError } from "../../adapters/disk/libc.ts";
 import { openVersion } from "../../adapters/mount/open-version.ts";
 import type { Version } from "../../adapters/mount/version.ts";

@@ -12,7 +12,7 @@ import {
 import { randomBytes } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { upload } from "../../adapters/cli/work/upload.ts";
+import { upload } from "../../adapters/cli/steps/upload.ts";
 import { findPrivateKeys } from "../../adapters/keys/private.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";

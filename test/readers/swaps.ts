@@ -1,6 +1,6 @@
 /** Applications that read without pause while a real server replaces what they read. */
 import { join } from "node:path";
-import { upload } from "../../adapters/cli/work/upload.ts";
+import { upload } from "../../adapters/cli/steps/upload.ts";
 import { findPrivateKeys } from "../../adapters/keys/private.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";

@@ -6,7 +6,7 @@
  */
 import { createServer } from "node:http";
 import { type WebSocket, WebSocketServer } from "ws";
-import { indexOfText } from "../../adapters/cli/work/local-index.ts";
+import { indexOfText } from "../../adapters/cli/steps/local-index.ts";
 import { type MachineId, nameOf, type VPath } from "../../kernel/ids.ts";
 import { BLOCK_BYTES, KIND_EXECUTABLE, type PackedIndex } from "../../kernel/index/packed.ts";
 import { requestedOf } from "../../kernel/index/requested.ts";

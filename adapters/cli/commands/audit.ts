@@ -38,11 +38,11 @@ import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { entryPointsOf, parseClusters } from "../words/entry-points.ts";
 import { DIR, flag, optional, readOptions, repeated, type Values } from "../words/options.ts";
-import { mayNotRead, type Seen } from "../work/denials.ts";
-import { indexInFile, indexOfDirectory } from "../work/local-index.ts";
-import { lineOf, objectOf } from "../work/look.ts";
-import { failed, MAY_NOT_READ, patientSurvey, read, readingSentence } from "../work/read.ts";
-import type { Trust } from "../work/trust.ts";
+import { mayNotRead, type Seen } from "../steps/denials.ts";
+import { indexInFile, indexOfDirectory } from "../steps/local-index.ts";
+import { lineOf, objectOf } from "../steps/look.ts";
+import { failed, MAY_NOT_READ, patientSurvey, read, readingSentence } from "../steps/read.ts";
+import type { Trust } from "../steps/trust.ts";
 
 const AT_ONCE = 8; // servers; each may send an index of some megabytes
 const SERVER_MS = 10_000; // that a server lists another image than it sends for longer is a finding

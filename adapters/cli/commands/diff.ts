@@ -6,8 +6,8 @@ import { SYSEXIT } from "../exit.ts";
 import { reading } from "../opening.ts";
 import { parseReading } from "../words/arguments.ts";
 import { DIR, optional, readOptions, version } from "../words/options.ts";
-import { changesBetween, tellChanges } from "../work/changes.ts";
-import { failed } from "../work/read.ts";
+import { changesBetween, tellChanges } from "../steps/changes.ts";
+import { failed } from "../steps/read.ts";
 import {
   acceptedIn,
   chosenIn,
@@ -17,7 +17,7 @@ import {
   signedSentence,
   VERSION_STATUSES,
   versionsAt,
-} from "../work/versions.ts";
+} from "../steps/versions.ts";
 
 export default command({
   options: {

@@ -9,8 +9,14 @@ import { quoted, shellWord } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
 import { hostWords } from "../words/entry-points.ts";
 import { DIR, flag, hidden, PORT, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
-import { changeFile, type FileCommand, parseFileCommand, type Place, type Way } from "../work/change-file.ts";
-import { agrees, differenceOf, edit, isTerminal } from "../work/editor.ts";
+import {
+  changeFile,
+  type FileCommand,
+  parseFileCommand,
+  type Place,
+  type Way,
+} from "../steps/change-file.ts";
+import { agrees, differenceOf, edit, isTerminal } from "../steps/editor.ts";
 
 const SOON_MS = 3_000; // an editor with a window of its own may return before that is closed
 const WINDOW = " If the editor opens a window of its own, make it wait, as in `EDITOR='code --wait'`.";

@@ -13,9 +13,9 @@ import { jsonObject } from "../output/objects.ts";
 import { formatBytes, quoted } from "../output/text.ts";
 import { parseReading } from "../words/arguments.ts";
 import { DIR, readOptions, required } from "../words/options.ts";
-import { READING_STATUSES, tellOrigin, VERIFIED } from "../work/look.ts";
-import { failed, read } from "../work/read.ts";
-import { beginsNowhere } from "../work/working-directory.ts";
+import { READING_STATUSES, tellOrigin, VERIFIED } from "../steps/look.ts";
+import { failed, read } from "../steps/read.ts";
+import { beginsNowhere } from "../steps/working-directory.ts";
 
 export default command({
   options: {

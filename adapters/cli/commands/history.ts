@@ -11,9 +11,9 @@ import { namesOf } from "../output/servers.ts";
 import type { Voice } from "../output/voice.ts";
 import { parseReading } from "../words/arguments.ts";
 import { DIR, readOptions, type ReadOptions } from "../words/options.ts";
-import { type Amounts, amountsOf, amountsSentence, changesBetween } from "../work/changes.ts";
-import { byCause } from "../work/denials.ts";
-import type { Trust } from "../work/trust.ts";
+import { type Amounts, amountsOf, amountsSentence, changesBetween } from "../steps/changes.ts";
+import { byCause } from "../steps/denials.ts";
+import type { Trust } from "../steps/trust.ts";
 import {
   acceptedIn,
   failedVersions,
@@ -25,7 +25,7 @@ import {
   VERSION_STATUSES,
   type Versions,
   versionsAt,
-} from "../work/versions.ts";
+} from "../steps/versions.ts";
 
 export default command({
   options: { ...readOptions("60s"), dir: DIR },

@@ -8,8 +8,8 @@ import { quoted, textOfPath } from "../output/text.ts";
 import { allOf, dirOf, fileOf } from "../words/arguments.ts";
 import { entryPointsOf } from "../words/entry-points.ts";
 import { DIR, optional, readOptions, type Values } from "../words/options.ts";
-import { lineOf, objectOf, READING_STATUSES, tellOrigin, VERIFIED } from "../work/look.ts";
-import { failed, read } from "../work/read.ts";
+import { lineOf, objectOf, READING_STATUSES, tellOrigin, VERIFIED } from "../steps/look.ts";
+import { failed, read } from "../steps/read.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),

@@ -41,17 +41,17 @@ import {
   type Values,
 } from "../words/options.ts";
 import { parseDestination } from "../words/upload-argument.ts";
-import { refusalOfRead } from "../work/build-on.ts";
-import { tellDifferences } from "../work/changes.ts";
-import { indexOfDirectory, sealTree } from "../work/local-index.ts";
-import { type Change, DIRECTIVES, parseChange, parseChanges } from "../work/patch-changes.ts";
-import { expand, type Expanded, stagePuts, stageRequested } from "../work/patch-files.ts";
-import { noteAdvice, noteInSources, noteInTargets } from "../work/patch-notes.ts";
-import { atServers, failed, type ForChange, readForChange } from "../work/read.ts";
-import { replaceVersion } from "../work/replace-version.ts";
-import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "../work/temporary.ts";
-import { scopeOf, trustOf } from "../work/trust.ts";
-import { areAllOld, copyFromVersion } from "../work/version-blocks.ts";
+import { refusalOfRead } from "../steps/build-on.ts";
+import { tellDifferences } from "../steps/changes.ts";
+import { indexOfDirectory, sealTree } from "../steps/local-index.ts";
+import { type Change, DIRECTIVES, parseChange, parseChanges } from "../steps/patch-changes.ts";
+import { expand, type Expanded, stagePuts, stageRequested } from "../steps/patch-files.ts";
+import { noteAdvice, noteInSources, noteInTargets } from "../steps/patch-notes.ts";
+import { atServers, failed, type ForChange, readForChange } from "../steps/read.ts";
+import { replaceVersion } from "../steps/replace-version.ts";
+import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "../steps/temporary.ts";
+import { scopeOf, trustOf } from "../steps/trust.ts";
+import { areAllOld, copyFromVersion } from "../steps/version-blocks.ts";
 
 const NAMES_MAX = 100; // as of a source that is uploaded
 

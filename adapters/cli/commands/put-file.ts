@@ -7,9 +7,9 @@ import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { quoted } from "../output/text.ts";
 import { DIR, hidden, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
-import { type Changed, changeFile, parseFileCommand, stagingSentence } from "../work/change-file.ts";
-import { isClosed } from "../work/closed.ts";
-import { copyContent } from "../work/copy-content.ts";
+import { type Changed, changeFile, parseFileCommand, stagingSentence } from "../steps/change-file.ts";
+import { isClosed } from "../steps/closed.ts";
+import { copyContent } from "../steps/copy-content.ts";
 
 const SOURCE = required("-s, --source <FILE>", "local file to upload");
 

@@ -14,7 +14,7 @@ import { allOf, dirOf } from "../words/arguments.ts";
 import { canarySteps } from "../words/canary-steps.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
 import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version } from "../words/options.ts";
-import { exitOfCanaries, withCanaries } from "../work/canary.ts";
+import { exitOfCanaries, withCanaries } from "../steps/canary.ts";
 import {
   failing,
   refusedIn,
@@ -22,8 +22,8 @@ import {
   type Situation,
   situationOf,
   tellDryRun,
-} from "../work/sign-again.ts";
-import { chosenIn, signedSentence, versionsSentence } from "../work/versions.ts";
+} from "../steps/sign-again.ts";
+import { chosenIn, signedSentence, versionsSentence } from "../steps/versions.ts";
 
 const VERBS = ["stop", "retry"] as const;
 const OPTIONS = {

@@ -14,8 +14,8 @@ import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
 import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version } from "../words/options.ts";
-import { amountsOf, amountsSentence, changesBetween, tellChanges } from "../work/changes.ts";
-import { readingSentence } from "../work/read.ts";
+import { amountsOf, amountsSentence, changesBetween, tellChanges } from "../steps/changes.ts";
+import { readingSentence } from "../steps/read.ts";
 import {
   failing,
   refusedIn,
@@ -23,7 +23,7 @@ import {
   type Situation,
   situationOf,
   tellDryRun,
-} from "../work/sign-again.ts";
+} from "../steps/sign-again.ts";
 import {
   acceptedIn,
   chosenIn,
@@ -31,7 +31,7 @@ import {
   type ShownVersion,
   signedSentence,
   versionsSentence,
-} from "../work/versions.ts";
+} from "../steps/versions.ts";
 
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,

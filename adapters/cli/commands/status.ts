@@ -22,8 +22,8 @@ import type { Voice } from "../output/voice.ts";
 import { allOf, wrongDir } from "../words/arguments.ts";
 import { entryPointsOf } from "../words/entry-points.ts";
 import { optional, readOptions, trustedKeys, type Values } from "../words/options.ts";
-import { mayNotRead, type Seen } from "../work/denials.ts";
-import { failed, MAY_NOT_READ, patientSurvey } from "../work/read.ts";
+import { mayNotRead, type Seen } from "../steps/denials.ts";
+import { failed, MAY_NOT_READ, patientSurvey } from "../steps/read.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),

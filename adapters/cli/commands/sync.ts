@@ -72,7 +72,7 @@ export default command({
   parse,
   async run(command, run) {
     if (!command.dryRun) return signing(sync)(command, run);
-    const { dryRun } = await import("../work/dry-run.ts");
+    const { dryRun } = await import("../steps/dry-run.ts");
     return (await openToUpload(command, run, null)) ?? dryRun(command, run.voice);
   },
 });
@@ -102,13 +102,13 @@ function parse(values: Values<typeof OPTIONS>, hosts: readonly string[]) {
 }
 
 async function sync(command: SyncCommand, voice: Voice, keys: readonly SigningKey[]): Promise<number> {
-  const { exitOf, uploadSources } = await import("../work/upload.ts");
+  const { exitOf, uploadSources } = await import("../steps/upload.ts");
   if (command.canary === null) return exitOf(await uploadSources(command.uploads, command, keys, voice));
-  const { exitOfCanaries, withCanaries } = await import("../work/canary.ts");
+  const { exitOfCanaries, withCanaries } = await import("../steps/canary.ts");
   const jobs = await withCanaries(command, command.canary, keys, voice);
   if (!jobs.ok) return voice.fail(jobs.code, jobs.detail, exitOfCanaries(jobs.code));
   const released = await uploadSources(jobs.value, command, keys, voice);
-  const { endReleases } = await import("../work/end-release.ts");
+  const { endReleases } = await import("../steps/end-release.ts");
   await endReleases(released, command, keys, voice);
   return exitOf(released);
 }

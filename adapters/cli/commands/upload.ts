@@ -45,7 +45,7 @@ export default command({
   exits: EXIT_OF,
   parse,
   run: signing(async (command: Decided<typeof OPTIONS, typeof parse>, voice, keys) => {
-    const { uploadSources } = await import("../work/upload.ts");
+    const { uploadSources } = await import("../steps/upload.ts");
     const statuses: number[] = [];
     for (const { job, clusters } of command.parts) {
       const ended = await uploadSources([job], { ...command, clusters }, keys, voice);

@@ -20,10 +20,10 @@ import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { parseClusters } from "../words/entry-points.ts";
 import { accessOptions, flag, required, type Values } from "../words/options.ts";
-import { type Answer, createVersionQuestion } from "../work/ask-version.ts";
-import { MAY_NOT_READ, readingSentence } from "../work/read.ts";
-import { runCommand } from "../work/run-command.ts";
-import { isLater, type There } from "../work/version-there.ts";
+import { type Answer, createVersionQuestion } from "../steps/ask-version.ts";
+import { MAY_NOT_READ, readingSentence } from "../steps/read.ts";
+import { runCommand } from "../steps/run-command.ts";
+import { isLater, type There } from "../steps/version-there.ts";
 
 /** Between two questions; and more where the answer is long. */
 const ASK_MS = 1_000;

@@ -2,7 +2,7 @@
 import { setTimeout } from "node:timers/promises";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { SentNotes } from "../../mount/sent.ts";
-import { type AskOptions, createVersionQuestion } from "../work/ask-version.ts";
+import { type AskOptions, createVersionQuestion } from "../steps/ask-version.ts";
 
 const ASK_MS = 1_000;
 /** Servers that have all of it are done by then. */

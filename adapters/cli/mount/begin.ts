@@ -8,7 +8,7 @@ import { SYSEXIT } from "../exit.ts";
 import { openToRead } from "../opening.ts";
 import { quoted } from "../output/text.ts";
 import type { MountCommand } from "./command.ts";
-import { failed } from "../work/read.ts";
+import { failed } from "../steps/read.ts";
 import {
   type Begin,
   failState,
@@ -24,8 +24,8 @@ import { show } from "./show.ts";
 import { refusalOfMounted, signedOf } from "./signer.ts";
 import { changesIn, failDamaged } from "./upload.ts";
 import { versionsOf } from "./versions.ts";
-import { trustOf } from "../work/trust.ts";
-import { serversBeside } from "../work/servers-beside.ts";
+import { trustOf } from "../steps/trust.ts";
+import { serversBeside } from "../steps/servers-beside.ts";
 
 /** For a mount that was taken away just now, and may still upload. */
 const LOCK_MS = 10_000;

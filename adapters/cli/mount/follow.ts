@@ -6,7 +6,7 @@ import type { Result } from "../../../kernel/result.ts";
 import type { Version } from "../../mount/version.ts";
 import type { Voice } from "../output/voice.ts";
 import type { MountCommand } from "./command.ts";
-import { createVersionQuestion } from "../work/ask-version.ts";
+import { createVersionQuestion } from "../steps/ask-version.ts";
 
 export type Following = {
   readonly command: MountCommand;

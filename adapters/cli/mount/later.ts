@@ -12,13 +12,13 @@ import type { Run } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { quoted } from "../output/text.ts";
 import type { MountCommand, MountWanted } from "./command.ts";
-import { agrees, isTerminal } from "../work/editor.ts";
-import { failed } from "../work/read.ts";
+import { agrees, isTerminal } from "../steps/editor.ts";
+import { failed } from "../steps/read.ts";
 import { failNotMounted, keysFor, type Place, placeFor, recalled } from "./run.ts";
 import { changesIn, failDamaged, type Kept, keptSentence, uploadChanges } from "./upload.ts";
 import { settleTree, type Versions, versionsOf } from "./versions.ts";
-import { NO_TRUST } from "../work/trust.ts";
-import { leaveAfter } from "../work/temporary.ts";
+import { NO_TRUST } from "../steps/trust.ts";
+import { leaveAfter } from "../steps/temporary.ts";
 
 const LOCK_AGAIN_MS = 100;
 const DONE: Reply = { trouble: null };

@@ -6,7 +6,7 @@ import type { Run } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import { printable, quoted } from "../output/text.ts";
-import { tellDifferences } from "../work/changes.ts";
+import { tellDifferences } from "../steps/changes.ts";
 import { failNotMounted, isMounted, placeFor } from "./run.ts";
 import { changesIn, failDamaged, type Kept } from "./upload.ts";
 

@@ -3,9 +3,9 @@ import type { MountRecord } from "../../mount/folder.ts";
 import type { Version } from "../../mount/version.ts";
 import type { Voice } from "../output/voice.ts";
 import type { MountCommand } from "./command.ts";
-import { refusalOf } from "../work/build-on.ts";
-import { signerAt } from "../work/signer.ts";
-import { scopeOf, type Trust } from "../work/trust.ts";
+import { refusalOf } from "../steps/build-on.ts";
+import { signerAt } from "../steps/signer.ts";
+import { scopeOf, type Trust } from "../steps/trust.ts";
 
 export type Signed = Pick<MountRecord, "signedMs" | "unproved">;
 

@@ -13,10 +13,10 @@ import type { Reason } from "../output/reasons.ts";
 import type { Voice } from "../output/voice.ts";
 import { quoted } from "../output/text.ts";
 import type { MountCommand } from "./command.ts";
-import { indexOfText } from "../work/local-index.ts";
+import { indexOfText } from "../steps/local-index.ts";
 import type { Place } from "./run.ts";
 import { refusalOfMounted } from "./signer.ts";
-import { trustOf } from "../work/trust.ts";
+import { trustOf } from "../steps/trust.ts";
 
 export type Kept = {
   readonly record: MountRecord;

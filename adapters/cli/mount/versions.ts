@@ -10,7 +10,7 @@ import type { Outdated } from "../../mount/tree/move-on.ts";
 import type { Tree } from "../../mount/tree/tree.ts";
 import type { Version } from "../../mount/version.ts";
 import type { MountCommand } from "./command.ts";
-import { NO_TRUST, type Trust } from "../work/trust.ts";
+import { NO_TRUST, type Trust } from "../steps/trust.ts";
 
 const READ_MS = 60_000;
 const SOON_MS = 10_000;

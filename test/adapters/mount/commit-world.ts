@@ -3,8 +3,8 @@
  * that a commit writes or asks for; a fault ends it there.
  */
 import { mkdirSync } from "node:fs";
-import { createSourceStorage } from "../../../adapters/cli/work/source-storage.ts";
-import { indexOfText, printTree } from "../../../adapters/cli/work/local-index.ts";
+import { createSourceStorage } from "../../../adapters/cli/steps/source-storage.ts";
+import { indexOfText, printTree } from "../../../adapters/cli/steps/local-index.ts";
 import { settleTree, type Versions } from "../../../adapters/cli/mount/versions.ts";
 import { voiceWith } from "../../cli/told.ts";
 import { createBlake2b } from "../../../adapters/blake2b.ts";
