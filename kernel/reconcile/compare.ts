@@ -1,5 +1,5 @@
 /**
- * Compares what is here with a peer's listing and decides, name by name: keep, take, yield or future. Everything in a
+ * Compares the catalog with a peer's listing and decides, name by name: keep, take, yield or future. Everything in a
  * listing is a claim: its signatures are verified before anything is taken or learnt from it.
  *
  * The rule is that of `catalog/offer.ts`, so an upload and a listing of the same version have the same result.

@@ -35,7 +35,7 @@ export type Offer = {
   readonly version: Version;
   readonly address: Address;
   readonly key: Key;
-  /** Nothing to fetch: only signatures of what is here. */
+  /** Nothing to fetch: only signatures of a stored image. */
   readonly light: boolean;
 };
 

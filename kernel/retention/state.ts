@@ -109,7 +109,7 @@ export function selectFrom(
 }
 
 /**
- * Names that would stay in a base directory, with `offered` ones beside what is here. What is on its way from others
+ * Names that would stay in a base directory, with `offered` ones beside the stored images. A download from a peer
  * takes no place: its blocks may have no holder any more, and it would keep out available images for ever. What an unclear line of
  * the keep list may mean stays as well: servers that have it remove nothing until the line is corrected.
  */

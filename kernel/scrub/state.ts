@@ -59,7 +59,7 @@ export function createScrub(now: MonoMs, afterMs: number): ScrubState {
   };
 }
 
-/** The last run was cut: what is here is read before anything else has its turn. */
+/** The last run was cut: the stored images are read first. */
 export function scrubAtOnce(state: ScrubState, now: MonoMs): void {
   state.nextAt = now;
 }

@@ -69,7 +69,7 @@ test("a client behind many strangers does not wait for as many turns", async () 
 test.each(["127.0.0.1", "::1"])(
   "all clients that come at once to %s are heard, counted and shown",
   async (host) => {
-    const { entered, welcomed, greeted, come, left } = await open(host, "nobody");
+    const { entered, welcomed, greeted, come, left } = await open(host, "no address");
     const guests = come(host, 100);
     work(50);
     await until(() => guests.every(({ ended }) => ended) && left() === 100);

@@ -64,7 +64,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(start(world, "r2").own).toEqual(own);
   });
 
-  test("a new signature of what is here raises it, and an older image that comes leaves it", () => {
+  test("a new signature of the stored image raises the floor, and an older image leaves it", () => {
     const { index } = put(world, OLD);
     const { image } = index;
     run(world, { kind: "put_state", place: placeAt(world), state: stateOf(image, 50), supersedes: null });

@@ -178,7 +178,7 @@ export const FILES: readonly Row[] = [
       await pause(POLL_MS);
       await scene.haveAll(PATH, after);
     },
-    plant: otherwise("editing", "nobody replaces it", /ended with 0/),
+    plant: otherwise("editing", "no upload replaces it", /ended with 0/),
   },
   puts(
     "put-file-over",
