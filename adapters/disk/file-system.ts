@@ -18,7 +18,6 @@ import {
 import { byteString } from "../../kernel/text.ts";
 import { createBlake2b } from "../blake2b.ts";
 import { codeOfErrno } from "./errno.ts";
-import { createGarbage } from "../garbage.ts";
 import * as libc from "./libc.ts";
 import { createManyFiles } from "./many-files.ts";
 import { statAt, statOpen } from "./stat.ts";
@@ -36,19 +35,19 @@ const DIGEST_BYTES = 32;
 const DIGEST_BUFFER_BYTES = 1024 * 1024;
 
 export type RealFileSystem = FileSystem & {
-  /** A program stands at a checkpoint. */
-  paused(): void;
-  /** So much memory has come from another thread or went to one. It stays until both have let go of it. */
-  handedOver(bytes: number): void;
   /** No program is under way: what is named no more is let go, and its file system can be unmounted. */
   atRest(): void;
 };
 
 type Named = { readonly handle: Handle; readonly dev: bigint; readonly ino: bigint };
 
-/** @param watched  memory that the threads of one storage share: `WATCHES_BYTES`, zeros */
+/**
+ * @param watched  memory that the threads of one storage share: `WATCHES_BYTES`, zeros
+ * @param onRead   hears of the memory of each `read`
+ */
 export async function createFileSystem(
   watched: ArrayBuffer | SharedArrayBuffer = new ArrayBuffer(WATCHES_BYTES),
+  onRead: (buffer: ArrayBuffer) => void = () => {},
 ): Promise<RealFileSystem> {
   const blake2b = await createBlake2b();
   const roots = new Map<RootName, Handle>();
@@ -59,7 +58,6 @@ export async function createFileSystem(
   const find = createFinder();
   let searched = Buffer.alloc(0);
   const manyFiles = createManyFiles(blake2b, buffer);
-  const garbage = createGarbage();
 
   function digest(algorithm: HashName, bytes: Uint8Array): Uint8Array {
     if (algorithm === "sha512/256") return createHash("sha512-256").update(bytes).digest();
@@ -149,8 +147,8 @@ export async function createFileSystem(
       case "list":
         return listOf(call.dir);
       case "read": {
-        garbage.made(call.length);
         const bytes = Buffer.alloc(call.length);
+        onRead(bytes.buffer);
         return bytes.subarray(0, readFully(call.handle, bytes, call.length, call.offset));
       }
       case "write":
@@ -218,11 +216,8 @@ export async function createFileSystem(
         throw new FsFailure(codeOfErrno(errno), call.call, errno);
       }
     },
-    paused: garbage.paused,
-    handedOver: garbage.made,
     atRest() {
       for (const handle of unnamed.splice(0)) fs.closeSync(handle);
-      garbage.atRest();
     },
   };
 }

@@ -12,6 +12,7 @@ import { borrow, giveBack, type Parsed, shareBy } from "../../kernel/storage/par
 import { programOf, type StorageContext } from "../../kernel/storage/program.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { driven, resume } from "../../kernel/storage/run.ts";
+import { createGarbage, type Tracked } from "../garbage.ts";
 import { createFileSystem } from "./file-system.ts";
 import { bytesOf, shareIndex } from "./lent-indexes.ts";
 import { free } from "../net/own-frame.ts";
@@ -40,27 +41,34 @@ type Running = {
   readonly lent: readonly Parsed[];
   /** Large indexes that it has parsed. */
   readonly parsed: Parsed[];
+  /** Large buffers that it has read into. */
+  readonly read: Tracked[];
 };
 
 async function main(port: MessagePort, start: ThreadData): Promise<void> {
   const module = start.program === undefined ? kernelProgram : moduleAt(start.program);
-  const fs = await createFileSystem(start.watched);
+  const garbage = createGarbage();
+  const fs = await createFileSystem(start.watched, (buffer) => current?.read.push(...garbage.track(buffer)));
   let running: readonly Running[] = [];
   let toldAt = 0;
-  /** Of the program that runs now. */
-  let parsed: Parsed[] = [];
+  /** The program that runs now. */
+  let current: Running | null = null;
 
   function turn(): void {
     const left: Running[] = [];
+    const spent: Tracked[] = [];
     let ended: FromThread[number][] = [];
     let sentAt = performance.now();
     for (const each of running) {
-      parsed = each.parsed;
+      current = each;
       const result = advance(fs, each.program);
       if (result === null) left.push(each);
-      else ended.push({ op: each.op, result, parsed });
-      if (result !== null && each.own !== null) free(each.own);
-      if (result !== null) for (const index of [...each.lent, ...parsed]) giveBack(index);
+      else {
+        ended.push({ op: each.op, result, parsed: each.parsed });
+        for (const buffer of each.read) spent.push(buffer);
+        if (each.own !== null) free(each.own);
+        for (const index of [...each.lent, ...each.parsed]) giveBack(index);
+      }
       if (ended.length > 0 && performance.now() - sentAt > BATCH_MS) {
         send(port, ended);
         ended = [];
@@ -73,18 +81,23 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
     }
     if (ended.length > 0) send(port, ended);
     running = left;
-    parsed = [];
-    if (left.length === 0) return fs.atRest();
-    fs.paused();
-    setImmediate(turn); // lets messages in
+    current = null;
+    garbage.free(spent); // not before the results are sent: these may be parts of them
+    if (left.length > 0) {
+      garbage.paused();
+      setImmediate(turn); // lets messages in
+    } else {
+      fs.atRest();
+      garbage.atRest();
+    }
   }
 
   /** A large index goes into shared memory, and the program that has parsed it goes on with that. */
   shareBy((made) => {
-    fs.handedOver(bytesOf(made.index));
+    garbage.shared(made.index.image, bytesOf(made.index));
     const shared = { ...made, index: shareIndex(made.index) };
     borrow(shared);
-    parsed.push(shared);
+    current?.parsed.push(shared);
     return shared;
   });
 
@@ -92,7 +105,7 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
     const idle = running.length === 0;
     for (const lent of requests.flatMap((each) => each.lent)) {
       borrow(lent);
-      fs.handedOver(bytesOf(lent.index));
+      garbage.shared(lent.index.image, bytesOf(lent.index));
     }
     running = [
       ...requests.map((each) => ({
@@ -100,6 +113,7 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
         own: ownOf(each.request),
         lent: each.lent,
         parsed: [],
+        read: [],
         program: driven(module.programOf(requestOf(each, start.slots), start.context)),
       })),
       ...running,

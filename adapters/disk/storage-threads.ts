@@ -112,7 +112,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
           }
           for (const each of parsed) {
             indexes.keep(each);
-            garbage.made(bytesOf(each.index)); // as much has come before it, and an older one may go
+            garbage.shared(each.index.image, bytesOf(each.index)); // as much has come before it, and an older one may go
           }
           answer(op, result);
         }
@@ -146,7 +146,8 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       ticking = false;
       startWhatMay();
       for (const thread of threads) flush(thread);
-      garbage.paused();
+      if (placed.size === 0) garbage.atRest();
+      else garbage.paused();
     });
   }
 
