@@ -6,46 +6,60 @@
  */
 import { SUM_BYTES } from "../../kernel/index/packed.ts";
 import type { Sighting } from "../../kernel/storage/call.ts";
+import { isStored } from "../../kernel/storage/prepared.ts";
 
 const FILTER_BITS = 19; // 64 KiB, which stay in the processor's cache
 const NONE = 0;
 
 type Table = {
   readonly of: Uint8Array;
-  readonly filter: Uint32Array;
+  readonly filter: Int32Array;
   /** Blocks by their sums, counted from 1; the place is the hash, or the next one that is free. */
   readonly places: Uint32Array;
-  readonly words: Uint32Array;
+  readonly words: Int32Array;
 };
 
 /** @param bytes  one after the other, blocks of `blockBytes`, the last of which may be shorter */
 export function sumsOf(bytes: Uint8Array, blockBytes: number, into: Uint8Array, from: number): void {
-  const view = new DataView(into.buffer, into.byteOffset, into.byteLength);
+  const [read, written] = [viewOf(bytes), viewOf(into)];
   for (let start = 0, to = from; start < bytes.length; start += blockBytes, to += SUM_BYTES) {
-    const [plain, weighted] = sumOf(bytes, start, Math.min(bytes.length, start + blockBytes));
-    view.setUint32(to, plain, true);
-    view.setUint32(to + 4, weighted, true);
+    takeSum(read, start, Math.min(bytes.length, start + blockBytes));
+    written.setInt32(to, sum[0] as number, true);
+    written.setInt32(to + 4, sum[1] as number, true);
   }
 }
 
-function sumOf(bytes: Uint8Array, start: number, end: number): readonly [number, number] {
+/** The plain and the weighted sum of the last bytes. As a result of a function they would leave the integers that V8 keeps in registers. */
+const sum = new Int32Array(2);
+const EVEN_BYTES = 0x00ff00ff;
+
+function takeSum(bytes: DataView, start: number, end: number): void {
   let plain = 0;
   let weighted = 0;
   let at = start;
-  // Four bytes in one step, so that fewer additions wait for the one before.
-  for (; at + 4 <= end; at += 4) {
-    const a = bytes[at] as number;
-    const b = bytes[at + 1] as number;
-    const c = bytes[at + 2] as number;
-    const d = bytes[at + 3] as number;
-    weighted = (weighted + 4 * plain + 4 * a + 3 * b + 2 * c + d) | 0;
-    plain = (plain + a + b + c + d) | 0;
+  // Eight bytes a step. Two stand in the halves of a word, and the upper half of a product has their weighted sum.
+  for (; at + 8 <= end; at += 8) {
+    const first = bytes.getInt32(at, true);
+    const second = bytes.getInt32(at + 4, true);
+    const a = first & EVEN_BYTES;
+    const b = (first >> 8) & EVEN_BYTES;
+    const c = second & EVEN_BYTES;
+    const d = (second >> 8) & EVEN_BYTES;
+    const early = (Math.imul(a, 0x80006) + Math.imul(b, 0x70005)) | 0;
+    const late = (Math.imul(c, 0x40002) + Math.imul(d, 0x30001)) | 0;
+    weighted = (weighted + (plain << 3) + ((early + late) >>> 16)) | 0;
+    plain = (plain + (Math.imul(a + b + c + d, 0x10001) >>> 16)) | 0;
   }
   for (; at < end; at++) {
-    plain = (plain + (bytes[at] as number)) | 0;
+    plain = (plain + bytes.getUint8(at)) | 0;
     weighted = (weighted + plain) | 0;
   }
-  return [plain >>> 0, weighted >>> 0];
+  sum[0] = plain;
+  sum[1] = weighted;
+}
+
+function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {
+  return new DataView(buffer, byteOffset, byteLength);
 }
 
 export type Finder = (
@@ -65,10 +79,10 @@ export function createFinder(): Finder {
 }
 
 function tableOf(sums: Uint8Array): Table {
-  const words = new Uint32Array(sums.slice().buffer); // the machine's order is that of the sums
+  const words = new Int32Array(sums.slice().buffer); // the machine's order is that of the sums
   const count = words.length / 2;
   const places = new Uint32Array(2 ** Math.ceil(Math.log2(2 * count + 1)));
-  const filter = new Uint32Array(2 ** (FILTER_BITS - 5));
+  const filter = new Int32Array(2 ** (FILTER_BITS - 5));
   for (let block = 0; block < count; block++) {
     const hash = hashOf(words[2 * block] as number, words[2 * block + 1] as number);
     const short = hash >>> (32 - FILTER_BITS);
@@ -81,7 +95,7 @@ function tableOf(sums: Uint8Array): Table {
   return { of: sums, filter, places, words };
 }
 
-function isSame(words: Uint32Array, a: number, b: number): boolean {
+function isSame(words: Int32Array, a: number, b: number): boolean {
   return words[2 * a] === words[2 * b] && words[2 * a + 1] === words[2 * b + 1];
 }
 
@@ -91,32 +105,38 @@ function hashOf(plain: number, weighted: number): number {
 
 /** Offsets from 0 on at which `size` bytes follow. */
 function find(bytes: Uint8Array, size: number, table: Table, wanted: Uint8Array): Sighting | null {
-  for (let from = 0; from + size <= bytes.length; ) {
-    const at = nextKnown(bytes, size, table, from);
-    if (at < 0) return null;
-    const block = lookUp(table, ...sumOf(bytes, at, at + size)) - 1;
-    if (((wanted[block >> 3] ?? 0) & (1 << (block & 7))) !== 0) return { offset: at, block };
-    from = at + size;
+  const view = viewOf(bytes);
+  const last = bytes.length - size;
+  for (let at = 0; at <= last; at += size) {
+    takeSum(view, at, at + size);
+    let block = lookUp(table, sum[0] as number, sum[1] as number);
+    while (block === NONE && at < last) {
+      at = rollOn(bytes, size, table.filter, at, last);
+      block = lookUp(table, sum[0] as number, sum[1] as number);
+    }
+    if (block !== NONE && isStored(wanted, block - 1)) return { offset: at, block: block - 1 };
   }
   return null;
 }
 
-/** The next offset with a known sum, or -1. Nearly all time of a search passes in this loop. */
-function nextKnown(bytes: Uint8Array, size: number, table: Table, from: number): number {
-  const { filter } = table;
-  const last = bytes.length - size;
-  let [plain, weighted] = sumOf(bytes, from, from + size);
-  plain |= 0;
-  weighted |= 0;
-  for (let at = from; at < last; at++) {
-    const short = (weighted ^ (plain << 12)) >>> (32 - FILTER_BITS);
-    if (((filter[short >>> 5] as number) & (1 << (short & 31))) !== 0)
-      if (lookUp(table, plain, weighted) !== NONE) return at;
+/**
+ * Moves `sum` to the next offset that passes the filter, or to the last one. Nearly all time of a search passes here. The function calls
+ * no other and ends often, so V8 compiles it once and early.
+ */
+function rollOn(bytes: Uint8Array, size: number, filter: Int32Array, from: number, last: number): number {
+  let plain = sum[0] as number;
+  let weighted = sum[1] as number;
+  let at = from;
+  for (let passes = 0; passes === 0 && at < last; at++) {
     const gone = bytes[at] as number;
     plain = (plain + (bytes[at + size] as number) - gone) | 0;
     weighted = (weighted + plain - Math.imul(size, gone)) | 0;
+    const short = (weighted ^ (plain << 12)) >>> (32 - FILTER_BITS);
+    passes = ((filter[short >>> 5] as number) >> short) & 1;
   }
-  return lookUp(table, plain, weighted) === NONE ? -1 : last;
+  sum[0] = plain;
+  sum[1] = weighted;
+  return at;
 }
 
 /** The first block with this sum, counted from 1, or none. */
@@ -125,7 +145,7 @@ function lookUp({ places, words }: Table, plain: number, weighted: number): numb
   for (;;) {
     const block = places[place] as number;
     if (block === NONE) return NONE;
-    if (words[2 * block - 2] === plain >>> 0 && words[2 * block - 1] === weighted >>> 0) return block;
+    if (words[2 * block - 2] === plain && words[2 * block - 1] === weighted) return block;
     place = (place + 1) & (places.length - 1);
   }
 }

@@ -41,6 +41,8 @@ const OFFSETS_AT_ONCE = 1024 * 1024;
 const BLOCKS_AT_ONCE = 64;
 /** Samples in a stretch as long as `sampledAfterBytes`. A moved piece that is shorter than the way between two may be missed. */
 const SAMPLES = 4;
+/** Further on, the way between two samples is such a part of the way since the last find: a miss adds little to what is fetched anyway. */
+const IDLE_PARTS = 16;
 /** So far a file is searched without a find, and so many blocks may have the sum and not the hash: then little would be found. */
 const IDLE_BYTES_MAX = 256 * 1024 * 1024;
 const MISTAKES_MAX = 1_000;
@@ -158,7 +160,8 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
   let at = first * blockBytes;
   let foundAt = at;
   let sampledFrom = at + sampledAfterBytes;
-  const stride = Math.max(2 * blockBytes, Math.floor(sampledAfterBytes / SAMPLES));
+  const strideMin = Math.max(2 * blockBytes, Math.floor(sampledAfterBytes / SAMPLES));
+  let searchedTo = at;
   let mistakes = 0;
   while (at + blockBytes <= size && at - foundAt < IDLE_BYTES_MAX && mistakes < MISTAKES_MAX) {
     yield* checkpoint();
@@ -170,13 +173,15 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
     const seen = yield* orElse(undefined, findBlock(call));
     if (seen === undefined) return; // the old file cannot be read
     if (seen === null) {
+      searchedTo = at + length;
+      const stride = Math.max(strideMin, Math.floor((at - foundAt) / IDLE_PARTS));
       // The last sample is at the end: the part of the file behind a long insertion or deletion may be short.
-      at = isSample ? Math.max(at + length, Math.min(at + stride, size - 2 * blockBytes + 1)) : at + length;
+      at = isSample ? Math.max(searchedTo, Math.min(at + stride, size - 2 * blockBytes + 1)) : searchedTo;
       continue;
     }
     if (isSample) {
       // The piece may begin in the stretch that was left out.
-      at = Math.max(sampledFrom, at - stride + blockBytes);
+      at = Math.max(sampledFrom, searchedTo);
       sampledFrom = seen.offset + 1;
       continue;
     }

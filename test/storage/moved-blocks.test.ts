@@ -170,6 +170,13 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
     });
   });
 
+  test("far behind the last find, a piece of a sixteenth of that way is found whole", () => {
+    const long = randomBytes(4, 128 * BLOCK_BYTES);
+    const piece = long.subarray(100 * BLOCK_BYTES + 5, 108 * BLOCK_BYTES + 5);
+    const { search, sums } = replaced(long, Buffer.concat([piece, randomBytes(5, 100)]));
+    expect(search(sums, BLOCK_BYTES)).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
+  });
+
   test("a file that was renamed is searched, too", () => {
     // It begins as before: the first two blocks are taken without a search.
     expect(replaced(old, longer, "larger").search()).toEqual([3, 4, 5, 6]);
