@@ -9,6 +9,9 @@ import { compareOwnNames } from "./view.ts";
 /** `count` entries, from the number `before` on in the older index and from `after` on in the newer one. */
 export type Run = { readonly before: number; readonly after: number; readonly count: number };
 
+/** A tree, and the runs that it has from the tree that it was made of. Other entries may be equal too. */
+export type Copied = { readonly tree: IndexBody; readonly runs: readonly Run[] };
+
 /** The entries from `first` up to before `end`. */
 export type Gap = { readonly first: number; readonly end: number };
 
@@ -35,6 +38,25 @@ export function equalRuns(before: IndexBody, after: IndexBody): readonly Run[] {
     }
     if (order <= 0) old += 1;
     if (order >= 0) own += 1;
+  }
+  return runs;
+}
+
+/** The runs from a first index to a third, of those from the first to a second and from that to the third. */
+export function chainedRuns(earlier: readonly Run[], later: readonly Run[]): readonly Run[] {
+  const runs: Run[] = [];
+  for (let [nth, other] = [0, 0]; nth < earlier.length && other < later.length; ) {
+    const [one, two] = [earlier[nth] as Run, later[other] as Run];
+    const first = Math.max(one.after, two.before);
+    const end = Math.min(one.after + one.count, two.before + two.count);
+    if (end > first)
+      runs.push({
+        before: one.before + first - one.after,
+        after: two.after + first - two.before,
+        count: end - first,
+      });
+    if (end === one.after + one.count) nth += 1;
+    else other += 1;
   }
   return runs;
 }

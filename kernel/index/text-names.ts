@@ -17,7 +17,11 @@ export function fileWithoutText(index: IndexBody): ByteString | null {
   return null;
 }
 
-function isAscii(bytes: Uint8Array): boolean {
-  for (let at = 0; at < bytes.length; at++) if ((bytes[at] as number) > 0x7f) return false;
-  return true;
+/** Four bytes a step: the main thread of a server looks at all names of each version. */
+function isAscii({ buffer, byteOffset, length }: Uint8Array): boolean {
+  const view = new DataView(buffer, byteOffset, length);
+  let [at, bits] = [0, 0];
+  for (; at + 4 <= length; at += 4) bits |= view.getInt32(at, true);
+  for (; at < length; at++) bits |= view.getUint8(at);
+  return (bits & 0x80808080) === 0;
 }

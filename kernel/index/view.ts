@@ -151,6 +151,39 @@ export function findDirectory(index: IndexBody, path: string): number {
   return -1;
 }
 
+/** The entry of a directory, by its number; the end of the index for the number behind the last one. */
+export function entryOfDirectory({ directoryOf, entryCount }: IndexBody, directory: number): number {
+  let [low, high] = [0, entryCount];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((directoryOf[middle] ?? 0) < directory) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** The entry behind all that is in a directory. @param from  behind its own entry, and not behind the answer */
+export function endBelow(index: IndexBody, directory: number, from: number): number {
+  let [low, high] = [from, index.entryCount];
+  // The first look settles it for a directory without others in it.
+  for (let middle = from; low < high; middle = (low + high) >> 1) {
+    if (isWithin(index, directory, index.directoryOf[middle] ?? 0)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function isWithin({ directories, directoryStarts }: IndexBody, outer: number, inner: number): boolean {
+  const start = directoryStarts[outer] ?? 0;
+  const from = directoryStarts[inner] ?? 0;
+  const length = (directoryStarts[outer + 1] ?? 0) - start;
+  const isLonger = (directoryStarts[inner + 1] ?? 0) - from > length;
+  if (!isLonger || directories[from + length] !== SLASH) return outer === inner;
+  for (let at = length - 1; at >= 0; at--)
+    if (directories[start + at] !== directories[from + at]) return false;
+  return true;
+}
+
 /** In index order what is below a directory stands before its next sibling: a slash is less than any byte of a name. */
 function compareDirectory({ directories, directoryStarts }: IndexBody, own: number, path: string): number {
   const start = directoryStarts[own] ?? 0;

@@ -9,9 +9,11 @@
  */
 import type { ImageId } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
+import { gapsOf } from "../index/runs.ts";
+import { entryOfDirectory, findDirectory, pathOf } from "../index/view.ts";
 import type { FileStat, Handle, StorageProgram } from "./call.ts";
 import { apart, openDirectory, stat, statName, using } from "./calls.ts";
-import { type Folder, foldersOf, isSettled } from "./layout.ts";
+import { type Folder, foldersIn, hasFolders, isSettled, topOf } from "./layout.ts";
 import { runsBetween } from "./parsed-indexes.ts";
 
 /** Of a complete tree: an age for each entry, and the stamps of its folders in any order. */
@@ -43,33 +45,38 @@ export const AGE_MAX = 255;
 /** The ages of a new version, one more than in the present version where both have equal entries. */
 export function agesAfter(present: PackedIndex, presentAges: Uint8Array, index: PackedIndex): Uint8Array {
   const ages = new Uint8Array(index.entryCount);
-  for (const { before, after, count } of runsBetween(present, index))
+  const runs = runsBetween(present, index);
+  for (const { before, after, count } of runs)
     for (let nth = 0; nth < count; nth++)
       ages[after + nth] = Math.min(AGE_MAX, (presentAges[before + nth] ?? 0) + 1);
-  const top = foldersOf(index);
-  noteRemoved(foldersOf(present), top, ages);
-  ageFolders(top, ages);
+  // Folders that have got a name, or lost one.
+  for (const [tree, side] of [
+    [index, "after"],
+    [present, "before"],
+  ] as const) {
+    let last = -1;
+    for (const { first, end } of gapsOf(runs, side, tree.entryCount))
+      for (let entry = first; entry < end; entry++) {
+        if (tree.directoryOf[entry] !== last) renewFolder(index, ages, folderAround(tree, entry));
+        last = tree.directoryOf[entry] ?? 0;
+      }
+  }
   return ages;
 }
 
-/** Where a folder has as many names as before and lost one, it has a new one, too: that has the age 0 already. */
-function noteRemoved(theirs: Folder, own: Folder, ages: Uint8Array): void {
-  if (theirs.end - theirs.first !== own.end - own.first || theirs.folders.length !== own.folders.length)
-    ages[own.first - 1] = 0;
-  if (own.folders.length === 0) return;
-  const before = new Map(theirs.folders.map((each) => [each.name, each]));
-  for (const inner of own.folders) {
-    const other = before.get(inner.name);
-    if (other !== undefined) noteRemoved(other, inner, ages);
-  }
+/** The path of the folder that has the name of an entry, without a final slash. */
+function folderAround(index: PackedIndex, entry: number): string {
+  const path = pathOf(index, entry);
+  return path.slice(0, path.lastIndexOf("/"));
 }
 
-function ageFolders({ first, end, folders }: Folder, ages: Uint8Array): number {
-  let least = AGE_MAX;
-  for (let at = first - 1; at < end; at++) least = Math.min(least, ages[at] ?? 0);
-  for (const inner of folders) least = Math.min(least, ageFolders(inner, ages));
-  ages[first - 1] = least;
-  return least;
+/** With all folders above it. A folder that has the age 0 already, or is gone, has passed that on or will do so. */
+function renewFolder(index: PackedIndex, ages: Uint8Array, path: string): void {
+  const directory = findDirectory(index, path);
+  const entry = entryOfDirectory(index, directory);
+  if (directory < 0 || ages[entry] === 0) return;
+  ages[entry] = 0;
+  renewFolder(index, ages, folderAround(index, entry));
 }
 
 /**
@@ -82,11 +89,13 @@ export function* descentOf(
   inherited: Inherited,
   renewed: Iterable<number>,
 ): StorageProgram<Descent> {
-  const top = foldersOf(index);
+  const top = topOf(index);
   const ages = new Uint8Array(index.entryCount);
   ages.set(inherited.ages);
-  for (const entry of renewed) ages[entry] = 0;
-  ageFolders(top, ages);
+  for (const entry of renewed) {
+    if (ages[entry] !== 0) renewFolder(index, ages, folderAround(index, entry));
+    ages[entry] = 0;
+  }
   const stamps = [...inherited.stamps, stampOf(top, yield* stat(dir))];
   yield* stampBelow(dir, top, inherited.settled, stamps);
   return { ages, stamps: Float64Array.from(stamps.filter((stamp) => stamp !== null)) };
@@ -99,10 +108,10 @@ export function* stampBelow(
   settled: Uint8Array | null,
   stamps: (number | null)[],
 ): StorageProgram<void> {
-  for (const inner of folder.folders) {
-    if (inner.name === null || isSettled(settled, inner.first - 1)) continue;
+  for (const inner of foldersIn(folder)) {
+    if (isSettled(settled, inner.first - 1)) continue;
     stamps.push(stampOf(inner, yield* statName(dir, inner.name)));
-    if (inner.folders.length > 0)
+    if (hasFolders(inner))
       yield* using(openDirectory(dir, inner.name), (below) =>
         apart(stampBelow(below, inner, settled, stamps)),
       );
@@ -112,11 +121,20 @@ export function* stampBelow(
 /** 52 bits. Null on a file system that counts whole seconds: a name that comes in the second of a commit would leave no trace. */
 export function stampOf({ prefix }: Folder, found: FileStat): number | null {
   if (found.kind !== "directory" || !found.own || found.changedMs % 1_000 === 0) return null;
-  const text = `${prefix} ${found.identity} ${found.mode} ${found.modifiedMs}`;
-  let [low, high] = [text.length, 1];
-  for (let at = 0; at < text.length; at++) {
-    low = Math.imul(low ^ text.charCodeAt(at), 0x0100_0193);
-    high = Math.imul((high ^ (high >>> 15)) + text.charCodeAt(at), 0x2c1b_3c6d);
-  }
-  return (high >>> 12) * 2 ** 32 + (low >>> 0);
+  TIME[0] = found.modifiedMs;
+  const sum = { low: prefix.length, high: 1 };
+  for (let at = 0; at < prefix.length; at++) mix(sum, prefix.charCodeAt(at));
+  for (let at = 0; at < found.identity.length; at++) mix(sum, found.identity.charCodeAt(at));
+  for (let at = 0; at < TIME_PARTS.length; at++) mix(sum, TIME_PARTS[at] ?? 0);
+  mix(sum, found.mode);
+  return (sum.high >>> 12) * 2 ** 32 + (sum.low >>> 0);
+}
+
+/** A time as four numbers: to print it would take longer than the call that has found it. */
+const TIME = new Float64Array(1);
+const TIME_PARTS = new Uint16Array(TIME.buffer);
+
+function mix(sum: { low: number; high: number }, part: number): void {
+  sum.low = Math.imul(sum.low ^ part, 0x0100_0193);
+  sum.high = Math.imul((sum.high ^ (sum.high >>> 15)) + part, 0x2c1b_3c6d);
 }

@@ -1,53 +1,60 @@
-/** The directories of an index with the entries directly in each, for programs that follow it through open handles. */
+/**
+ * The directories of an index with the entries directly in each, for programs that follow it through open handles. A folder is unpacked
+ * when a program comes to its parent: an update leaves out most folders, and an image may have one for each file.
+ */
 import { assert } from "../assert.ts";
 import { KIND_DIRECTORY, KIND_EXECUTABLE, type PackedIndex } from "../index/packed.ts";
-import { kindOf, ownNameOf, pathOf } from "../index/view.ts";
-import type { ByteString } from "../text.ts";
+import { endBelow, kindOf, ownNameOf } from "../index/view.ts";
+import { type ByteString, byteString } from "../text.ts";
 import { type FileName, parseFileName } from "./call.ts";
 
 export type Folder = {
+  readonly index: PackedIndex;
   /** Absolute path with a final slash. */
   readonly prefix: ByteString;
-  readonly name: FileName | null;
-  /** Its files and links are the entries from `first` up to before `end`. */
+  /** Its files and links are the entries from `first` up to before `end`. Its own entry is the one before them. */
   readonly first: number;
-  end: number;
-  readonly folders: Folder[];
+  readonly end: number;
+  /** Its folders, with all that is in them, are the entries from `end` up to before this one. */
+  readonly endBelow: number;
 };
 
-export function foldersOf(index: PackedIndex): Folder {
-  const top: Folder = { prefix: "/" as ByteString, name: null, first: 1, end: 1, folders: [] };
-  let way: Folder[] = [top];
-  for (let at = 1; at < index.entryCount; at++) {
-    const last = way.at(-1);
-    assert(last !== undefined, "an index begins with its root");
-    if (kindOf(index, at) !== KIND_DIRECTORY) {
-      const next = index.kinds.indexOf(KIND_DIRECTORY, at);
-      last.end = next < 0 ? index.entryCount : Math.min(next, index.entryCount);
-      at = last.end - 1;
-      continue;
-    }
-    const path = pathOf(index, at);
-    const slash = path.lastIndexOf("/");
-    while (way.length > 1 && way.at(-1)?.prefix !== path.slice(0, slash + 1)) way.pop();
-    const folder: Folder = {
-      prefix: `${path}/` as ByteString,
-      name: checked(path.slice(slash + 1) as ByteString),
-      first: at + 1,
-      end: at + 1,
-      folders: [],
-    };
-    way.at(-1)?.folders.push(folder);
-    way.push(folder);
-  }
-  way = [];
-  return top;
+export type InnerFolder = Folder & { readonly name: FileName };
+
+export function topOf(index: PackedIndex): Folder {
+  return {
+    index,
+    prefix: "/" as ByteString,
+    first: 1,
+    end: endOfFiles(index, 0),
+    endBelow: index.entryCount,
+  };
 }
 
-/** The entry behind the last one that is below a folder. */
-export function endBelow(folder: Folder): number {
-  const last = folder.folders.at(-1);
-  return last === undefined ? folder.end : endBelow(last);
+/** Made anew by each call. */
+export function foldersIn(folder: Folder): readonly InnerFolder[] {
+  const { index } = folder;
+  const folders: InnerFolder[] = [];
+  for (let entry = folder.end; entry < folder.endBelow; ) {
+    const own = index.directoryOf[entry] ?? 0;
+    const start = (index.directoryStarts[own] ?? 0) + folder.prefix.length;
+    const name = checked(byteString(index.directories.subarray(start, index.directoryStarts[own + 1])));
+    const prefix = `${folder.prefix}${name}/` as ByteString;
+    const end = endOfFiles(index, entry);
+    const below = endBelow(index, own, end);
+    folders.push({ index, prefix, name, first: entry + 1, end, endBelow: below });
+    entry = below;
+  }
+  return folders;
+}
+
+export function hasFolders(folder: Folder): boolean {
+  return folder.endBelow > folder.end;
+}
+
+function endOfFiles({ kinds, entryCount }: PackedIndex, entry: number): number {
+  const next = kinds.indexOf(KIND_DIRECTORY, entry + 1);
+  return next < 0 ? entryCount : Math.min(next, entryCount);
 }
 
 /** Whether an entry of a stage was moved from a spare. A folder is the entry before its first file. */

@@ -7,7 +7,7 @@ import { compareOwnNames, kindOf, sameContent } from "../index/view.ts";
 import { openMade } from "./block.ts";
 import type { FileName, Handle, StorageProgram } from "./call.ts";
 import { apart, checkpoint, openFile, orElse, using, usingPath } from "./calls.ts";
-import { type Folder, entryName, foldersOf, isSettled } from "./layout.ts";
+import { entryName, type Folder, foldersIn, isSettled, topOf } from "./layout.ts";
 import { isLinkable, linkAt } from "./link-file.ts";
 import { isWhole, type Prepared, setAbsent, setLinked } from "./prepared.ts";
 
@@ -24,7 +24,7 @@ type Trees = {
 
 /** `from`: the tree of the source. What cannot be linked stays as it was. */
 export function linkAlike(from: Handle, to: Handle, trees: Trees): StorageProgram<void> {
-  return linkFolder(from, to, trees, foldersOf(trees.source), foldersOf(trees.index));
+  return linkFolder(from, to, trees, topOf(trees.source), topOf(trees.index));
 }
 
 function* linkFolder(
@@ -40,11 +40,11 @@ function* linkFolder(
   }
   yield* checkpoint();
   const settled = trees.prepared.inherited?.settled ?? null;
-  const folders = new Map(theirs.folders.map((each) => [each.name, each]));
-  for (const inner of own.folders) {
+  const folders = new Map(foldersIn(theirs).map((each) => [each.name, each]));
+  for (const inner of foldersIn(own)) {
     const { name } = inner;
     const other = folders.get(name);
-    if (name === null || other === undefined || isSettled(settled, inner.first - 1)) continue;
+    if (other === undefined || isSettled(settled, inner.first - 1)) continue;
     const both = usingPath(from, [name], (source) =>
       using(openMade(to, name), (made) => apart(linkFolder(source, made, trees, other, inner))),
     );

@@ -9,7 +9,7 @@ import { TIMES_ENTRIES } from "../wire/limits.ts";
 import { FILES_AT_ONCE, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
 import { checkpoint, imagesRoot, stat, statName, unless, usingPath } from "./calls.ts";
 import { loadIndex } from "./index-file.ts";
-import { type Folder, entryName, foldersOf, modeOf } from "./layout.ts";
+import { entryName, type Folder, foldersIn, modeOf, topOf } from "./layout.ts";
 import { findNames, type NameFound, nthOf } from "./many-files.ts";
 import { imageFolders, imageName } from "./names.ts";
 import type { DiskRequest } from "./request.ts";
@@ -32,25 +32,16 @@ export function* listTimes(
 
 function* lookAtAll(tree: Handle, index: PackedIndex, times: Times): StorageProgram<void> {
   if (times.from === 0) put(times, 0, (yield* stat(tree)).modifiedMs);
-  yield* lookIn(tree, index, foldersOf(index), index.entryCount, times);
+  yield* lookIn(tree, index, topOf(index), times);
 }
 
-/** @param end  the entry behind the last one below the folder */
-function* lookIn(
-  dir: Handle,
-  index: PackedIndex,
-  folder: Folder,
-  end: number,
-  times: Times,
-): StorageProgram<void> {
+function* lookIn(dir: Handle, index: PackedIndex, folder: Folder, times: Times): StorageProgram<void> {
   const last = Math.min(folder.end, times.to);
   for (let at = Math.max(folder.first, times.from); at < last; at += FILES_AT_ONCE)
     yield* lookAt(dir, index, at, Math.min(at + FILES_AT_ONCE, last), times);
-  for (const [nth, inner] of folder.folders.entries()) {
-    const next = folder.folders[nth + 1];
-    const innerEnd = next === undefined ? end : next.first - 1;
-    if (inner.name === null || innerEnd <= times.from || inner.first >= times.to) continue;
-    const look = (handle: Handle): StorageProgram<void> => lookIn(handle, index, inner, innerEnd, times);
+  for (const inner of foldersIn(folder)) {
+    if (inner.endBelow <= times.from || inner.first >= times.to) continue;
+    const look = (handle: Handle): StorageProgram<void> => lookIn(handle, index, inner, times);
     yield* unless("missing", usingPath(dir, [inner.name], look));
   }
 }

@@ -25,7 +25,7 @@ import {
   unlink,
   using,
 } from "./calls.ts";
-import { type Folder, entryName } from "./layout.ts";
+import { entryName, type Folder, foldersIn } from "./layout.ts";
 import { foreignName, probeName } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { Place } from "./request.ts";
@@ -135,7 +135,7 @@ function doubtsOf(index: PackedIndex, top: Folder, ages: Uint8Array | null): Dou
       const key = group.join("/");
       if (!doubts.alike.has(key)) doubts.alike.set(key, { prefix: folder.prefix, names: group });
     }
-    for (const inner of folder.folders) look(inner);
+    for (const inner of foldersIn(folder)) look(inner);
   }
   look(top);
   return doubts;
@@ -145,16 +145,15 @@ function doubtsOf(index: PackedIndex, top: Folder, ages: Uint8Array | null): Dou
  * Whether its names are short, ASCII, and differ in more than case: seen from the bytes and a sum of them, because most
  * directories are plain and an index may have a million entries. Names of one sum are looked at like those that are not.
  */
-function isPlain(index: PackedIndex, { first, end, folders }: Folder): boolean {
+function isPlain(index: PackedIndex, folder: Folder): boolean {
+  const { first, end } = folder;
   const seen = new Set<number>();
   for (let at = first; at < end; at++) {
     const start = index.nameStarts[at] ?? 0;
     const length = (index.nameStarts[at + 1] ?? 0) - start;
     if (!isPlainName(length, (nth) => index.names[start + nth] ?? 0, seen)) return false;
   }
-  return folders.every(({ name }) => {
-    return name === null || isPlainName(name.length, (nth) => name.charCodeAt(nth), seen);
-  });
+  return foldersIn(folder).every(({ name }) => isPlainName(name.length, (nth) => name.charCodeAt(nth), seen));
 }
 
 /** Short, ASCII, and the first one of its sum. */
@@ -178,6 +177,6 @@ const FNV_PRIME = 0x0100_0193;
 function namesIn(index: PackedIndex, folder: Folder): FileName[] {
   const names: FileName[] = [];
   for (let at = folder.first; at < folder.end; at++) names.push(entryName(index, at));
-  for (const { name } of folder.folders) if (name !== null) names.push(name);
+  for (const { name } of foldersIn(folder)) names.push(name);
   return names;
 }

@@ -38,7 +38,7 @@ import { type Inherited, type Spare, stampBelow, stampOf } from "./descent.ts";
 import { folderBefore } from "./file-times.ts";
 import { knownIndex } from "./index-file.ts";
 import { dropRecord } from "./kept.ts";
-import { endBelow, entryName, type Folder, foldersOf } from "./layout.ts";
+import { entryName, type Folder, foldersIn, hasFolders, type InnerFolder, topOf } from "./layout.ts";
 import { imageFolders, stageName } from "./names.ts";
 import { type Prepared, setLinked } from "./prepared.ts";
 import type { DiskRequest, Place } from "./request.ts";
@@ -66,7 +66,7 @@ export function* trimSpare(
   const index = yield* knownIndex(db, present.image);
   const stamps = new Set(spare.stamps);
   const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, noted: [] };
-  const top = foldersOf(index);
+  const top = topOf(index);
   const way = [...imageFolders(place.path), stageName(nameOf(place.path), spare.stage)];
   yield* dropRecord(db, place.path, spare.stage); // a start would take what is left for a kept version
   yield* usingPath(yield* imagesRoot(place.root), way, (dir) => trimFolder(dir, top, shared));
@@ -75,8 +75,8 @@ export function* trimSpare(
 
 function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgram<void> {
   if (isShared(shared, folder.first - 1)) return;
-  const staying = new Set<FileName | null>();
-  for (const inner of folder.folders)
+  const staying = new Set<FileName>();
+  for (const inner of foldersIn(folder))
     if (isShared(shared, inner.first - 1) || (yield* trimInner(dir, inner, shared))) staying.add(inner.name);
   const isOurs = isUntouched(shared, folder, yield* stat(dir));
   for (let at = folder.first; at < folder.end; at++)
@@ -91,8 +91,8 @@ function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgra
 }
 
 /** False where the spare has no such folder. */
-function* trimInner(dir: Handle, folder: Folder, shared: Shared): StorageProgram<boolean> {
-  const inner = folder.name === null ? null : yield* folderBefore(dir, folder.name);
+function* trimInner(dir: Handle, folder: InnerFolder, shared: Shared): StorageProgram<boolean> {
+  const inner = yield* folderBefore(dir, folder.name);
   if (inner === null) return false;
   try {
     yield* apart(trimFolder(inner, folder, shared));
@@ -124,7 +124,7 @@ export function* takeSpare(
   const taking: Taking = { index, ages, ageMin: spare.behind + 1, stamps, noted: [], prepared, settled };
   const tree = stageName(nameOf(place.path), spare.stage);
   const isDropped = (yield* orElse(null, dropRecord(db, place.path, spare.stage))) !== null;
-  const take = usingPath(base, [tree], (from) => takeFolder(from, dir, foldersOf(index), taking));
+  const take = usingPath(base, [tree], (from) => takeFolder(from, dir, topOf(index), taking));
   if (isDropped) yield* orElse(undefined, take);
   return { ages, settled, stamps: Float64Array.from(taking.noted.filter((stamp) => stamp !== null)) };
 }
@@ -138,10 +138,10 @@ function* takeFolder(from: Handle, to: Handle, folder: Folder, taking: Taking): 
       settle(taking, at, at + 1);
   }
   yield* checkpoint();
-  for (const [count, inner] of folder.folders.entries()) {
+  for (const [count, inner] of foldersIn(folder).entries()) {
     if (count % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
     const { name } = inner;
-    if (name === null || (yield* orElse(false, takeWhole(from, to, name, inner, taking)))) continue;
+    if (yield* orElse(false, takeWhole(from, to, name, inner, taking))) continue;
     const both = using(openDirectory(from, name), (old) =>
       using(openMade(to, name), (made) => apart(takeFolder(old, made, inner, taking))),
     );
@@ -158,11 +158,11 @@ function* takeWhole(
 ): StorageProgram<boolean> {
   if (!isShared(taking, folder.first - 1)) return false;
   const stamps = [stampOf(folder, yield* statName(from, name))];
-  if (folder.folders.length > 0)
+  if (hasFolders(folder))
     yield* using(openDirectory(from, name), (dir) => stampBelow(dir, folder, null, stamps));
   if (!stamps.every((stamp) => taking.stamps.has(stamp))) return false;
   if (!(yield* isMoved(from, to, name))) return false;
-  settle(taking, folder.first - 1, endBelow(folder));
+  settle(taking, folder.first - 1, folder.endBelow);
   for (const stamp of stamps) taking.noted.push(stamp);
   return true;
 }

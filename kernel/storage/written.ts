@@ -13,7 +13,7 @@ import type { FileName, FileStat, Handle, RootName, StorageProgram } from "./cal
 import { checkpoint, close, imagesRoot, list, statName, usingPath } from "./calls.ts";
 import { folderBefore } from "./file-times.ts";
 import { knownIndex } from "./index-file.ts";
-import { type Folder, entryName, foldersOf, modeOf } from "./layout.ts";
+import { entryName, type Folder, foldersIn, modeOf, topOf } from "./layout.ts";
 import { imageFolders, imageName, stageName } from "./names.ts";
 import type { DiskRequest, Written } from "./request.ts";
 import { differs } from "./verify.ts";
@@ -33,7 +33,7 @@ export function* findWritten(
   const name = stage === null ? imageName(own) : stageName(own, stage);
   const found: Found = { files: [], others: [] };
   yield* usingPath(yield* imagesRoot(place.root), [...imageFolders(place.path), name], (tree) =>
-    lookIn(tree, index, foldersOf(index), since, found),
+    lookIn(tree, index, topOf(index), since, found),
   );
   return found;
 }
@@ -52,8 +52,8 @@ function* lookIn(
     if (!names.delete(name) || (yield* isOther(dir, name, index, at, since)))
       found.files.push(pathOf(index, at));
   }
-  for (const inner of folder.folders) {
-    if (inner.name === null || found.files.length >= NAMED_MAX) continue;
+  for (const inner of foldersIn(folder)) {
+    if (found.files.length >= NAMED_MAX) continue;
     names.delete(inner.name);
     const handle = yield* folderBefore(dir, inner.name);
     if (handle === null) {

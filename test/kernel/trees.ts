@@ -84,3 +84,11 @@ export const anyTree: fc.Arbitrary<Tree> = fc
       Object.entries(tree).filter(([path]) => !paths.some((other) => path.startsWith(`${other}/`))),
     );
   });
+
+/** The second tree over a part of the first. */
+export function mixed(one: Tree, two: Tree, left: number): Tree {
+  const meets = (path: string): boolean =>
+    Object.keys(two).some((other) => other.startsWith(`${path}/`) || path.startsWith(`${other}/`));
+  const kept = Object.entries(one).filter(([path], at) => at !== left && !meets(path));
+  return { ...Object.fromEntries(kept), ...two };
+}

@@ -2,22 +2,14 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
-import { entryBefore, equalRuns, gapsOf } from "../../../kernel/index/runs.ts";
+import { chainedRuns, entryBefore, equalRuns, gapsOf } from "../../../kernel/index/runs.ts";
 import { entryOf, hashesOf } from "../../../kernel/index/view.ts";
-import { anyTree, indexOf, type Tree } from "../trees.ts";
+import { anyTree, indexOf, mixed } from "../trees.ts";
 
 function linesOf(index: IndexBody): readonly string[] {
   return Array.from({ length: index.entryCount }, (_, at) =>
     JSON.stringify([entryOf(index, at), [...hashesOf(index, at)]]),
   );
-}
-
-/** The second tree over a part of the first. */
-function mixed(one: Tree, two: Tree, left: number): Tree {
-  const meets = (path: string): boolean =>
-    Object.keys(two).some((other) => other.startsWith(`${path}/`) || path.startsWith(`${other}/`));
-  const kept = Object.entries(one).filter(([path], at) => at !== left && !meets(path));
-  return { ...Object.fromEntries(kept), ...two };
 }
 
 test("runs have all equal entries and no others, and gaps have the rest", () => {
@@ -44,4 +36,19 @@ test("the entries below a directory come before a sibling whose name is longer",
     { before: 0, after: 0, count: 1 },
     { before: 4, after: 1, count: 2 },
   ]);
+});
+
+test("chained runs have the entries that all three indexes have", () => {
+  fc.assert(
+    fc.property(anyTree, anyTree, anyTree, fc.nat(5), (one, two, three, left) => {
+      const between = mixed(one, two, left);
+      const [first, second, third] = [indexOf(one), indexOf(between), indexOf(mixed(between, three, left))];
+      const runs = chainedRuns(equalRuns(first, second), equalRuns(second, third));
+      const wanted = linesOf(third).map((line) =>
+        linesOf(second).includes(line) ? linesOf(first).indexOf(line) : -1,
+      );
+      expect(wanted.map((_, at) => entryBefore(runs, at))).toEqual(wanted);
+    }),
+    { numRuns: 200 },
+  );
 });
