@@ -14,7 +14,7 @@ import { logLine } from "../log-events.ts";
 import { BLOCKS_ANSWER_BYTES_MAX, BLOCKS_ASKED_MAX, CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import type { Request } from "../wire/message.ts";
 import { MASK_WHOLE } from "../wire/packet.ts";
-import { printHintPath } from "./hint.ts";
+import { printHintPath } from "../index/hint.ts";
 import { piecesOf, placeInPart } from "./parts.ts";
 import {
   arrived,

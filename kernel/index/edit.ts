@@ -7,9 +7,10 @@ import { type Result, accepted, refused } from "../result.ts";
 import type { ByteString } from "../text.ts";
 import type { IndexBody } from "./builder.ts";
 import { DEPTH_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX } from "./limits.ts";
-import { overlay } from "./overlay.ts";
+import { overlaid } from "./overlay.ts";
 import { KIND_EXECUTABLE, KIND_LINK } from "./packed.ts";
 import { type Named, splitTree } from "./part.ts";
+import { chainedRuns, type Run } from "./runs.ts";
 import {
   type Folder,
   indexOfTree,
@@ -43,6 +44,8 @@ export type EditRefusal =
 
 export type Edited = {
   readonly base: IndexBody;
+  /** Entries of the index that no change has come near. */
+  readonly runs: readonly Run[];
   /** Where what was put has come to, by the number of its edit. */
   readonly puts: readonly {
     readonly edit: number;
@@ -63,7 +66,8 @@ export function applyEdits(index: IndexBody, edits: readonly Edit[]): Result<Edi
   const puts: Edited["puts"][number][] = [];
   collect(top, "", puts);
   if (isTooLong(top, "")) return refused("path_too_long", String(edits.length - 1));
-  return accepted({ base: overlay(rest, indexOfTree(top, index)), puts });
+  const { tree, runs } = overlaid(rest.tree, indexOfTree(top, index));
+  return accepted({ base: tree, runs: chainedRuns(rest.runs, runs), puts });
 }
 
 function namedBy(edit: Edit): readonly Named[] {

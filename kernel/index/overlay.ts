@@ -3,7 +3,7 @@ import { assert } from "../assert.ts";
 import type { ByteString } from "../text.ts";
 import { build, copyEntries, createBuilder, type IndexBody } from "./builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "./packed.ts";
-import { compareEntries, type Run } from "./runs.ts";
+import { compareEntries, type Copied, type Run } from "./runs.ts";
 import { findDirectory, findLeaf, kindOf, pathOf } from "./view.ts";
 
 /**
@@ -15,10 +15,7 @@ export function overlay(lower: IndexBody, upper: IndexBody): IndexBody {
 }
 
 /** The same, with the runs that come from the lower tree. */
-export function overlaid(
-  lower: IndexBody,
-  upper: IndexBody,
-): { readonly tree: IndexBody; readonly runs: readonly Run[] } {
+export function overlaid(lower: IndexBody, upper: IndexBody): Copied {
   const { hashName, blockBytes } = lower;
   assert(upper.hashName === hashName && upper.blockBytes === blockBytes, "trees of one kind");
   const builder = createBuilder(hashName, blockBytes, false, {

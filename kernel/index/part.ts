@@ -1,7 +1,8 @@
 /** The part of a tree that some changes can touch, and the rest. A change then costs by its own size, and the rest is copied in runs. */
 import { build, copyEntries, createBuilder, type IndexBody } from "./builder.ts";
+import type { Copied, Run } from "./runs.ts";
 import { partsOf } from "./tree.ts";
-import { directoryPathOf, findDirectory, findLeaf } from "./view.ts";
+import { endBelow, entryOfDirectory, findDirectory, findLeaf } from "./view.ts";
 
 /** `isWhole`: with all that is below it. */
 export type Named = { readonly path: string; readonly isWhole: boolean };
@@ -10,7 +11,7 @@ export type Named = { readonly path: string; readonly isWhole: boolean };
 export function splitTree(
   index: IndexBody,
   named: readonly Named[],
-): { readonly part: IndexBody; readonly rest: IndexBody } {
+): { readonly part: IndexBody; readonly rest: Copied } {
   const inPart = new Uint8Array(index.entryCount);
   const inRest = new Uint8Array(index.entryCount).fill(1);
   const move = (first: number, end: number): void => {
@@ -32,38 +33,21 @@ export function splitTree(
       const entry = entryOfDirectory(index, directory);
       inPart[entry] = 1;
       if (isWhole && at === parts.length - 1 && inRest[entry] === 1)
-        move(entry, entryOfDirectory(index, behind(index, directory, way)));
+        move(entry, endBelow(index, directory, entry + 1));
     }
   }
-  return { part: copyOf(index, inPart), rest: copyOf(index, inRest) };
+  return { part: copyOf(index, inPart).tree, rest: copyOf(index, inRest) };
 }
 
-/** The number of the first directory behind all that are below this one. */
-function behind(index: IndexBody, directory: number, path: string): number {
-  let next = directory + 1;
-  while (next < index.directoryStarts.length - 1 && directoryPathOf(index, next).startsWith(`${path}/`))
-    next += 1;
-  return next;
-}
-
-/** The end of the index for the number behind the last directory. */
-function entryOfDirectory({ directoryOf, entryCount }: IndexBody, directory: number): number {
-  let [low, high] = [0, entryCount];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((directoryOf[middle] ?? 0) < directory) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
-
-function copyOf(index: IndexBody, taken: Uint8Array): IndexBody {
+function copyOf(index: IndexBody, taken: Uint8Array): Copied {
   const builder = createBuilder(index.hashName, index.blockBytes);
+  const runs: Run[] = [];
   for (let first = 0; first >= 0; ) {
     const gap = taken.indexOf(0, first);
     const end = gap < 0 ? taken.length : gap;
+    runs.push({ before: first, after: builder.entryCount, count: end - first });
     copyEntries(builder, index, first, end);
     first = taken.indexOf(1, end);
   }
-  return build(builder);
+  return { tree: build(builder), runs };
 }

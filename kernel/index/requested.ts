@@ -3,8 +3,8 @@
  * the same one at the same path, with the same exec bit. Servers of ours find blocks anywhere in that version.
  */
 import type { IndexBody } from "./builder.ts";
-import { equalRuns, gapsOf } from "./runs.ts";
-import { firstBlockOf, hashOfBlock, sizeOf } from "./view.ts";
+import { equalRuns, gapsOf, type Run } from "./runs.ts";
+import { findFile, firstBlockOf, hashOfBlock, kindOf, pathOf, sameContent, sizeOf } from "./view.ts";
 
 /** A file that is requested, and those of its blocks that the version before has, with their numbers there. */
 export type Requested = {
@@ -12,10 +12,16 @@ export type Requested = {
   readonly blocks: readonly { readonly block: number; readonly before: number }[];
 };
 
-export function requestedOf(tree: IndexBody, before: IndexBody): readonly Requested[] {
+/** @param runs  entries that are known to be equal */
+export function requestedOf(
+  tree: IndexBody,
+  before: IndexBody,
+  runs: readonly Run[] = equalRuns(before, tree),
+): readonly Requested[] {
   const files: number[] = [];
-  for (const { first, end } of gapsOf(equalRuns(before, tree), "after", tree.entryCount))
-    for (let entry = first; entry < end; entry++) if (sizeOf(tree, entry) > 0) files.push(entry);
+  for (const { first, end } of gapsOf(runs, "after", tree.entryCount))
+    for (let entry = first; entry < end; entry++)
+      if (sizeOf(tree, entry) > 0 && !isKept(tree, entry, before)) files.push(entry);
   if (files.length === 0) return [];
   const places = new Map<string, number>();
   for (let block = 0; block < before.blockCount; block++) places.set(hashOfBlock(before, block), block);
@@ -27,4 +33,9 @@ export function requestedOf(tree: IndexBody, before: IndexBody): readonly Reques
     }
     return { entry, blocks };
   });
+}
+
+function isKept(tree: IndexBody, entry: number, before: IndexBody): boolean {
+  const old = findFile(before, pathOf(tree, entry));
+  return old >= 0 && kindOf(before, old) === kindOf(tree, entry) && sameContent(tree, entry, before, old);
 }

@@ -4,7 +4,7 @@
  */
 import { getEntry, readable } from "../catalog/catalog.ts";
 import { directoryAt } from "../config.ts";
-import { findHinted } from "../fetch/hint.ts";
+import { findHinted } from "../index/hint.ts";
 import { recentBytes } from "../fetch/recent.ts";
 import { type Download, hasStored } from "../fetch/state.ts";
 import { isKept, keptAt } from "../history/state.ts";

@@ -77,7 +77,8 @@ test("too many open files are a passing trouble: the server asks again", () => {
 
 test("uploads of sources that have no such block go on", () => {
   const { bench, conns } = accepted("a", "b");
-  for (const source of bench.state.sources.values()) if (source.root === "b") source.blocks = new Map();
+  for (const source of bench.state.sources.values())
+    if (source.root === "b") source.blocks = new Uint32Array(1);
   ask(bench, conns[0], CHANGED);
   const ended = bench.reports.filter(({ type }) => type === "finished" || type === "error");
   expect(ended).toMatchObject([
@@ -106,7 +107,7 @@ test("a source that becomes ready while another one is read is read, too, and th
   const [conn] = conns;
   if (late === undefined || conn === undefined) throw new Error("there were to be sources and servers");
   const { blocks } = late;
-  late.blocks = new Map();
+  late.blocks = new Uint32Array(1);
   const request = { type: "GetBlock", hash: hashOfNumber(1), hint: null } as const;
   bench.say(conn, { kind: "request", id: 9, request });
   late.blocks = blocks;

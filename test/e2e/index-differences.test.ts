@@ -3,6 +3,7 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { openRelay, type Relay } from "../bench/relay.ts";
+import { expectSame } from "../bench/tree.ts";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
@@ -69,4 +70,12 @@ test("a second put-file reads a difference, and the whole index where its cache 
   expect(shelves).toHaveLength(1);
   for (const name of shelves) writeFileSync(join(caches, "ciruela", name), "x", { flag: "r+" });
   expect((await changed("put-file")).received).toBeGreaterThan(INDEX_BYTES);
+});
+
+test("a put-file builds on the upload of another client, and not on the index that it has kept", async () => {
+  await changed("put-file");
+  await changed("sync");
+  await changed("put-file");
+  await changed("put-file");
+  for (const each of SERVERS) await expectSame(source, join(rig.rootOf(each), "a"));
 });

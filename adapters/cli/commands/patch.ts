@@ -175,6 +175,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
       const source = {
         source: folder as RootName,
         base: edited.value.base,
+        baseText: { text: reading.text, runs: edited.value.runs },
         newest: newestOf(origin),
         oldImage: index.image,
       };
@@ -234,11 +235,11 @@ async function dryRun({ index }: Base, { base }: Edited, folder: string, voice: 
 async function stageForOld(
   command: PatchCommand,
   { index, text, entryPoints }: Base,
-  { base }: Edited,
+  { base, runs }: Edited,
   folder: string,
 ): Promise<Refused<"unreachable" | "local_disk"> | null> {
   const { path } = command;
-  const files = requestedOf(base, index);
+  const files = requestedOf(base, index, runs);
   const before = { path, index, text, entryPoints };
   if (files.length === 0 || !(await areAllOld(before, command))) return null;
   try {

@@ -211,7 +211,7 @@ async function replace(
     mode: "replace",
     oldImage: index.image,
     base: index,
-    baseText: text,
+    baseText: { text, runs: [{ before: 0, after: 0, count: index.entryCount }] },
     newest: newestOf(origin),
   };
   const single = command.clusters.length === 1;

@@ -118,5 +118,17 @@ export async function upload(
       },
     },
   );
+  await rememberChanges(state);
   return { succeeded: succeeded(state), sourceFailed, transfers: state.transfers };
+}
+
+/** Of commands that change an index which they have read. */
+async function rememberChanges({ transfers }: UploaderState): Promise<void> {
+  const changed = new Map(
+    transfers.flatMap(({ job, source }) => (source.base === null ? [] : [[job.path, source] as const])),
+  );
+  for (const [path, { index, text }] of changed) {
+    const { rememberUploaded } = await import("./last-indexes.ts");
+    if (index !== null && text !== null) await rememberUploaded(path, { index, text });
+  }
 }

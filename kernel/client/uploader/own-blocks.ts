@@ -2,38 +2,44 @@
  * Which blocks a source has, and where. They are found by their hashes for servers of 0.6.12, for those that found one missing,
  * and where the source has only some blocks of the tree.
  */
+import type { BlockHash } from "../../ids.ts";
+import { type BlockTable, findBlock, tableOf } from "../../index/block-table.ts";
 import type { IndexBody } from "../../index/builder.ts";
+import { findHinted } from "../../index/hint.ts";
 import type { PackedIndex } from "../../index/packed.ts";
-import { findFile, firstBlockOf, hashOfBlock, pathOf, placeOfBlock } from "../../index/view.ts";
+import type { Gap } from "../../index/runs.ts";
+import { findFile, firstBlockOf, pathOf, placeOfBlock } from "../../index/view.ts";
 import type { ByteString } from "../../text.ts";
+import type { BlockHint } from "../../wire/message.ts";
 import type { Run, Source } from "./state.ts";
 
-export function blocksOf(source: Source): ReadonlyMap<string, number> {
-  if (source.index === null) return NONE;
-  source.blocks ??= blocksIn(source.index, source.index);
-  return source.blocks;
+/** The number of a block that the source has, or -1. */
+export function findOwn(source: Source, hash: BlockHash, hint: BlockHint | null = null): number {
+  const { index } = source;
+  if (index === null) return -1;
+  // An update of one small file needs no table.
+  const hinted =
+    source.blocks === null && hint !== null ? findHinted(index, hint.file, hint.offset, hash) : null;
+  if (hinted !== null) return hinted;
+  source.blocks ??= tableOf(index, [{ first: 0, end: index.blockCount }]);
+  return findBlock(source.blocks, index, hash);
 }
-
-const NONE: ReadonlyMap<string, number> = new Map();
 
 /** @param own  what of the index comes from the source itself */
-export function blocksIn(index: PackedIndex, own: IndexBody): ReadonlyMap<string, number> {
-  const blocks = new Map<string, number>();
+export function blocksIn(index: PackedIndex, own: IndexBody): BlockTable {
+  const files: Gap[] = [];
   for (let at = 0; at < own.entryCount; at++) {
-    const entry = own === index ? at : findFile(index, pathOf(own, at));
-    if (entry < 0) continue;
-    for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++)
-      blocks.set(hashOfBlock(index, block), block);
+    const entry = findFile(index, pathOf(own, at));
+    if (entry >= 0) files.push({ first: firstBlockOf(index, entry), end: firstBlockOf(index, entry + 1) });
   }
-  return blocks;
+  return tableOf(index, files);
 }
 
-export function blocksOfRuns(index: PackedIndex, runs: readonly Run[]): ReadonlyMap<string, number> {
-  const blocks = new Map<string, number>();
-  for (const run of runs)
-    for (let block = run.block; block < run.block + run.count; block++)
-      blocks.set(hashOfBlock(index, block), block);
-  return blocks;
+export function blocksOfRuns(index: PackedIndex, runs: readonly Run[]): BlockTable {
+  return tableOf(
+    index,
+    runs.map(({ block, count }) => ({ first: block, end: block + count })),
+  );
 }
 
 export type SourcePlace = { readonly file: ByteString; readonly offset: number; readonly length: number };

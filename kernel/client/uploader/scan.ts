@@ -10,6 +10,7 @@ import type { IndexBody } from "../../index/builder.ts";
 import { KIND_LINK, type PackedIndex } from "../../index/packed.ts";
 import { overlaid } from "../../index/overlay.ts";
 import type { Printed } from "../../index/print.ts";
+import { chainedRuns } from "../../index/runs.ts";
 import { sliceOf } from "../../index/slice.ts";
 import { fileCount, firstBlockOf, sizeOf } from "../../index/view.ts";
 import { uploadPayload } from "../../signature/payload.ts";
@@ -115,7 +116,9 @@ export function planScan(state: UploaderState, source: Source, out: Effect[]): v
   if (source.dealt < tree.entryCount || source.running > 0) return;
   if (source.base === null) return beginSeal(state, source, tree, out, known?.older);
   const { tree: all, runs } = overlaid(source.base, tree);
-  beginSeal(state, source, all, out, source.baseText === null ? undefined : { text: source.baseText, runs });
+  const { baseText } = source;
+  const older = baseText === null ? undefined : { ...baseText, runs: chainedRuns(baseText.runs, runs) };
+  beginSeal(state, source, all, out, older);
 }
 
 /** The first entry from one on that has to be digested, or the end. */

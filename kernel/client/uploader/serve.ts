@@ -2,13 +2,13 @@
 import { assert } from "../../assert.ts";
 import type { Effect } from "../../effect.ts";
 import { firstBits, hashesOfBlocks, placesOf, wholeBlocks } from "../../index/some-blocks.ts";
-import type { BlockHash, ConnId } from "../../ids.ts";
+import type { ConnId } from "../../ids.ts";
 import type { PackedIndex } from "../../index/packed.ts";
 import { placeOfBlock } from "../../index/view.ts";
 import { send, speaks } from "../../rpc/links.ts";
 import type { DiskResult } from "../../storage/request.ts";
-import type { Request, Response } from "../../wire/message.ts";
-import { blocksOf, placeInSource } from "./own-blocks.ts";
+import type { BlockHint, Request, Response } from "../../wire/message.ts";
+import { findOwn, placeInSource } from "./own-blocks.ts";
 import { report, type Source, type UploaderState, type Waiting } from "./state.ts";
 import { operation } from "../../operations.ts";
 import { serveSums } from "./sums.ts";
@@ -27,7 +27,7 @@ export function serve(state: UploaderState, conn: ConnId, id: number, message: R
     }
     return reply(state, conn, id, { type: "Error", text: "IndexNotFound" }, out);
   }
-  if (message.type === "GetBlock") return serveBlock(state, conn, id, message.hash, out);
+  if (message.type === "GetBlock") return serveBlock(state, conn, id, message, out);
   if (message.type === "GetBlocks") return serveBlocks(state, conn, id, message, out);
   if (message.type === "GetSums") return serveSums(state, conn, id, message, out);
   reply(state, conn, id, { type: "Error", text: "not a server" }, out);
@@ -45,8 +45,14 @@ export function indexCut(
   reply(state, conn, request, { type: "GetIndex", ...form }, out);
 }
 
-function serveBlock(state: UploaderState, conn: ConnId, id: number, hash: BlockHash, out: Effect[]): void {
-  if (readBlock(state, { conn, request: id, hash, tried: [] }, out)) return;
+function serveBlock(
+  state: UploaderState,
+  conn: ConnId,
+  id: number,
+  { hash, hint }: Extract<Request, { type: "GetBlock" }>,
+  out: Effect[],
+): void {
+  if (readBlock(state, { conn, request: id, hash, tried: [] }, out, hint)) return;
   reply(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
 }
 
@@ -134,14 +140,18 @@ const NO_BYTES = new Uint8Array();
 type BlockAsked = Omit<Extract<Waiting, { kind: "block" }>, "kind">;
 
 /** From the first source that has the block and was not tried; false when there is none. */
-function readBlock(state: UploaderState, asked: BlockAsked, out: Effect[]): boolean {
+function readBlock(
+  state: UploaderState,
+  asked: BlockAsked,
+  out: Effect[],
+  hint: BlockHint | null = null,
+): boolean {
   const { hash, tried } = asked;
   const source = [...state.sources.values()].find(
-    (each) => blocksOf(each).has(hash) && !tried.includes(each),
+    (each) => findOwn(each, hash, hint) >= 0 && !tried.includes(each),
   );
-  const block = source === undefined ? undefined : blocksOf(source).get(hash);
-  if (source === undefined || source.index === null || block === undefined) return false;
-  const place = placeInSource(source, source.index, block);
+  if (source === undefined || source.index === null) return false;
+  const place = placeInSource(source, source.index, findOwn(source, hash, hint));
   assert(place !== null, "a source has the blocks that it lists");
   out.push({
     kind: "disk",
@@ -183,7 +193,7 @@ function blockLost(
 ): void {
   const failed = state.transfers.filter(
     ({ source, conns, finished, safe }) =>
-      blocksOf(source).has(hash) && conns.has(conn) && finished === null && !safe,
+      findOwn(source, hash) >= 0 && conns.has(conn) && finished === null && !safe,
   );
   if (failed.length === 0) return;
   for (const transfer of failed) transfer.lacksBlock = true;

@@ -4,6 +4,8 @@ import type { Effect } from "../../effect.ts";
 import type { Features } from "../../features/feature.ts";
 import type { Address, BlockHash, ConnId, ImageId, MachineId, MonoMs, OpId, VPath } from "../../ids.ts";
 import type { CanaryPlan } from "../../canary-plan.ts";
+import type { BlockTable } from "../../index/block-table.ts";
+import type { Printed } from "../../index/print.ts";
 import type { IndexBody } from "../../index/builder.ts";
 import type { PackedIndex } from "../../index/packed.ts";
 import type { Prng } from "../../prng.ts";
@@ -28,8 +30,8 @@ export type UploadJob = {
   readonly mustHaveFiles?: boolean;
   /** What the source is put over; blocks of it alone are not ours to serve. Without it the source is all. */
   readonly base?: IndexBody;
-  /** Its index as text, if that is at hand: unchanged lines are not printed again. */
-  readonly baseText?: Uint8Array;
+  /** The text of the index that it was made of, if that is at hand: unchanged lines are not printed again. */
+  readonly baseText?: Printed;
   /** The tree is known with all its hashes: the source is not read for them, and has some of its blocks under names of its own. */
   readonly prepared?: Prepared;
   /** An image that servers keep at the path: it is signed again, and no source is read. */
@@ -91,7 +93,7 @@ export type UploaderConfig = {
 export type Source = {
   readonly root: RootName;
   readonly base: IndexBody | null;
-  readonly baseText: Uint8Array | null;
+  readonly baseText: Printed | null;
   readonly prepared: Prepared | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
   tree: IndexBody | null;
@@ -111,8 +113,8 @@ export type Source = {
   given: Uint8Array;
   /** Sums of ranges of blocks, by the first one. */
   readonly sums: Map<number, Uint8Array>;
-  /** Block hash to block number, once a server has asked by a hash. */
-  blocks: ReadonlyMap<string, number> | null;
+  /** The blocks that it has; of a whole tree not before a server has asked by a hash. */
+  blocks: BlockTable | null;
 };
 
 /** Surveys of a cluster: `surveys.ts`. */

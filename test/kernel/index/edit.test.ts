@@ -3,6 +3,8 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { applyEdits, type Edit } from "../../../kernel/index/edit.ts";
 import { parseIndex } from "../../../kernel/index/parse.ts";
+import { printUnsealed } from "../../../kernel/index/print.ts";
+import { requestedOf } from "../../../kernel/index/requested.ts";
 import { printIndex } from "../../print-index.ts";
 import { pathOf } from "../../../kernel/index/view.ts";
 import type { ByteString } from "../../../kernel/text.ts";
@@ -105,7 +107,7 @@ test("any edits of any tree do what they do to paths one by one, or are refused 
       const edited = applyEdits(indexOf(tree), edits);
       if (!edited.ok) throw new Error(`${edited.code} ${edited.detail}`);
       applied += edits.length;
-      const { base, puts } = edited.value;
+      const { base, puts, runs } = edited.value;
       const wanted = [...world].filter(([, node]) => node === "directory" || !("put" in node));
       const paths = Array.from({ length: base.entryCount }, (_, at) => pathOf(base, at));
       expect(new Set(paths)).toEqual(new Set(wanted.map(([each]) => (each === "" ? "/" : each))));
@@ -121,6 +123,10 @@ test("any edits of any tree do what they do to paths one by one, or are refused 
       );
       const { text, image } = printIndex(base, digestBytes);
       expect(parseIndex(text, { image }, digestBytes)).toMatchObject({ ok: true });
+      // Its runs save work, and change no result.
+      const older = { text: printIndex(indexOf(tree), digestBytes).text, runs };
+      expect(printUnsealed(base, older).body).toEqual(printUnsealed(base).body);
+      expect(requestedOf(base, indexOf(tree), runs)).toEqual(requestedOf(base, indexOf(tree)));
     }),
     { numRuns: 500 },
   );
@@ -134,7 +140,10 @@ function zeroed(leaf: Leaf): Leaf {
 
 test("no edit is no change", () => {
   const index = indexOf({ "/a": { size: 40_000, mark: 1, executable: true }, "/d/l": { target: "x" } });
-  expect(applyEdits(index, [])).toEqual({ ok: true, value: { base: index, puts: [] } });
+  expect(applyEdits(index, [])).toEqual({
+    ok: true,
+    value: { base: index, puts: [], runs: [{ before: 1, after: 1, count: 3 }] },
+  });
 });
 
 const TREE: Tree = {

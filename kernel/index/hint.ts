@@ -3,9 +3,9 @@
  * names need not be: such a path is spelt as in the index, which our servers know, and those of 0.6.12 answer that
  * there is no such file.
  */
-import { escapeBytes, unescapeBytes } from "../index/escape.ts";
-import type { PackedIndex } from "../index/packed.ts";
-import { findFile, firstBlockOf, hashOfBlock } from "../index/view.ts";
+import { escapeBytes, unescapeBytes } from "./escape.ts";
+import type { PackedIndex } from "./packed.ts";
+import { findFile, firstBlockOf, hashOfBlock } from "./view.ts";
 import { type ByteString, byteStringOfText, textOfByteString, utf8Encode } from "../text.ts";
 
 export function printHintPath(path: ByteString): string {

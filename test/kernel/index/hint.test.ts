@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { findHinted, printHintPath } from "../../../kernel/fetch/hint.ts";
+import { findHinted, printHintPath } from "../../../kernel/index/hint.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../../kernel/index/builder.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { hashOfBlock } from "../../../kernel/index/view.ts";

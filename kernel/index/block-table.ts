@@ -1,0 +1,43 @@
+/**
+ * Finds blocks of an index by their hashes. It is one array of numbers: a map of texts takes 2 µs and 100 bytes for each block, which
+ * would be a fifth of a client's work for an update.
+ */
+import type { BlockHash } from "../ids.ts";
+import { fromHex } from "../text.ts";
+import type { IndexBody } from "./builder.ts";
+import type { Gap } from "./runs.ts";
+
+/** Block numbers from 1 on; 0 is a free place. Where the place of a hash is taken, the block has one of the next. */
+export type BlockTable = Uint32Array;
+
+const HASH_BYTES = 32;
+
+/** Of equal blocks the last one is found. */
+export function tableOf({ hashes }: IndexBody, blocks: readonly Gap[]): BlockTable {
+  const count = blocks.reduce((sum, { first, end }) => sum + end - first, 0);
+  const table = new Uint32Array(2 ** Math.ceil(Math.log2(2 * count + 1)));
+  for (const { first, end } of blocks)
+    for (let block = first; block < end; block++)
+      table[placeIn(table, hashes, hashes, block * HASH_BYTES)] = block + 1;
+  return table;
+}
+
+/** -1 where the table lacks it. */
+export function findBlock(table: BlockTable, { hashes }: IndexBody, hash: BlockHash): number {
+  return (table[placeIn(table, hashes, fromHex(hash), 0)] ?? 0) - 1;
+}
+
+/** The place of the hash that stands in `wanted` from `at` on, or the free place that it would get. */
+function placeIn(table: BlockTable, hashes: Uint8Array, wanted: Uint8Array, at: number): number {
+  const last = table.length - 1;
+  const high = ((wanted[at + 2] ?? 0) << 16) | ((wanted[at + 3] ?? 0) << 24);
+  let place = ((wanted[at] ?? 0) | ((wanted[at + 1] ?? 0) << 8) | high) & last;
+  for (let taken = table[place] ?? 0; taken !== 0; taken = table[place] ?? 0) {
+    const start = (taken - 1) * HASH_BYTES;
+    let equal = 0;
+    while (equal < HASH_BYTES && hashes[start + equal] === wanted[at + equal]) equal++;
+    if (equal === HASH_BYTES) break;
+    place = (place + 1) & last;
+  }
+  return place;
+}
