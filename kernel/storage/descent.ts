@@ -16,11 +16,14 @@ import { apart, openDirectory, stat, statName, using } from "./calls.ts";
 import { type Folder, foldersIn, hasFolders, isSettled, topOf } from "./layout.ts";
 import { runsBetween } from "./parsed-indexes.ts";
 
-/** Of a complete tree: an age for each entry, and the stamps of its folders in any order. */
-export type Descent = { readonly ages: Uint8Array; readonly stamps: Float64Array };
+/** In ascending order. An image may have a folder for each file, and a set would make an object of each number. */
+export type Stamps = Float64Array;
+
+/** Of a complete tree: an age for each entry, and the stamps of its folders. */
+export type Descent = { readonly ages: Uint8Array; readonly stamps: Stamps };
 
 /** A tree that no reader finds, under the name of a stage. `behind`: how many versions it is older than the present one. */
-export type Spare = { readonly stage: string; readonly behind: number; readonly stamps: Float64Array };
+export type Spare = { readonly stage: string; readonly behind: number; readonly stamps: Stamps };
 
 /** The present version of a path, with the ages of its entries. */
 export type Present = { readonly image: ImageId; readonly ages: Uint8Array };
@@ -96,9 +99,9 @@ export function* descentOf(
     if (ages[entry] !== 0) renewFolder(index, ages, folderAround(index, entry));
     ages[entry] = 0;
   }
-  const stamps = [...inherited.stamps, stampOf(top, yield* stat(dir))];
+  const stamps = [stampOf(top, yield* stat(dir))];
   yield* stampBelow(dir, top, inherited.settled, stamps);
-  return { ages, stamps: Float64Array.from(stamps.filter((stamp) => stamp !== null)) };
+  return { ages, stamps: withStamps(inherited.stamps, stamps) };
 }
 
 /** Adds the stamps of all folders below this one that are not settled. */
@@ -106,7 +109,7 @@ export function* stampBelow(
   dir: Handle,
   folder: Folder,
   settled: Uint8Array | null,
-  stamps: (number | null)[],
+  stamps: number[],
 ): StorageProgram<void> {
   for (const inner of foldersIn(folder)) {
     if (isSettled(settled, inner.first - 1)) continue;
@@ -118,9 +121,30 @@ export function* stampBelow(
   }
 }
 
-/** 52 bits. Null on a file system that counts whole seconds: a name that comes in the second of a commit would leave no trace. */
-export function stampOf({ prefix }: Folder, found: FileStat): number | null {
-  if (found.kind !== "directory" || !found.own || found.changedMs % 1_000 === 0) return null;
+export function withStamps(stamps: Stamps, more: readonly number[]): Stamps {
+  const all = new Float64Array(stamps.length + more.length);
+  all.set(stamps);
+  all.set(more, stamps.length);
+  all.sort();
+  return all.slice(all.lastIndexOf(NO_STAMP) + 1);
+}
+
+export function isAmong(stamps: Stamps, stamp: number): boolean {
+  let [low, high] = [0, stamps.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((stamps[middle] ?? 0) < stamp) low = middle + 1;
+    else high = middle;
+  }
+  return stamps[low] === stamp;
+}
+
+/** It is among no stamps. */
+const NO_STAMP = -1;
+
+/** 52 bits. None on a file system that counts whole seconds: a name that comes in the second of a commit would leave no trace. */
+export function stampOf({ prefix }: Folder, found: FileStat): number {
+  if (found.kind !== "directory" || !found.own || found.changedMs % 1_000 === 0) return NO_STAMP;
   TIME[0] = found.modifiedMs;
   const sum = { low: prefix.length, high: 1 };
   for (let at = 0; at < prefix.length; at++) mix(sum, prefix.charCodeAt(at));

@@ -34,7 +34,16 @@ import {
   using,
   usingPath,
 } from "./calls.ts";
-import { type Inherited, type Spare, stampBelow, stampOf } from "./descent.ts";
+import {
+  type Inherited,
+  isAmong,
+  NOTHING_INHERITED,
+  type Spare,
+  stampBelow,
+  stampOf,
+  type Stamps,
+  withStamps,
+} from "./descent.ts";
 import { folderBefore } from "./file-times.ts";
 import { knownIndex } from "./index-file.ts";
 import { dropRecord } from "./kept.ts";
@@ -51,9 +60,9 @@ type Shared = {
   readonly index: PackedIndex;
   readonly ages: Uint8Array;
   readonly ageMin: number;
-  readonly stamps: ReadonlySet<number | null>;
+  readonly stamps: Stamps;
   /** Stamps of the folders that were trimmed, or moved. */
-  readonly noted: (number | null)[];
+  readonly noted: number[];
 };
 
 type Taking = Shared & { readonly prepared: Prepared; readonly settled: Uint8Array };
@@ -62,15 +71,15 @@ type Taking = Shared & { readonly prepared: Prepared; readonly settled: Uint8Arr
 export function* trimSpare(
   db: RootName,
   { place, spare, present }: DiskRequest<"trim_spare">,
-): StorageProgram<Float64Array> {
+): StorageProgram<Stamps> {
   const index = yield* knownIndex(db, present.image);
-  const stamps = new Set(spare.stamps);
+  const { stamps } = spare;
   const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, noted: [] };
   const top = topOf(index);
   const way = [...imageFolders(place.path), stageName(nameOf(place.path), spare.stage)];
   yield* dropRecord(db, place.path, spare.stage); // a start would take what is left for a kept version
   yield* usingPath(yield* imagesRoot(place.root), way, (dir) => trimFolder(dir, top, shared));
-  return Float64Array.from([...stamps, ...shared.noted].filter((stamp) => stamp !== null));
+  return withStamps(stamps, shared.noted);
 }
 
 function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgram<void> {
@@ -119,14 +128,14 @@ export function* takeSpare(
   { place, dir, index, ages, prepared }: Taker,
 ): StorageProgram<Inherited> {
   const settled = new Uint8Array(index.entryCount);
-  if (spare === null) return { ages, settled, stamps: new Float64Array(0) };
-  const stamps = new Set(spare.stamps);
+  if (spare === null) return { ...NOTHING_INHERITED, ages, settled };
+  const { stamps } = spare;
   const taking: Taking = { index, ages, ageMin: spare.behind + 1, stamps, noted: [], prepared, settled };
   const tree = stageName(nameOf(place.path), spare.stage);
   const isDropped = (yield* orElse(null, dropRecord(db, place.path, spare.stage))) !== null;
   const take = usingPath(base, [tree], (from) => takeFolder(from, dir, topOf(index), taking));
   if (isDropped) yield* orElse(undefined, take);
-  return { ages, settled, stamps: Float64Array.from(taking.noted.filter((stamp) => stamp !== null)) };
+  return { ages, settled, stamps: withStamps(NOTHING_INHERITED.stamps, taking.noted) };
 }
 
 /** `to` is a new folder. */
@@ -160,7 +169,7 @@ function* takeWhole(
   const stamps = [stampOf(folder, yield* statName(from, name))];
   if (hasFolders(folder))
     yield* using(openDirectory(from, name), (dir) => stampBelow(dir, folder, null, stamps));
-  if (!stamps.every((stamp) => taking.stamps.has(stamp))) return false;
+  if (!stamps.every((stamp) => isAmong(taking.stamps, stamp))) return false;
   if (!(yield* isMoved(from, to, name))) return false;
   settle(taking, folder.first - 1, folder.endBelow);
   for (const stamp of stamps) taking.noted.push(stamp);
@@ -189,5 +198,5 @@ function isShared({ ages, ageMin }: Shared, entry: number): boolean {
 
 /** No other program has changed a name in this folder. */
 function isUntouched({ stamps }: Shared, folder: Folder, found: FileStat): boolean {
-  return stamps.has(stampOf(folder, found));
+  return isAmong(stamps, stampOf(folder, found));
 }
