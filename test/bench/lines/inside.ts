@@ -21,7 +21,7 @@ const URGENT_BYTES = 100_000;
 const NAMESPACES = "/run/netns"; // where `ip` keeps their names
 
 /** What one tool did, by its name. */
-export type Measured = Cost & { readonly clientBytes: number };
+export type Measured = Cost & { readonly clientBytes: number; readonly resentBytes: number };
 export type Result = {
   readonly hasDelay: boolean;
   readonly tools: Readonly<Record<string, Measured>>;
@@ -40,11 +40,12 @@ const urgentSeconds: Record<string, number> = {};
 async function measure(name: string, spread: (own: Spread) => Promise<Used | Cost>): Promise<void> {
   const own = join(folder, name.replaceAll(" ", "-"));
   await settle(source);
-  const before = lines.clientSent();
+  const [before, resent] = [lines.clientSent(), lines.clientResent()];
   const used = await spread({ lines, source, folder: own, servers: SERVERS });
   const clientBytes = lines.clientSent() - before;
+  const resentBytes = lines.clientResent() - resent;
   const synced = "durableSeconds" in used ? 0 : (await run(["sync", "-f", own])).seconds;
-  tools[name] = { durableSeconds: used.seconds + synced, servers: null, ...used, clientBytes };
+  tools[name] = { durableSeconds: used.seconds + synced, servers: null, ...used, clientBytes, resentBytes };
 }
 
 async function measureOurs(name: string, checkout: string | null): Promise<void> {

@@ -8,6 +8,7 @@ import type { Network } from "../cluster.ts";
 export const LINE_BITS_PER_SECOND = 50e6;
 const DELAY = "250us"; // one way; both ends of a line have it
 const BURST = "70kb"; // so that 64 KiB pass as one, as with a network card that splits them: else the processors are the limit
+const SEGMENT_BYTES = 1448;
 const QUEUE = "20ms"; // of a full line, as a switch has it
 
 /** 1 and up are servers, 0 is the client. */
@@ -20,6 +21,8 @@ export type Lines = Network & {
   readonly hasDelay: boolean;
   /** All bytes that the client's line has carried towards the servers, with headers. */
   clientSent(): number;
+  /** About so many of them TCP has sent again, because a full queue of a line had dropped them. */
+  clientResent(): number;
 };
 
 export function openLines(servers: number): Lines {
@@ -39,6 +42,7 @@ export function openLines(servers: number): Lines {
     hub: addressOf(HUB),
     hasDelay: delays.every(Boolean),
     clientSent: () => receivedBy(portOf(0)),
+    clientResent: () => resentBy(nameOf(0)) * SEGMENT_BYTES,
   };
 }
 
@@ -83,6 +87,14 @@ function receivedBy(device: string): number {
     { readonly stats64: { readonly rx: { readonly bytes: number } } },
   ];
   return link.stats64.rx.bytes;
+}
+
+function resentBy(namespace: string): number {
+  const table = ip("netns", "exec", namespace, "cat", "/proc/net/snmp").split("\n");
+  const [names = [], values = []] = table
+    .filter((line) => line.startsWith("Tcp:"))
+    .map((line) => line.split(" "));
+  return Number(values[names.indexOf("RetransSegs")]);
 }
 
 function ip(...words: readonly string[]): string {

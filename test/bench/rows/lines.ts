@@ -31,6 +31,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
 
   const costs = new Costs();
   const copies = new Map<string, number[]>();
+  const resent: number[] = [];
   const urgent = new Map<string, number[]>();
   for (const round of place.rounds()) {
     const { hasDelay, tools, urgentSeconds } = await measureInside(
@@ -42,8 +43,9 @@ async function measure(place: Place): Promise<readonly Row[]> {
       urgent.set(tool, [...(urgent.get(tool) ?? []), seconds]);
     if (!hasDelay && round === 0)
       process.stderr.write("lines: this kernel has no netem, so lines have no delay\n");
-    for (const [tool, { clientBytes, ...cost }] of Object.entries(tools)) {
+    for (const [tool, { clientBytes, resentBytes, ...cost }] of Object.entries(tools)) {
       costs.add(tool, cost);
+      if (tool === OURS) resent.push(resentBytes / (FILES * bytes));
       copies.set(tool, [...(copies.get(tool) ?? []), clientBytes / (FILES * bytes)]);
     }
   }
@@ -52,6 +54,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
   const checks: readonly Check[] = [
     { what: TIME, unit: "x", most: 1.25, values: timesOf(OURS) },
     { what: COPIES, unit: "x", most: 1.06, values: copies.get(OURS) ?? [] },
+    { what: "of these, sent again by TCP", unit: "x", most: null, values: resent },
     ...[...urgent].map(
       ([tool, values]): Check => ({
         what: `a small image during a large one, \`${tool}\``,
