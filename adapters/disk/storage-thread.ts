@@ -1,5 +1,5 @@
 /**
- * One storage thread: runs programs with synchronous calls, several in turn, each up to its next checkpoint. What
+ * One storage thread: runs programs with synchronous calls, several in turn, each up to a checkpoint. What
  * arrives waits for the end of the turn; what ended is sent in one message a turn, or sooner when a turn takes long.
  */
 import { createRequire } from "node:module";
@@ -27,6 +27,7 @@ import {
 } from "./storage-message.ts";
 
 const BATCH_MS = 2; // longer than this no result waits for the turn's end
+const SHARE_MS = 1; // so long a program goes on past its checkpoints: a turn of the event loop costs as much as a small folder
 const MOVES_MS = 1_000; // so often a long request says that it goes on
 
 const kernelProgram: ProgramModule = {
@@ -135,7 +136,9 @@ function requestOf({ request, slot }: ToThread[number], slots: SharedArrayBuffer
 }
 
 function advance(fs: FileSystem, program: DrivenProgram<DiskResult>): DiskResult | null {
-  const step = resume(fs, program);
+  const until = performance.now() + SHARE_MS;
+  let step = resume(fs, program);
+  while (step.kind === "paused" && performance.now() < until) step = resume(fs, program);
   if (step.kind === "paused") return null;
   if (step.kind === "ended") return step.value;
   return { ok: false, code: step.failure.code, detail: step.failure.message };

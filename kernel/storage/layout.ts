@@ -67,6 +67,18 @@ export function entryName(index: PackedIndex, entry: number): FileName {
   return checked(ownNameOf(index, entry));
 }
 
+/** Those of all files and links of a folder: parts of one text take a quarter of the time. */
+export function entryNames({ index: { names, nameStarts }, first, end }: Folder): FileName[] {
+  const start = nameStarts[first] ?? 0;
+  const all = byteString(names.subarray(start, nameStarts[end]));
+  const own: FileName[] = [];
+  for (let at = first; at < end; at++)
+    own.push(
+      checked(all.slice((nameStarts[at] ?? 0) - start, (nameStarts[at + 1] ?? 0) - start) as ByteString),
+    );
+  return own;
+}
+
 /** Permission bits of a file. */
 export function modeOf(index: PackedIndex, entry: number): number {
   return kindOf(index, entry) === KIND_EXECUTABLE ? 0o755 : 0o644;

@@ -25,7 +25,7 @@ import {
   unlink,
   using,
 } from "./calls.ts";
-import { entryName, type Folder, foldersIn } from "./layout.ts";
+import { entryNames, type Folder, foldersIn } from "./layout.ts";
 import { foreignName, probeName } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { Place } from "./request.ts";
@@ -127,7 +127,7 @@ function doubtsOf(index: PackedIndex, top: Folder, ages: Uint8Array | null): Dou
   const doubts: Doubts = { long: null, alike: new Map() };
   function look(folder: Folder): void {
     if ((ages?.[folder.first - 1] ?? 0) > 0) return;
-    const names = isPlain(index, folder) ? [] : namesIn(index, folder);
+    const names = isPlain(index, folder) ? [] : namesIn(folder);
     for (const name of names)
       if (name.length > (doubts.long?.name.length ?? SHORT_NAME_BYTES))
         doubts.long = { prefix: folder.prefix, name };
@@ -174,9 +174,6 @@ function isPlainName(length: number, byteAt: (nth: number) => number, seen: Set<
 const FNV_PRIME = 0x0100_0193;
 
 /** Its files and links, then its directories. */
-function namesIn(index: PackedIndex, folder: Folder): FileName[] {
-  const names: FileName[] = [];
-  for (let at = folder.first; at < folder.end; at++) names.push(entryName(index, at));
-  for (const { name } of foldersIn(folder)) names.push(name);
-  return names;
+function namesIn(folder: Folder): FileName[] {
+  return [...entryNames(folder), ...foldersIn(folder).map(({ name }) => name)];
 }

@@ -47,7 +47,7 @@ import {
 import { folderBefore } from "./file-times.ts";
 import { knownIndex } from "./index-file.ts";
 import { dropRecord } from "./kept.ts";
-import { entryName, type Folder, foldersIn, hasFolders, type InnerFolder, topOf } from "./layout.ts";
+import { entryNames, type Folder, foldersIn, hasFolders, type InnerFolder, topOf } from "./layout.ts";
 import { imageFolders, stageName } from "./names.ts";
 import { type Prepared, setLinked } from "./prepared.ts";
 import type { DiskRequest, Place } from "./request.ts";
@@ -88,8 +88,9 @@ function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgra
   for (const inner of foldersIn(folder))
     if (isShared(shared, inner.first - 1) || (yield* trimInner(dir, inner, shared))) staying.add(inner.name);
   const isOurs = isUntouched(shared, folder, yield* stat(dir));
-  for (let at = folder.first; at < folder.end; at++)
-    if (isOurs && isShared(shared, at)) staying.add(entryName(shared.index, at));
+  const names = isOurs ? entryNames(folder) : [];
+  for (let nth = 0; nth < names.length; nth++)
+    if (isShared(shared, folder.first + nth)) staying.add(names[nth] as FileName);
   const going = (yield* list(dir)).filter((name) => !staying.has(name));
   for (const [count, name] of going.entries()) {
     if (count % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
@@ -140,10 +141,11 @@ export function* takeSpare(
 
 /** `to` is a new folder. */
 function* takeFolder(from: Handle, to: Handle, folder: Folder, taking: Taking): StorageProgram<void> {
-  const end = isUntouched(taking, folder, yield* stat(from)) ? folder.end : folder.first;
-  for (let at = folder.first; at < end; at++) {
-    if ((at - folder.first) % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
-    if (isShared(taking, at) && (yield* isMoved(from, to, entryName(taking.index, at))))
+  const names = isUntouched(taking, folder, yield* stat(from)) ? entryNames(folder) : [];
+  for (let nth = 0; nth < names.length; nth++) {
+    if (nth % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
+    const at = folder.first + nth;
+    if (isShared(taking, at) && (yield* isMoved(from, to, names[nth] as FileName)))
       settle(taking, at, at + 1);
   }
   yield* checkpoint();
