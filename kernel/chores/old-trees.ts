@@ -23,6 +23,11 @@ export function keepOldTree(node: NodeState, tree: Omit<OldTree, "at">): void {
   if (isTooMany) endGrace(node, (each) => each === oldest);
 }
 
+/** Of a tree that an earlier run has left. */
+export function deleteSoon({ chores, now }: NodeState, tree: Omit<OldTree, "at">): void {
+  chores.oldTrees.push({ ...tree, at: now.mono });
+}
+
 /** Whether there are any that need not be kept any longer now. */
 export function endGrace(node: NodeState, isMeant: (tree: OldTree) => boolean): boolean {
   const before = node.chores.oldTrees.splice(0);

@@ -9,6 +9,7 @@
  * and their states on the disk, as a start without it would; only what was on its way is dropped.
  */
 import type { About } from "../about.ts";
+import { deleteSoon } from "../chores/old-trees.ts";
 import { basesOf, setHidden } from "../catalog/catalog.ts";
 import type { DirectoryConfig, KeyRing } from "../config.ts";
 import { askLongListsAgain } from "../gossip/view.ts";
@@ -122,7 +123,11 @@ export function adoptNext(node: NodeState): void {
   if (directory === undefined) return;
   const { key, root, numLevels } = directory;
   const tag = next(node.life.prng).toString(16);
-  disk(node, { kind: "adopt", directory }, { kind: "adopt", key, root, numLevels, tag });
+  disk(
+    node,
+    { kind: "adopt", directory },
+    { kind: "adopt", key, root, numLevels, tag, leftEntriesMin: node.config.limits.spareEntriesMin },
+  );
 }
 
 export function isLooking({ life }: NodeState): boolean {
@@ -202,7 +207,8 @@ export function begin(node: NodeState): void {
 function serve(node: NodeState, coming: readonly DirectoryConfig[]): number {
   const found: FoundImage[] = [];
   const kept: KeptTree[] = [];
-  for (const { key } of coming) {
+  for (const directory of coming) {
+    const { key } = directory;
     const scan = node.directories.scans.get(key);
     if (scan === undefined) continue;
     node.directories.scans.delete(key);
@@ -211,6 +217,7 @@ function serve(node: NodeState, coming: readonly DirectoryConfig[]): number {
     // Of another key there may be downloads that run.
     found.push(...scan.inventory.found.filter(({ path }) => keyOf(path) === key));
     kept.push(...scan.inventory.kept.filter(({ path }) => keyOf(path) === key));
+    for (const tree of scan.inventory.left ?? []) deleteSoon(node, { ...tree, directory });
   }
   takeAll(node, found);
   takeKept(node, kept);

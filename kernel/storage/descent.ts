@@ -125,7 +125,7 @@ export function withStamps(stamps: Stamps, more: readonly number[]): Stamps {
   const all = new Float64Array(stamps.length + more.length);
   all.set(stamps);
   all.set(more, stamps.length);
-  all.sort();
+  all.sort((a, b) => a - b);
   return all.slice(all.lastIndexOf(NO_STAMP) + 1);
 }
 

@@ -41,6 +41,8 @@ type Members = {
     numLevels: number;
     /** Never used before: names what is set aside, and the stage of a promise that 0.6.12 left. */
     tag: string;
+    /** A tree that is left over and has so many entries is reported, and not deleted: that may take minutes. */
+    leftEntriesMin?: number;
   };
   /** U3: makes an accepted upload durable. `stage` names the stage directory to be. */
   put_promise: {
@@ -327,10 +329,14 @@ export type KeptTree = {
   readonly hasFailed?: true;
 };
 
+export type LeftTree = { readonly path: VPath; readonly stage: string };
+
 /** What a look through the disk has found. */
 export type Inventory = {
   readonly found: readonly FoundImage[];
   readonly kept: readonly KeptTree[];
+  /** Large trees that are still to be deleted. */
+  readonly left?: readonly LeftTree[];
   readonly problems: readonly string[];
   /** Parts that could not be read now, in words: the inventory of that directory is incomplete. */
   readonly unread: readonly { readonly key: string; readonly what: string }[];

@@ -36,5 +36,5 @@ test("what was removed goes after its time, an unchanged folder moves on, and a 
   await until("the rest of the spare is deleted", () => !existsSync(spare));
   await rig.stop(1);
   await rig.start(1);
-  expect(hidden()).toEqual([]);
+  await until("the spare is deleted", () => hidden().length === 0);
 });

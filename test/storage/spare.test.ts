@@ -5,6 +5,7 @@ import * as calls from "../../kernel/storage/calls.ts";
 import { type Descent, NOTHING_INHERITED, type Spare } from "../../kernel/storage/descent.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import {
+  adoptRequest,
   below,
   done,
   failing,
@@ -15,10 +16,12 @@ import {
   inFolder,
   PATH,
   placeAt,
+  recoverRequest,
   requestsOf,
   run,
   type Sealed,
   sealedOf,
+  upload,
   watched,
   worlds,
 } from "./world.ts";
@@ -72,8 +75,8 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     const before = present();
     const sources = before === null ? [] : [{ path: PATH, image: before.image }];
     const nth = versions.length;
-    const upload = { place: placeAt(world), sealed, stage: `s${nth}`, mode: "replace", sources } as const;
-    const requests = requestsOf(world, { ...upload, timestamp: 8 + nth });
+    const asked = { place: placeAt(world), sealed, stage: `s${nth}`, mode: "replace", sources } as const;
+    const requests = requestsOf(world, { ...asked, timestamp: 8 + nth });
     seen = [];
     const busy = watched(failing(world, isFailing, "busy"), (call) => void seen.push(call));
     let inherited = NOTHING_INHERITED;
@@ -207,5 +210,29 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     expect(named("create_file")).not.toContain("Name");
     put({ ...withOne("B"), ...alike, "two/NAME": "3" }, trimmed(0));
     expect(named("create_file")).toContain("Name");
+  });
+});
+
+describe.each(worlds.slice(0, 2))("a start on $world", ({ make }) => {
+  const world = freshWorld(make);
+
+  test("reports a large replaced tree and leaves it for later, and deletes a smaller one", () => {
+    const place = placeAt(world);
+    for (const [nth, garden] of [BASE, { small: "small" }, BASE].entries())
+      upload(world, {
+        place,
+        sealed: sealedOf(world, garden),
+        stage: `s${nth}`,
+        mode: "replace",
+        timestamp: 8 + nth,
+      });
+    world.restart();
+    done(world, "recovered", recoverRequest());
+    const leftOver = (leftEntriesMin: number) =>
+      done(world, "adopted", { ...adoptRequest(world), leftEntriesMin } as DiskRequest).left;
+    expect(leftOver(10)).toEqual([{ path: PATH, stage: "s1" }]);
+    expect(leftOver(1)).toEqual([{ path: PATH, stage: "s1" }]);
+    done(world, "done", { kind: "delete_old", place, stage: "s1" });
+    expect(leftOver(1)).toBeUndefined();
   });
 });
