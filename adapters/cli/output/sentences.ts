@@ -107,14 +107,14 @@ export function hookSentences(report: Extract<Report, { type: "received" | "abor
   ];
 }
 
-/** Servers without a check, where others have one: the version is on them unseen. */
+/** Servers that report no check, where others do. A server forgets at a restart that a version has passed. */
 export function uncheckedSentence(upload: UploadFacts): string | null {
   const { holders, hooks } = upload;
   const isChecked = ({ machine }: (typeof holders)[number]): boolean =>
     machine !== null && hooks.get(machine)?.check === "passed";
   const others = holders.filter((each) => !isChecked(each));
   if (others.length === 0 || others.length === holders.length) return null;
-  return `note: ${nameOf(upload)}: ${listOf(others.map(nameOfServer), ", ...")} checked nothing`;
+  return `note: ${nameOf(upload)}: ${listOf(others.map(nameOfServer), ", ...")} checked nothing, or checked before a restart`;
 }
 
 /** Servers accept signatures from some minutes ahead, so either of the two clocks may be the wrong one. */

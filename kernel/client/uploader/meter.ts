@@ -26,9 +26,14 @@ export function bytesPerSecond({ samples }: Meter): number {
   return Math.floor(((last.bytes - first.bytes) * 1_000) / (last.at - first.at));
 }
 
-/** Null when nothing moves, and when everything has gone once: what follows is for further servers. */
-export function remainingMs(meter: Meter, bytesTotal: number): number | null {
+/**
+ * Null when nothing moves, and when everything has gone once: what follows is for further servers.
+ * @param held  percent of what is new that the servers have, if they have said so: of an update most bytes are never sent
+ */
+export function remainingMs(meter: Meter, bytesTotal: number, held: number | null): number | null {
   const rate = bytesPerSecond(meter);
-  const left = bytesTotal - (meter.samples.at(-1)?.bytes ?? 0);
+  const sent = meter.samples.at(-1)?.bytes ?? 0;
+  const ofNew = held === null ? Infinity : (sent * (100 - held)) / Math.max(1, held);
+  const left = Math.min(bytesTotal - sent, ofNew);
   return rate === 0 || left <= 0 ? null : Math.ceil((left * 1_000) / rate);
 }

@@ -58,6 +58,7 @@ export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out:
 export function progressOf({ config }: UploaderState, transfer: Transfer): Progress {
   const bytesTotal = transfer.source.index?.totalBytes ?? 0;
   const servers = { holders: holdersOf(transfer), missing: withShares(transfer, missingOf(transfer)) };
+  const held = percentOf(transfer, servers);
   return {
     bytes: transfer.servedBytes,
     bytesTotal,
@@ -66,9 +67,9 @@ export function progressOf({ config }: UploaderState, transfer: Transfer): Progr
     waitingFor: waitingFor(transfer),
     ...servers,
     unmet: unmetRules(config, transfer.done.size, knownServers(transfer)),
-    held: percentOf(transfer, servers),
+    held,
     bytesPerSecond: bytesPerSecond(transfer.meter),
-    remainingMs: remainingMs(transfer.meter, bytesTotal),
+    remainingMs: remainingMs(transfer.meter, bytesTotal, held),
   };
 }
 
