@@ -7,7 +7,7 @@
  *
  * Only the very files of the present version are moved, and only out of folders in which no other program has changed a name
  * (`descent.ts`). They are not read. What cannot be moved is linked or fetched as in any other stage. The present version is never
- * touched, so after a power cut a stage is resumed like any other one, and a start deletes the spare.
+ * touched, so after a power cut a stage is resumed like any other one, and the spare is deleted.
  */
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
