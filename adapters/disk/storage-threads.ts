@@ -10,6 +10,7 @@
  * One thread is there from the beginning. The next one starts when a request meets others in each: a server at rest needs
  * no more, and a thread takes 12 MiB and a tenth of a second of a processor.
  */
+import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Worker } from "node:worker_threads";
 import { assert } from "../../kernel/assert.ts";
@@ -38,6 +39,7 @@ const QUICK_PER_THREAD_MAX = 16; // half a millisecond of block writes: a messag
 const SHARED_BYTES = 4 * 1024 * 1024; // what may be on its way for one image, twice; none of it takes memory at rest
 const YOUNG_MIB = 4; // Node's 48 cost 25 MiB a thread resident, and are no faster: blocks are not objects
 const SLOW_WEIGHT = 8; // a thread with a slow program gets its blocks last
+const START_MS_MAX = 5_000; // a stop waits so long for a thread that is starting
 const NO_BYTES = new Uint8Array();
 
 export type StorageThreads = Storage & {
@@ -77,6 +79,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
 
   const workers: Worker[] = [];
   const threads: Thread[] = [await startThread()];
+  let starting: Promise<unknown> = Promise.resolve();
   opened = true;
 
   function startThread(): Promise<Thread> {
@@ -174,7 +177,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
 
   function startOneMore(): void {
     if (workers.length > threads.length || workers.length === options.threads) return; // one is on its way, or all are there
-    void startThread().then((thread) => threads.push(thread));
+    starting = startThread().then((thread) => threads.push(thread));
   }
 
   function choose(slow: boolean, read: boolean): Thread {
@@ -206,6 +209,8 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
     },
     async close() {
       closing = true;
+      // A thread that is ended while it loads its native module aborts the whole process.
+      await Promise.race([starting, setTimeout(START_MS_MAX, null, { ref: false })]);
       await Promise.all(workers.map((worker) => worker.terminate()));
     },
   };

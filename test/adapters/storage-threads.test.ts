@@ -164,6 +164,16 @@ test("a thread goes on reading after it has answered that a stage is gone", asyn
   }
 });
 
+test("a stop while a further thread starts does not abort the process", async () => {
+  for (let waitMs = 0; waitMs <= 120; waitMs += 15) {
+    await open(2);
+    for (let nth = 0; nth < 2; nth++) storage.run({ kind: "list_index_folders" }, () => {});
+    await new Promise((done) => setTimeout(done, waitMs));
+    await storage.close();
+    expect(deaths).toEqual([]);
+  }
+});
+
 test("a bug in a thread is told, for the process to end", async () => {
   await open(1);
   storage.run({ kind: "seal_index", tree: {} as never }, () => {});
