@@ -7,7 +7,7 @@
  */
 import type { Effect } from "../../effect.ts";
 import type { Event } from "../../event.ts";
-import type { Address, MachineId, MonoMs, Now } from "../../ids.ts";
+import { type Address, hostOf, type MachineId, type MonoMs, type Now } from "../../ids.ts";
 import { operation } from "../../operations.ts";
 import { createSurvey, step, type Surveyed, surveyed, type SurveyState, wakeAt } from "../survey.ts";
 import type { ToldName } from "../told-name.ts";
@@ -119,9 +119,18 @@ function ended(state: UploaderState, cluster: Cluster, survey: SurveyState, now:
   for (const transfer of state.transfers) {
     if (transfer.cluster !== cluster) continue;
     const machines = surveys.seen.get(transfer.job.path)?.machines ?? [];
-    if (state.config.confirm !== null) meet(transfer, machines);
+    meet(transfer, state.config.confirm === null ? atOtherPorts(transfer, machines) : machines);
     tellClocks(transfer, machines, now, out);
   }
+}
+
+/** A server names only others with its own port (`told-name.ts`). The upload waits for the rest just as well. */
+function atOtherPorts({ accepted }: Transfer, machines: readonly Surveyed[]): readonly Surveyed[] {
+  const portOf = (address: Address): string => address.slice(hostOf(address).length);
+  const ports = new Set([...accepted].map(portOf));
+  return ports.size === 0
+    ? []
+    : machines.filter(({ addresses }) => !addresses.some((each) => ports.has(portOf(each))));
 }
 
 /** What is known of the servers by now. */
