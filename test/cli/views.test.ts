@@ -201,15 +201,17 @@ test("at a signal the client tells how far each server is", () => {
   const stderr = keep();
   const voice = createLines({ ...COMMON, stdout: keep(), stderr });
   voice.interrupted("SIGINT");
+  voice.report(SCANNED);
+  voice.interrupted("SIGINT");
   voice.report(ACCEPTED);
   voice.interrupted("SIGINT");
   for (const report of received(1, ["n2"])) voice.report(report);
   voice.interrupted("SIGTERM");
-  expect(stderr.text.split("\n")).toEqual([
+  expect(stderr.text.split("\n").filter((line) => line.startsWith("SIG"))).toEqual([
     "SIGINT: nothing was uploaded",
+    "SIGINT: no server has accepted the upload so far, but one may have got it: see `ciruela status`",
     `SIGINT: n1.example.org:/site/current: no server has said yet that it has all blocks of ${IMAGE}: see \`ciruela status\`, or run the command again`,
     `SIGTERM: n1.example.org:/site/current: n1 has all blocks of ${IMAGE} and sends them to the other servers`,
-    "",
   ]);
 });
 

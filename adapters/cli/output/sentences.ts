@@ -268,7 +268,11 @@ export function failureSentence({
 /** The state of each upload when a signal ends the client. */
 export function interruptedSentences(facts: Facts, signal: string): readonly string[] {
   const uploads = [...facts.uploads.values()];
-  if (uploads.length === 0) return [`${signal}: nothing was uploaded`];
+  // A request may have left as soon as the image is known, and an image of blocks that servers have needs no more than that.
+  const unanswered =
+    "no server has accepted the upload so far, but one may have got it: see `ciruela status`";
+  if (uploads.length === 0)
+    return [`${signal}: ${facts.sizes.size === 0 ? "nothing was uploaded" : unanswered}`];
   return uploads.map((upload) => {
     const about = `${signal}: ${nameOf(upload)}:`;
     const { received, finished } = upload;
@@ -287,7 +291,7 @@ export function interruptedSentences(facts: Facts, signal: string): readonly str
     }
     return upload.accepted.length > 0
       ? `${about} no server has said yet that it has all blocks of ${upload.image}: see \`ciruela status\`, or run the command again`
-      : `${about} no server has accepted the upload`;
+      : `${about} ${unanswered}`;
   });
 }
 
