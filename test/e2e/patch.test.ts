@@ -143,6 +143,22 @@ describe("nothing is changed", () => {
   });
 });
 
+test("a change with --old-image is made only while the directory is that image", async () => {
+  const where = ["-d", "/site/current", rig.addressOf(1)];
+  const read = await rig.client(["cat", "--json", "-f", "/index", ...where]);
+  const image = String(rowsOf(read).find(({ type }) => type === "image")?.["image"]);
+  const [first, late] = [file("first", "first"), file("late", "late")];
+  expect(await patch(1, "--old-image", image, "--put", `${first}:/list`)).toMatchObject({ status: 0 });
+  const stderr = expect.stringContaining(`not ${image} of --old-image`);
+  const patched = await patch(1, "--old-image", image, "--redo", "3", "--put", `${late}:/list`);
+  expect(patched).toMatchObject({ status: 75, stderr });
+  const put = await rig.client(
+    rig.signed("put-file", "--old-image", image, "-s", late, "-f", "/list", ...where),
+  );
+  expect(put).toMatchObject({ status: 3, stderr });
+  expect(readFileSync(current(1, "/list"), "utf8")).toBe("first");
+});
+
 const ROUNDS_MAX = 12;
 /** Node has started and waits for its stdin; if not, the two do not meet in this round. */
 const START_MS = 1_500;

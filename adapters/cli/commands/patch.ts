@@ -34,6 +34,7 @@ import { oneClusterOf } from "../words/entry-points.ts";
 import {
   flag,
   ONE_CLUSTER_OPTIONS,
+  OLD_IMAGE,
   optional,
   REDO,
   type Row,
@@ -47,7 +48,7 @@ import { indexOfDirectory, sealTree } from "../steps/local-index.ts";
 import { type Change, DIRECTIVES, parseChange, parseChanges } from "../steps/patch-changes.ts";
 import { expand, type Expanded, stagePuts, stageRequested } from "../steps/patch-files.ts";
 import { noteAdvice, noteInSources, noteInTargets } from "../steps/patch-notes.ts";
-import { atServers, failed, type ForChange, readForChange } from "../steps/read.ts";
+import { atServers, failed, type ForChange, otherImageSentence, readForChange } from "../steps/read.ts";
 import { replaceVersion } from "../steps/replace-version.ts";
 import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "../steps/temporary.ts";
 import { scopeOf, trustOf } from "../steps/trust.ts";
@@ -76,6 +77,7 @@ const OPTIONS = {
     "read further changes from this file, one per line, such as `put LOCAL:PATH`; - for stdin",
   ),
   redo: REDO,
+  oldImage: OLD_IMAGE,
   dryRun: flag("--dry-run", "print what would change, and change nothing"),
   trustedKeys: TRUSTED_BASE,
 };
@@ -139,6 +141,9 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
     if (!reading.ok) return failed(voice, path, reading);
     if (reading.index.hashName !== "blake2b/256" || reading.index.blockBytes !== BLOCK_BYTES)
       return failed(voice, path, refused("unsupported"));
+    const other = otherImageSentence(command, reading.index.image);
+    if (other !== null)
+      return voice.fail("superseded", other, SYSEXIT.again, { winner: reading.index.image });
     const note = noteInTargets(changes, reading.index);
     if (note !== null)
       return voice.fail("usage", `--changes ${quoted(command.changesFile ?? "")}: ${note}`, SYSEXIT.usage);

@@ -6,7 +6,7 @@ import { command } from "../command.ts";
 import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { quoted } from "../output/text.ts";
-import { DIR, hidden, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
+import { DIR, hidden, OLD_IMAGE, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
 import { type Changed, changeFile, parseFileCommand, stagingSentence } from "../steps/change-file.ts";
 import { isClosed } from "../steps/closed.ts";
 import { copyContent } from "../steps/copy-content.ts";
@@ -20,6 +20,7 @@ export default command({
     local: { ...SOURCE, options: [...SOURCE.options, hidden("--source-file <FILE>", "same as --source")] },
     file: required("-f, --file <PATH>", "path of the file in the directory, such as /data.json"),
     redo: REDO,
+    oldImage: OLD_IMAGE,
     trustedKeys: TRUSTED_BASE,
   },
   examples: [

@@ -25,7 +25,7 @@ import { agrees } from "./editor.ts";
 import { jsonObject } from "../output/objects.ts";
 import { arrivingSentence, newestOf } from "../output/origin.ts";
 import { supersededSentence } from "../output/sentences.ts";
-import { atServers, type ForChange, readForChange, readingSentence } from "./read.ts";
+import { atServers, type ForChange, otherImageSentence, readForChange, readingSentence } from "./read.ts";
 import { signerAt } from "./signer.ts";
 import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "./temporary.ts";
 import { quoted } from "../output/text.ts";
@@ -41,6 +41,7 @@ export type FileCommand = ClusterOptions & {
   readonly path: VPath;
   readonly file: ByteString;
   readonly redo: number;
+  readonly oldImage?: string | null;
 };
 
 /** The result: nothing to do, why nothing was uploaded, or how the upload ended. */
@@ -152,6 +153,11 @@ async function perform(work: Work): Promise<Changed> {
     if (!reading.ok) {
       const message = readingSentence(`${command.path} ${quoted(work.name)}`, reading);
       return { kind: "failed", code: reading.code === "not_signed" ? reading.code : "remote", message };
+    }
+    const other = otherImageSentence(command, reading.index.image);
+    if (other !== null) {
+      voice.trouble("superseded", other, { winner: reading.index.image });
+      return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false } };
     }
     const prepared =
       (await checkSigner(work, reading, trust.value)) ?? (await work.prepare(work, before, reading));

@@ -208,3 +208,12 @@ export function readingSentence(where: string, { code, detail }: Extract<Reading
 export function failed(voice: Voice, where: string, reading: Failed): number {
   return voice.fail(reading.code, readingSentence(where, reading), EXIT_OF_READING[reading.code]);
 }
+
+/** Why a change is not made; null when the image that was read is the one of `--old-image`, or without that. */
+export function otherImageSentence(
+  { path, oldImage = null }: { readonly path: VPath; readonly oldImage?: string | null },
+  image: ImageId,
+): string | null {
+  if (oldImage === null || image.startsWith(oldImage)) return null;
+  return `${path}: the image is ${image}, not ${oldImage} of --old-image: read its files again, and make the change anew`;
+}

@@ -241,6 +241,12 @@ export const REDO = usually(
   "reapply this change, up to N times, if another one was uploaded first",
   integer(0, REDO_MAX),
 );
+/** For changes that were made of what an earlier command has read. */
+export const OLD_IMAGE = optional(
+  "--old-image <VERSION>",
+  "change the directory only while it is this image: its id, or the first digits",
+  version,
+);
 export const TRUSTED_BASE = trustedKeys(
   "change only an image that a key of this file has signed; its format is that of authorized_keys",
 );
