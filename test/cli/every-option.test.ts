@@ -156,6 +156,7 @@ describe("the client", () => {
       "--allow-empty",
       "--no-cache",
       "--redo",
+      "--old-image",
       "--yes",
       "--trusted-keys",
       "--multiple",

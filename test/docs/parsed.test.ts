@@ -13,6 +13,7 @@ const PLACEHOLDERS: Readonly<Record<string, string>> = {
   COMMAND: "sync",
   HOST: "node1",
   PATH: "/site/current",
+  $image: "e64b71c6",
 };
 const REDIRECTION = /^\d?[<>]/;
 const HOST = /^(?:HOST|(?:node|mirror)\d.*|127\.0\.0\.1)$/;
