@@ -62,6 +62,15 @@ export function takesBack(version: Rank, before: Rank): boolean {
 }
 export const WAY_BACK_MS = 1;
 
+/**
+ * When an upload is signed: now, but later than the newest version and the way back from it. The millisecond is even, so that of two
+ * uploads that do not know of each other neither looks like the way back from the other.
+ */
+export function freeMoment(now: number, newest: number): number {
+  const least = newest + WAY_BACK_MS + 1;
+  return Math.max(now - (now % 2), least + (least % 2));
+}
+
 /** Negative when `b` wins, 0 when both are the same version. Lowercase hex orders as its bytes do. */
 export function compareVersions(a: Rank, b: Rank): number {
   return a.timestamp - b.timestamp || compareText(a.image, b.image);

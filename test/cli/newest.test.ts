@@ -1,5 +1,8 @@
 /** What is looked at before an upload is signed, so that a clock that is behind is no reason to be refused. */
 import { expect, test } from "vitest";
+import { WAY_BACK_MS } from "../../kernel/catalog/version.ts";
+import { momentOf } from "../../kernel/client/uploader/newest.ts";
+import type { MonoMs, UnixMs } from "../../kernel/ids.ts";
 import { pathsAsked } from "../../kernel/page.ts";
 import { Bench, BODY, KEY_ENDS } from "./bench.ts";
 
@@ -69,7 +72,7 @@ test.each([
   ["both servers list", [signedBy(OTHER, FAR), signedBy(OTHER, FAR)], WALL],
   ["the only server that answers lists", [signedBy(OTHER, FAR), null], WALL],
   ["a server lists without a signature", [listing(FAR), {}], WALL],
-  ["one server lists beside a near one of the other", [signedBy(OTHER, FAR), listing(WALL + 5)], WALL + 7],
+  ["one server lists beside a near one of the other", [signedBy(OTHER, FAR), listing(WALL + 5)], WALL + 8],
   ["a server lists beside a trusted one", [signedBy(OTHER, FAR + 9), signedBy(TRUSTED, FAR)], FAR + 2],
   ["a trusted key has signed after its date", [signedBy(TRUSTED, KEY_ENDS + 1), {}], WALL],
 ] as const)("a time far ahead of the clock does not count, and is told, that %s", (_, pages, signedAt) => {
@@ -109,7 +112,7 @@ test("while the sources are digested it is looked at already, and takes no time 
   for (let both = 2; both > 0; both--) bench.page("/list-dir/site", listing(WALL + 1));
   expect(bench.signedAt).toBe(0);
   bench.walked();
-  expect(bench.signedAt).toBe(WALL + 3);
+  expect(bench.signedAt).toBe(WALL + 4);
 });
 
 test("nothing is listed of a path that is new, and no server is asked for a listing that there is not", () => {
@@ -126,7 +129,7 @@ test("one that has answered is enough when the others do not answer soon", () =>
   bench.wait(200);
   expect(bench.signedAt).toBe(0);
   bench.wait(50);
-  expect(bench.signedAt).toBe(WALL + 3);
+  expect(bench.signedAt).toBe(WALL + 4);
   if (silent === undefined) throw new Error("two were to be asked");
   bench.feed({ kind: "http_got", op: silent.op, body: new Uint8Array(Buffer.from(JSON.stringify(BASES))) });
   expect(bench.asked).toHaveLength(2);
@@ -159,7 +162,7 @@ test.each([
 
 test("a client that has read it already looks at the other clusters alone", () => {
   const bench = looking([], WALL + 7);
-  expect([bench.pages, bench.signedAt]).toEqual([[], WALL + 9]);
+  expect([bench.pages, bench.signedAt]).toEqual([[], WALL + 10]);
 });
 
 test("a name that leads nowhere yet is waited for like a server", () => {
@@ -175,7 +178,7 @@ test("a name that leads nowhere yet is waited for like a server", () => {
 test("a server with the page of single paths is asked for nothing else", () => {
   const bench = new Bench(["a"], [], null, null, LOOK_MS);
   for (const page of [{}, { "/site/current": listing(WALL + 5).current }]) bench.page(NEWEST, page);
-  expect([bench.signedAt, bench.pages]).toEqual([WALL + 7, []]);
+  expect([bench.signedAt, bench.pages]).toEqual([WALL + 8, []]);
 });
 
 test("a far time on that page needs a trusted signature as well", () => {
@@ -196,4 +199,13 @@ test("many paths of any letters take few requests, and a server without the page
   );
   for (const target of targets) bench.page(target, null);
   expect(bench.pages.map(({ path }) => path)).toEqual(["/base-dirs/", "/base-dirs/"]);
+});
+
+test("of uploads that do not know of each other, none is signed for the moment that takes another one back", () => {
+  const moments = [0, 1, 2, 3].flatMap((later) => [
+    momentOf([], { mono: 0 as MonoMs, wall: (WALL + later) as UnixMs }).timestamp,
+    new Bench(["a"], [], WALL + later, null, 0).signedAt,
+  ]);
+  expect(new Set(moments).size).toBeGreaterThan(2);
+  expect(moments.filter((each) => moments.includes(each + WAY_BACK_MS))).toEqual([]);
 });

@@ -6,7 +6,7 @@
  *   of each server:  our paths ---------------------------------------------------> signatures of far times -> done | failed
  *                     \-> no such page: base directories -> listings of ours -/
  */
-import { versionOf, WAY_BACK_MS } from "../../catalog/version.ts";
+import { freeMoment, versionOf, WAY_BACK_MS } from "../../catalog/version.ts";
 import type { Effect } from "../../effect.ts";
 import { joinVPath, type MonoMs, type Now, parentOf, type VPath } from "../../ids.ts";
 import { operation } from "../../operations.ts";
@@ -127,8 +127,7 @@ export function momentOf(transfers: readonly Transfer[], now: Now): Moment {
   const wanted = transfers.find(({ job }) => job.signedAt !== undefined)?.job.signedAt;
   if (wanted !== undefined && counts(wanted)) return { timestamp: wanted, doubted: 0 };
   const told = [wanted ?? 0, ...transfers.flatMap(timesOf)].filter((time) => time < SIGNED_MS_MAX);
-  // The moment after a version is left to the way back from it.
-  const timestamp = Math.max(now.wall, ...told.filter(counts).map((time) => time + WAY_BACK_MS + 1));
+  const timestamp = freeMoment(now.wall, Math.max(0, ...told.filter(counts)));
   return { timestamp, doubted: Math.max(0, ...told.filter((time) => !counts(time))) };
 }
 
