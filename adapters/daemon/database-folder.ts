@@ -40,7 +40,7 @@ export function guardLock(path: string): void {
   );
 }
 
-/** Nothing in a database is opened by a path: its directories are opened one by one, and a name is looked up in them. */
+/** No link in a database is followed: its directories are opened one by one, and a name is looked up in them. */
 function barredBelow(path: string): string | null {
   const own = usingOpened(
     () => openSync(path, HOLD),

@@ -3,14 +3,11 @@
  * crash costs the last seconds; a file of twice the changes that count is written anew. A disk that does not take it is no trouble
  * of the server: the log in memory goes on.
  */
-import { readFileSync } from "node:fs";
-import { appendFile, rename, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { appendOwn, readOwn, replaceOwn } from "../disk/database-file.ts";
 import { type Change, CHANGES_MAX, createChangeLog, type ChangeLog, parseChange } from "./change-log.ts";
 
 const NAME = "changes.jsonl";
 const SAVE_MS = 10_000;
-const FILE_MODE = 0o600; // names of paths, keys and addresses are in it
 
 export type SavedChangeLog = ChangeLog & {
   /** Writes what is new. */
@@ -18,8 +15,7 @@ export type SavedChangeLog = ChangeLog & {
 };
 
 export function openChangeLog(db: string, wall: () => number): SavedChangeLog {
-  const file = join(db, NAME);
-  const before = readChanges(file);
+  const before = readChanges(db);
   const changeLog = createChangeLog(before, wall);
   let lines = before.length;
   let saved = changeLog.last();
@@ -32,11 +28,10 @@ export function openChangeLog(db: string, wall: () => number): SavedChangeLog {
     const last = changeLog.last();
     if (lines + fresh.length > 2 * CHANGES_MAX) {
       const all = changeLog.after(0);
-      await writeFile(`${file}.new`, linesOf(all), { mode: FILE_MODE });
-      await rename(`${file}.new`, file);
+      await replaceOwn(db, NAME, linesOf(all));
       lines = all.length;
     } else {
-      await appendFile(file, linesOf(fresh), { mode: FILE_MODE });
+      await appendOwn(db, NAME, linesOf(fresh));
       lines += fresh.length;
     }
     saved = last;
@@ -63,9 +58,9 @@ function linesOf(changes: readonly Change[]): string {
   return changes.map((change) => `\n${JSON.stringify(change)}`).join("");
 }
 
-function readChanges(file: string): readonly Change[] {
+function readChanges(db: string): readonly Change[] {
   try {
-    const lines = readFileSync(file, "utf8").split("\n");
+    const lines = readOwn(db, NAME).split("\n");
     return lines.map(parseChange).filter((change) => change !== null);
   } catch {
     return []; // none yet

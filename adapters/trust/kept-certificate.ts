@@ -4,14 +4,11 @@
  * warn again after a restart.
  */
 import { X509Certificate } from "node:crypto";
-import { rename, writeFile } from "node:fs/promises";
-import { join } from "node:path";
-import { readTextFile } from "../config/text-file.ts";
+import { readOwn, replaceOwn } from "../disk/database-file.ts";
 import { type Certificate, certificateOf, withKey } from "./certificate.ts";
 import type { ClusterKey } from "./cluster-key.ts";
 
 const NAME = "certificate.pem";
-const FILE_MODE = 0o600;
 /** The next one is made so long before the end: the clock of a browser may be ahead. */
 const EARLY_MS = 3_600_000;
 
@@ -34,9 +31,7 @@ type Dated = {
  * @param wall  milliseconds since 1970
  */
 export function keepCertificate(db: string | null, wall: () => number): KeptCertificate {
-  const file = db === null ? null : join(db, NAME);
-  const read = file === null ? null : readTextFile(file);
-  const saved = read?.kind === "read" ? read.bytes.toString("latin1") : "";
+  const saved = db === null ? "" : readSaved(db);
   let last: Promise<Dated | null> = Promise.resolve(null);
   let shown: string | null = null;
   let saving = Promise.resolve();
@@ -47,7 +42,7 @@ export function keepCertificate(db: string | null, wall: () => number): KeptCert
     if (known?.key === key.id && known.from <= now && now < known.to - EARLY_MS) return known;
     const { chain } = await certificateOf(key, now);
     // No session waits for the disk, which may be frozen.
-    if (file !== null) saving = saving.then(() => save(file, chain)).catch(() => {});
+    if (db !== null) saving = saving.then(() => replaceOwn(db, NAME, chain)).catch(() => {});
     return datedOf(new X509Certificate(chain), key);
   }
 
@@ -78,7 +73,10 @@ function savedFor(text: string, key: ClusterKey): Dated | null {
   }
 }
 
-async function save(file: string, chain: string): Promise<void> {
-  await writeFile(`${file}.new`, chain, { mode: FILE_MODE });
-  await rename(`${file}.new`, file);
+function readSaved(db: string): string {
+  try {
+    return readOwn(db, NAME);
+  } catch {
+    return ""; // a new one is made
+  }
 }

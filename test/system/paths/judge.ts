@@ -2,6 +2,8 @@
  * Judges every path of a trace of `strace -f -y`: where it led, and how it was given. strace resolves descriptors by
  * itself (`30</real/path>`), so that a link that was followed shows in what an open answered.
  */
+import { basename, dirname } from "node:path";
+
 const OPENING = new Set(["openat", "openat2", "open", "creat"]);
 /** Calls that take a held directory and a name, and change what is there; of `linkat` and renames both places count. */
 const AT_NAME = new Set(["mkdirat", "mknodat", "unlinkat", "symlinkat", "linkat", "renameat", "renameat2"]);
@@ -22,6 +24,8 @@ export const JUDGED = ["%file", ...ON_FILE, "utimensat"];
 export type Realm = {
   /** What a server may change, and opens through held directories alone. */
   readonly own: readonly string[];
+  /** One of its own: a call that follows no link may name what lies directly in it by a path. */
+  readonly database?: string;
   /** What it may read by path: its program, its configuration, the system's libraries. */
   readonly read: readonly string[];
 };
@@ -57,6 +61,7 @@ function complaintOf(
   held: ReadonlyMap<string, string>,
   realm: Realm,
 ): string | null {
+  if (isInDatabase(call, given, realm)) return null;
   if (OPENING.has(call)) return complaintOfOpen(call, given, opened, realm);
   if (AT_NAME.has(call)) {
     for (const { dir, name } of placesOf(given)) {
@@ -80,6 +85,14 @@ function complaintOf(
   return null;
 }
 
+/** The database itself is opened by its path, so that path and one name lead no further than a name in the held directory. */
+function isInDatabase(call: string, given: string, { database }: Realm): boolean {
+  const paths = [...given.matchAll(/"([^"]*)"/g)].map(([, path = ""]) => path);
+  const isDirect = (path: string): boolean => dirname(path) === database && isName(basename(path));
+  const followsNone = /^(?:rename|unlink|lstat)/.test(call) || /(?:O|AT_SYMLINK)_NOFOLLOW/.test(given);
+  return followsNone && paths.length > 0 && paths.every(isDirect);
+}
+
 /** An open in its own directories: one name in a held directory, no link followed, and what it answered is there. */
 function complaintOfOpen(call: string, given: string, opened: string | null, realm: Realm): string | null {
   const [place] = placesOf(given);
@@ -91,7 +104,7 @@ function complaintOfOpen(call: string, given: string, opened: string | null, rea
     return opened === null || isWithin(target, realm.read) ? null : `reads ${target}`;
   }
   if (call !== "openat" || place === undefined) return "opens by a path";
-  const again = /^\/proc\/self\/fd\/\d+$/.test(place.name); // a held directory once more, to list it
+  const again = /^(?:\/proc\/self\/fd\/\d+|\.)$/.test(place.name); // a held directory once more
   if (again || realm.own.includes(place.name)) return writes ? `opens ${target} to write` : null;
   if (!isName(place.name)) return `opens ${place.name} by a path`;
   if (!given.includes("O_NOFOLLOW")) return "follows a link";
@@ -100,7 +113,7 @@ function complaintOfOpen(call: string, given: string, opened: string | null, rea
 
 function complaintOfLook(call: string, given: string, realm: Realm): string | null {
   const path = /"([^"]*)"/.exec(given)?.[1] ?? "";
-  const inside = realm.own.some((root) => path.startsWith(`${root}/`));
+  const inside = realm.own.some((root) => path.startsWith(`${root}/`) && path !== `${root}/.`);
   return inside ? `${call} by a path` : null;
 }
 

@@ -52,6 +52,7 @@ function realm(): Realm {
   const own = realpathSync(rig.path("server-1"));
   return {
     own: [join(own, "site"), join(own, "db")],
+    database: join(own, "db"),
     read: [...SYSTEM, join(own, "config"), PROGRAM, realpathSync("node_modules"), dirname(process.execPath)],
   };
 }
@@ -101,7 +102,9 @@ test("a server opens and changes only what is its own, one name at a time", {
   await until("the older one is removed", () => !existsSync(join(site, "current")), REMOVED_MS_MAX);
   await rig.stop(1);
 
-  const seen = readFileSync(trace, "utf8");
+  // The first start after a build also stores its compiled code: `test/adapters/code-cache.test.ts` has the rules of that folder.
+  const calls = readFileSync(trace, "utf8").split("\n");
+  const seen = calls.filter((call) => !call.includes(`${PROGRAM}/dist/cache`)).join("\n");
   const { complaints, judged } = judge(seen, realm());
   report("crash-tables", "paths", `${judged} calls in its own directories, ${complaints.length} complaints`);
   expect(complaints).toEqual([]);
@@ -136,6 +139,12 @@ const FORBIDDEN: readonly (readonly [what: string, complaint: RegExp, python: st
     /^opens in\/file by a path/,
     "os.open('in/file', os.O_RDONLY | os.O_NOFOLLOW, dir_fd=base)",
   ],
+  ["follow a link in its database", /by a path/, "os.open(database + '/file', os.O_RDONLY)"],
+  [
+    "open two names in its database",
+    /by a path/,
+    "os.open(database + '/in/file', os.O_RDONLY | os.O_NOFOLLOW)",
+  ],
   ["open and follow", /^follows a link/, "os.open('file', os.O_RDONLY, dir_fd=base)"],
   ["change by a path", /^changes by a path/, "os.mkdir(site + '/made')"],
   ["look by a path", /by a path/, "os.lstat(site + '/in/file')"],
@@ -149,12 +158,15 @@ const FORBIDDEN: readonly (readonly [what: string, complaint: RegExp, python: st
 test.each(FORBIDDEN)("it would be seen to %s", (_, complaint, python) => {
   const own = mkdtempSync(rig.path("control-"));
   const site = realpathSync(own);
-  mkdirSync(join(site, "in"));
-  for (const file of ["file", "in/file"]) writeFileSync(join(site, file), "");
+  const database = realpathSync(mkdtempSync(rig.path("control-")));
+  for (const root of [site, database]) {
+    mkdirSync(join(root, "in"));
+    for (const file of ["file", "in/file"]) writeFileSync(join(root, file), "");
+  }
   writeFileSync(join(outside, "secret"), "secret");
   symlinkSync(join(outside, "secret"), join(site, "link"));
   const trace = rig.path("control-trace");
-  const program = `import os\nsite, outside = ${JSON.stringify(site)}, ${JSON.stringify(outside)}\nbase = os.open(site, os.O_RDONLY | os.O_DIRECTORY)\n${python}\n`;
+  const program = `import os\nsite, database, outside = ${JSON.stringify([site, database, outside])}\nbase = os.open(site, os.O_RDONLY | os.O_DIRECTORY)\n${python}\n`;
   const args = [
     "-f",
     "-qq",
@@ -168,7 +180,11 @@ test.each(FORBIDDEN)("it would be seen to %s", (_, complaint, python) => {
     program,
   ];
   expect(spawnSync("strace", args, { encoding: "utf8" }).stderr).toBe("");
-  const { complaints } = judge(readFileSync(trace, "utf8"), { own: [site], read: SYSTEM });
+  const { complaints } = judge(readFileSync(trace, "utf8"), {
+    own: [site, database],
+    database,
+    read: SYSTEM,
+  });
   expect(complaints.at(-1)).toMatch(complaint);
 });
 

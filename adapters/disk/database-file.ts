@@ -1,0 +1,67 @@
+/**
+ * Files that lie directly in the database and are no business of the kernel. No call follows a link there: a server that is started as
+ * root would otherwise write wherever the owner of the database points.
+ */
+import {
+  closeSync,
+  constants,
+  fsyncSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeSync,
+} from "node:fs";
+import { appendFile, rename, rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+
+const FILE_MODE = 0o600;
+const OWN = constants.O_NOFOLLOW | constants.O_NONBLOCK; // a pipe makes no call wait
+const READ = OWN | constants.O_RDONLY;
+const APPEND = OWN | constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND;
+const CREATE = OWN | constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL;
+
+/** Throws the error of the system, as all functions here. */
+export function readOwn(db: string, name: string): string {
+  return opened(join(db, name), READ, (fd) => readFileSync(fd, "utf8"));
+}
+
+export function listOwn(db: string, name: string): readonly string[] {
+  return opened(join(db, name), READ | constants.O_DIRECTORY, (fd) => readdirSync(`/proc/self/fd/${fd}`));
+}
+
+export async function appendOwn(db: string, name: string, text: string): Promise<void> {
+  await appendFile(join(db, name), text, { flag: APPEND, mode: FILE_MODE });
+}
+
+/** Waits for no disk, and may be lost in a power cut. */
+export async function replaceOwn(db: string, name: string, text: string): Promise<void> {
+  const fresh = join(db, `${name}.new`);
+  await rm(fresh, { force: true });
+  await writeFile(fresh, text, { flag: CREATE, mode: FILE_MODE });
+  await rename(fresh, join(db, name));
+}
+
+/** Durable when it returns. Null removes the file. */
+export function storeOwn(db: string, name: string, text: string | null): void {
+  const [file, fresh] = [join(db, name), join(db, `${name}.new`)];
+  rmSync(text === null ? file : fresh, { force: true });
+  if (text !== null) {
+    opened(fresh, CREATE, (fd) => {
+      writeSync(fd, text);
+      fsyncSync(fd);
+    });
+    renameSync(fresh, file);
+  }
+  opened(db, constants.O_RDONLY, fsyncSync);
+}
+
+function opened<Value>(path: string, flags: number, use: (fd: number) => Value): Value {
+  const fd = openSync(path, flags, FILE_MODE);
+  try {
+    return use(fd);
+  } finally {
+    closeSync(fd);
+  }
+}
