@@ -251,6 +251,8 @@ export function endEarly(node: NodeState, path: VPath, version: Rank): void {
   if (download === undefined || compareVersions(download.promised, version) !== 0) return;
   node.downloads.early.delete(path);
   endFollowing(node, download, false);
+  // It has told the operator that it would go on.
+  if (download.failures > 0 && !node.downloads.running.has(path)) problem(node, `download ${path}`, null);
 }
 
 /**
