@@ -30,6 +30,8 @@ export type Hooks = Judge<"shows" | "said" | "started" | "stepped" | "forget"> &
   received(site: Site, upload: number): void;
   /** A server gives up a version because its check has refused it, and will know that after a start, too. */
   refused(host: string, path: string, image: string): void;
+  /** Whether a damaged file has made a check pass a version that it refuses at other servers. */
+  wasMisled(): boolean;
   /** Paths for which a server's check keeps out something newer than what is there. */
   keptOut(site: Site): readonly string[];
   /** The first version that is here and whose command has not ended yet; null when none is left. */
@@ -53,6 +55,9 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
   const refused = new Map<string, { readonly image: string; readonly signings: number }>();
   /** By server, what it had accepted when its commands were changed. */
   const between = new Map<string, Set<number>>();
+  /** Versions that a check has let pass on a damaged disk: it may have read other bytes than those of the image. */
+  const doubted = new Set<string>();
+  let wasMisled = false;
   /** By server, what its disk writes down. */
   const writing = new Map<string, Map<number, Mark>>();
 
@@ -130,6 +135,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
   }
 
   return {
+    wasMisled: () => wasMisled,
     begins(site, run) {
       const files = look(site, run);
       if (run.event === "check") checkBegins(site, run);
@@ -137,8 +143,9 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       return files;
     },
     ends({ host }, { event, place, image }, end) {
-      if (event === "check") return;
       const at = placeOf(host, place.path);
+      if (event === "check" && end.kind === "ok" && trees.isDamaged(host)) doubted.add(`${at} ${image}`);
+      if (event === "check") return;
       const now = present.get(at);
       ended.add(`${at} ${image}`);
       if (end.kind !== "ok") failed.add(`${at} ${image}`);
@@ -158,7 +165,9 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       }
       const hasLost = trees.hasLost(host, path) || isBetween(host, path, image);
       const content = ledger.uploadsOf(path, image)[0]?.content;
-      if (!hasLost && content !== undefined && isRefused(site, content))
+      const isUnwanted = !hasLost && content !== undefined && isRefused(site, content);
+      wasMisled ||= isUnwanted;
+      if (isUnwanted && !doubted.has(`${at} ${image}`))
         throw new Violation(
           "refused_shown",
           `${host} shows ${printIds(ids)} at ${path}, which its check refuses`,
