@@ -108,7 +108,7 @@ export const PROBLEMS = {
   ],
   "damage of PATH": [
     "a stored image differs from its index, or cannot be read; it is fetched again from another server",
-    "check the disk (`dmesg`, `smartctl`); if the message names the command `check`, let that write elsewhere",
+    "let programs that write into the image, also the command `check`, write elsewhere; if there is none, check the disk (`dmesg`, `smartctl`)",
   ],
   "hooks of PATH": [
     "a command of this server has refused a version, or failed after it; or the server cannot read from its database which commands have ended",

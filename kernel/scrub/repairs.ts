@@ -200,7 +200,7 @@ function tellWrong(
 ): void {
   if (!isNews) return; // what was said first may name the cause
   trace(node, "image_damaged", { path, image, what, detail: result.ok ? "" : result.detail });
-  tellDamage(node, path, what, "check the disk");
+  tellDamage(node, path, what, "look for a program that writes there, or check the disk");
 }
 
 function tellDamage(node: NodeState, path: VPath, what: string, remedy: string): void {

@@ -300,7 +300,7 @@ const WAYS: Readonly<Record<Kind, Way>> = {
         value: { kind: "shape", wrong: "/x is missing", index: indexOf(IMAGE, 1) },
       });
     },
-    /the stored image is damaged, \/x is missing: it is fetched again .*; check the disk/,
+    /the stored image is damaged, \/x is missing: it is fetched again .*; look for a program that writes there, or check the disk/,
   ],
   "hooks of PATH": [hooked, /`check` has refused 00000000: exit code 1; when .*/],
   "listing of PATH": [misled, /has sent an invalid list of its images .*: upgrade or restart that server/],
