@@ -53,7 +53,7 @@ export class Server {
     const strace = watch?.from === "start" ? ["strace", "-D", "-f", ...straceArguments(watch, root)] : [];
     const server = serverCommand({ config, db: join(root, "db"), host, port, number: 1 });
     const env = preload === undefined ? process.env : { ...process.env, LD_PRELOAD: preload };
-    this.#server = start([...strace, ...server, "--disk-threads", "1"], { env });
+    this.#server = start([...strace, ...server, "--disk-threads", "1", "--keep-replaced", "2s"], { env });
   }
 
   hasEnded(): boolean {
@@ -100,10 +100,9 @@ export class Server {
     return { child, reports };
   }
 
-  /** The storage thread is the youngest. */
   async #look(watch: Watch): Promise<void> {
     const tasks = `/proc/${this.#server.pid}/task`;
-    const thread = youngestOf(tasks);
+    const thread = storageThreadOf(this.#server.pid);
     spawn("strace", ["-p", thread, ...straceArguments(watch, this.#options.root)], {
       stdio: "ignore",
     });
@@ -114,16 +113,15 @@ export class Server {
   }
 }
 
-/** By the time at which each began, since numbers begin anew; of one moment the one with the highest number. */
-function youngestOf(tasks: string): string {
-  const begun = readdirSync(tasks).map((thread) => {
-    const stat = readFileSync(`${tasks}/${thread}/stat`, "utf8");
-    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" "); // from the third on: its name may have blanks
-    return { thread, at: Number(fields[22 - 3]) };
-  });
-  const [youngest] = begun.toSorted((a, b) => b.at - a.at || Number(b.thread) - Number(a.thread));
-  if (youngest === undefined) throw new Error(`${tasks} has no threads`);
-  return youngest.thread;
+/** Threads have no names before Node 22. Beside the main one, only the storage thread has read a program. */
+function storageThreadOf(pid: number): string {
+  const tasks = `/proc/${pid}/task`;
+  const others = readdirSync(tasks).filter((thread) => thread !== String(pid));
+  const readBy = (thread: string): number =>
+    Number(/^rchar: (\d+)$/m.exec(readFileSync(`${tasks}/${thread}/io`, "utf8"))?.[1]);
+  const [thread] = others.toSorted((a, b) => readBy(b) - readBy(a));
+  if (thread === undefined) throw new Error(`${tasks} has no storage thread`);
+  return thread;
 }
 
 function straceArguments(
