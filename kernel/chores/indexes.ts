@@ -18,14 +18,18 @@ const DROPS_AT_ONCE = 16;
 /** 0.6.12's: so many images gone bring the next turn forward, and so many downloads hold it back. */
 const GONE_MAX = 100;
 const DOWNLOADS_MAX = 5;
+/** A turn lists all indexes, so each image puts it off by so many bytes: its cost for an upload does not grow with their number. */
+const BYTES_FOR_IMAGE = 1_024;
 
 /** Once a round: begins a turn that is due. */
 export function collectIndexes(node: NodeState): void {
   const { collect: state, unservedKeys } = node.chores;
   if (state === null || unservedKeys.size > 0 || state.open > 0 || state.folders !== null) return;
-  const isDue = node.now.mono >= state.nextAt || state.gone > GONE_MAX;
+  const bytesMax = node.config.limits.indexCollectBytes + node.catalog.uses.size * BYTES_FOR_IMAGE;
+  const isDue = node.now.mono >= state.nextAt || state.gone > GONE_MAX || state.storedBytes > bytesMax;
   if (!isDue || node.downloads.running.size >= DOWNLOADS_MAX) return;
   state.gone = 0;
+  state.storedBytes = 0;
   state.nextAt = (node.now.mono + node.config.limits.indexCollectMs) as MonoMs;
   state.folders = [];
   state.open = 1;
@@ -76,8 +80,15 @@ function isNeeded(node: NodeState, image: ImageId): boolean {
     node.catalog.uses.has(image) ||
     node.serving.indexWaiters.has(image) ||
     [...node.chores.perhapsHere.values()].includes(image) ||
-    isComing(node, image)
+    isComing(node, image) ||
+    isCompared(node, image)
   );
+}
+
+/** A command `after` is told what has changed since this version. */
+function isCompared({ hooks }: NodeState, image: ImageId): boolean {
+  const dues = [...hooks.due, ...Array.from(hooks.running.values(), ({ due }) => due)];
+  return dues.some((due) => due.kind === "after" && due.old === image);
 }
 
 /** Its upload is judged, or its download has ended its catalog entry and not its work. */

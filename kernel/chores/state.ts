@@ -3,6 +3,7 @@ import type { Rank } from "../catalog/version.ts";
 import type { DirectoryConfig, Limits } from "../config.ts";
 import type { Space } from "../event.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
+import type { PackedIndex } from "../index/packed.ts";
 import type { Removal } from "../retention/state.ts";
 import type { RootName } from "../storage/call.ts";
 import type { Descent, Inherited, Spare } from "../storage/descent.ts";
@@ -80,6 +81,8 @@ export type CollectState = {
   nextAt: MonoMs;
   /** Images that went since the last turn. */
   gone: number;
+  /** Of the indexes that downloads have stored since the last turn: about as much may be unused now. */
+  storedBytes: number;
 };
 
 export type Removing = Removal & {
@@ -148,7 +151,14 @@ export function createChores(now: Now, { indexCollectMs }: Limits): ChoresState 
       unfit: new Map(),
     },
     identities: new Map(),
-    collect: { folders: null, waiting: [], open: 0, nextAt: (now.mono + indexCollectMs) as MonoMs, gone: 0 },
+    collect: {
+      folders: null,
+      waiting: [],
+      open: 0,
+      nextAt: (now.mono + indexCollectMs) as MonoMs,
+      gone: 0,
+      storedBytes: 0,
+    },
     perhapsHere: new Map(),
     unservedKeys: new Set(),
     transfer: NOTHING_MOVED,
@@ -169,6 +179,12 @@ export function takeUnremoved({ unremoved }: ChoresState): ChoresState["unremove
 export function indexUnused({ collect }: ChoresState): void {
   if (collect !== null) collect.gone += 1;
 }
+
+/** A download has ended: its own index may be unused, or that of the version before. */
+export function indexStored({ collect }: ChoresState, { textBytes }: PackedIndex): void {
+  if (collect !== null) collect.storedBytes += Math.max(FILE_BYTES_MIN, textBytes);
+}
+const FILE_BYTES_MIN = 4_096; // a file takes at least one block of its disk
 
 /** Images of a directory that is not served keep their indexes: which these are is not known. */
 export function leaveIndexes({ unservedKeys }: ChoresState, directory: DirectoryConfig): void {

@@ -19,7 +19,7 @@ import { type Rank, takesBack, type Version } from "../catalog/version.ts";
 import { cleanUp } from "../chores/cleaning.ts";
 import { endGrace, keepOldTree } from "../chores/old-trees.ts";
 import { forgetLineage, forgetLineages, heirCommitted, heirEnded } from "../chores/spares.ts";
-import { indexUnused, leaveIndexes, perhapsHere } from "../chores/state.ts";
+import { indexStored, indexUnused, leaveIndexes, perhapsHere } from "../chores/state.ts";
 import type { DirectoryConfig } from "../config.ts";
 import { avoid, forgetAvoided } from "../downloads/avoided.ts";
 import { endDownload, shareLines } from "../downloads/state.ts";
@@ -282,8 +282,9 @@ function chores(
     endGrace(node, ({ path }) => keyOf(path) === fact.directory.key);
     return;
   }
-  const { path, directory, promised } = fact.download;
+  const { path, directory, promised, index } = fact.download;
   const { stage } = promised;
+  if (index !== null) indexStored(node.chores, index);
   const isUnsure = fact.kind !== "committed" && commitOf(fact.download) === "failed";
   perhapsHere(node.chores, path, isUnsure ? promised.image : null, fact.kind === "committed");
   const isStaying = isKept(node.history, path, stage);

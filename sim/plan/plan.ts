@@ -46,7 +46,7 @@ const FOLLOWING = 8; // one in so many runs has servers that follow each other w
 const FULL = 3; // one in so many of the runs with many uploads
 const NARROW = 2; // one in so many of the runs with several base directories
 const READING = { scrubAfterMs: 3_000, scrubEveryMs: 5_000 };
-const COLLECTING = { indexCollectMs: 5_000 };
+const COLLECTING = { indexCollectMs: 5_000, indexCollectBytes: 1 };
 const TICK = 100 * MILLISECOND; // times are drawn in these, and nudged by single milliseconds
 
 /** `asked`: a number of servers instead of a drawn one; the faults are of the same kinds and number. */

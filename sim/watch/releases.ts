@@ -69,11 +69,11 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
       );
   }
 
-  /** The index of a replaced version may be gone: then all counts as added. */
+  /** After a start the index of a replaced version may be gone: then all counts as added. */
   function judgeChanges({ name }: Host, { event, place: { path }, image, old, changes }: HookRun): void {
     const words = (utf8Decode(changes) ?? "").match(/^\w+/gm) ?? [];
     const told = CHANGES.map((word) => words.filter((each) => each === word).length).join();
-    const olds = event === "check" ? [old] : [old, null];
+    const olds = event === "after" && has(name, "crash", "restart") ? [old, null] : [old];
     const isTrue = (each: string | null): boolean =>
       changesBetween(contentAt(cluster, path, each), contentAt(cluster, path, image)).join() === told;
     if (!olds.some(isTrue) && !has(name, ...OF_DISK, "reload"))

@@ -117,7 +117,7 @@ const ABILITIES: Readonly<Record<string, Ability>> = {
   commands: {
     each: 2,
     settings: ({ one }) =>
-      `check=${one("no", "no", "yes", "4,7")} after=${one("yes", "3,6", "5,6")} hook-takes=${one("300ms", "1500ms")}`,
+      `check=${one("no", "no", "yes", "4,7")} after=${one("yes", "3,6", "5,6")} hook-takes=${one("300ms", "1500ms")} indexCollectBytes=1`,
     steps: [
       all(upload, later(100, upload), later(700, repeat)),
       all(upload, later(50, repeat)),

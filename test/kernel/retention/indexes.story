@@ -28,3 +28,24 @@ config; done list_indexes images=[A B]; config site numLevels=2; done adopt; ski
 config site; has a A@0; done adopt; turn [A B]
 ----
   disk drop_index B
+
+# indexes of replaced versions do not wait for the day when many bytes of them have come
+has a A@0; start indexCollectBytes=8KiB; watch list_index_folders drop_index; put a B@1; put a C@2; wait 1s
+----
+  nothing
+put a D@3; turn [C D]
+----
+  after 1s: disk list_index_folders
+  disk drop_index C
+put a E@4; wait 1s
+----
+  nothing
+
+# the index of the version before stays until the command `after` has been told what has changed
+define look: wait 1s; done list_index_folders folders=["00"]; done list_indexes images=[A B]
+has a A@0; start after=reload indexCollectBytes=1; wait 1s; done read_marks; watch drop_index; put a B@1; look
+----
+  nothing
+done list_changes run_hook put_mark; put a C@2; look
+----
+  disk drop_index A
