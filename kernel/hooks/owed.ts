@@ -22,12 +22,20 @@ export function markFor(node: NodeState, { path, promised }: Download): HookMark
   const stays = before.owed.filter((each) => isSame(committed, each));
   const isNew = committed?.image !== image; // a damaged or missing image comes back as what it was
   const isOwing = isNew && hooksAt(node, path).after !== null;
-  const owed = isOwing ? [...stays, { timestamp, image, old: committed?.image ?? null }] : stays;
+  // A version whose command has not begun is skipped, so the next command is told its changes too.
+  const skipped = stays.find((each) => !hasBegun(node, path, each));
+  const old = skipped === undefined ? (committed?.image ?? null) : skipped.old;
+  const owed = isOwing ? [...stays, { timestamp, image, old }] : stays;
   // What was refused is newer where an older version comes after all, and stays refused.
   const isOlder = before.refused !== null && compareVersions(promised, before.refused) < 0;
   const refused = isOlder ? before.refused : null;
   const mark = { owed, refused, failed: isNew ? null : before.failed };
   return saysNothing(mark) && saysNothing(before) ? null : mark;
+}
+
+function hasBegun({ hooks }: NodeState, path: VPath, owed: Rank): boolean {
+  const running = hooks.running.get(path);
+  return running?.due.kind === "after" && running.op !== null && isSame(running.due, owed);
 }
 
 export function hasHooks(node: NodeState, key: string): boolean {

@@ -37,11 +37,13 @@ function pathsOf(index: IndexBody): readonly string[] {
 }
 
 function changesBetween(old: IndexBody, index: IndexBody): readonly string[] {
-  const folders = new Set([...foldersOf(old), ...foldersOf(index)]);
+  const [before, after] = [new Set(foldersOf(old)), new Set(foldersOf(index))];
   const words = new Map<string, string>();
   for (const { kind, path } of differencesBetween(old, index)) {
-    const word = kind === "missing" ? "removed" : kind === "extra" ? "added" : "changed";
-    if (!folders.has(path)) words.set(escapeBytes(path), word);
+    // A file may take the place of a directory, or give its place to one.
+    const wasFile = kind !== "extra" && !before.has(path);
+    const isFile = kind !== "missing" && !after.has(path);
+    if (wasFile || isFile) words.set(escapeBytes(path), !isFile ? "removed" : wasFile ? "changed" : "added");
   }
   return Array.from(words, ([path, word]) => `${word} ${path}\n`);
 }

@@ -17,7 +17,7 @@ export type HookMark = {
 };
 /** `why`: what the operator is told, also after a restart. Older releases have not written it. */
 export type Trouble = Floor & { readonly why?: string };
-/** `old`: the image that it replaces. */
+/** `old`: the image that it replaces; if the command has not run for that, the one before. */
 export type Owed = Floor & { readonly old: ImageId | null };
 
 export type MarkAt = { readonly path: VPath; readonly mark: HookMark };

@@ -15,13 +15,13 @@ const CHANGES = ["added", "removed", "changed"];
 
 /** How many files and links there are for each of `CHANGES`. */
 function changesBetween(old: Content, content: Content): readonly number[] {
-  const isLeaf = (path: string): boolean =>
-    [old, content].every((each) => each.get(path)?.kind !== "directory");
-  const other = [...newIn(content, old).keys()].filter(isLeaf);
-  const added = other.filter((path) => !old.has(path)).length;
+  const isLeaf = (tree: Content, path: string): boolean =>
+    (tree.get(path)?.kind ?? "directory") !== "directory";
+  const other = [...newIn(content, old).keys()].filter((path) => isLeaf(content, path));
+  const added = other.filter((path) => !isLeaf(old, path)).length;
   return [
     added,
-    [...old.keys()].filter((path) => isLeaf(path) && !content.has(path)).length,
+    [...old.keys()].filter((path) => isLeaf(old, path) && !isLeaf(content, path)).length,
     other.length - added,
   ];
 }
@@ -34,8 +34,10 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
   const [troubled, content] = [new Set<string>(), new Set<string>()];
   /** By `SERVER OP`. */
   const running = new Map<string, HookRun>();
-  /** By `SERVER PATH IMAGE`, what it has replaced in this process, until its command begins. */
+  /** By `SERVER PATH IMAGE`, what it has replaced in this process, without versions whose command never began, until its command begins. */
   const replaced = new Map<string, string | null>();
+  /** The same keys, where the command has begun in this process and has not failed. */
+  const begun = new Set<string>();
   /** By `SERVER PATH`, what was there when the last download began. */
   const before = new Map<string, string | null>();
   /** Servers that a step has named as the cause of a failure: the same step may have their trouble later. */
@@ -58,10 +60,20 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
       );
   }
 
+  function replace(place: string, image: string, old: string | null): void {
+    const skipped = replaced.get(`${place} ${old}`);
+    replaced.delete(`${place} ${old}`);
+    // The command of the version before may be owed from before a start, or for a new signature.
+    if (skipped === undefined && !begun.has(`${place} ${old}`) && old !== null)
+      replaced.delete(`${place} ${image}`);
+    else replaced.set(`${place} ${image}`, skipped === undefined ? old : skipped);
+  }
+
   function judgeOld({ name }: Host, { event, place: { path }, image, old }: HookRun): void {
     const key = `${name} ${path} ${image}`;
     const wanted = event === "check" ? imageAt(cluster, name, path) : replaced.get(key);
     if (event === "after") replaced.delete(key);
+    if (event === "after") begun.add(key);
     if (wanted !== undefined && wanted !== old && !has(name, ...OF_DISK, "reload"))
       throw new Violation(
         "hook_blind",
@@ -83,13 +95,15 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
   return {
     started({ name }) {
       for (const key of replaced.keys()) if (key.startsWith(`${name} `)) replaced.delete(key);
+      for (const key of begun) if (key.startsWith(`${name} `)) begun.delete(key);
     },
     said(host, { mark, fields, path, image }) {
       const place = `${host.name} ${path}`;
       if (TROUBLES.includes(mark)) troubled.add(`${place} ${image}`);
+      if (mark === "hook_failed") begun.delete(`${place} ${image}`);
       if (mark === "download_started") before.set(place, imageAt(cluster, host.name, path));
       if (mark === "download_done") {
-        if (before.get(place) !== image) replaced.set(`${place} ${image}`, before.get(place) ?? null);
+        if (before.get(place) !== image) replace(place, image, before.get(place) ?? null);
         judgeTurn(host, path, image);
       }
       if (mark !== "canary_failed") return;

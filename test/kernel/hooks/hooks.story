@@ -115,7 +115,7 @@ hooked after=reload; watch run_hook=old
 put a A@0; done list_changes; put a B@1; put a C@2; done run_hook list_changes
 ----
   run after /site/a A old=null
-  run after /site/a C old=B
+  run after /site/a C old=A
 
 # a command that ends with its directory counts as not run
 hooked after=reload; put a A@0; done list_changes; watch put_mark log:config_changed
@@ -139,7 +139,7 @@ arrive B@1; done ready_stage
   nothing
 done read_marks owed=[A@0{old=null}]
 ----
-  disk commit /site/a B mark={owed=[A@0{old=null} B@1{old=A}] refused=null failed=null}
+  disk commit /site/a B mark={owed=[A@0{old=null} B@1{old=null}] refused=null failed=null}
 
 # a refused version stays refused when an older one comes after it
 restarted check=lint; done read_marks refused=B@1; arrive A@0; check; watch commit=mark
