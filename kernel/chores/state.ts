@@ -134,7 +134,7 @@ const NOTHING_MOVED: Transfer = {
   served: { bytes: 0, blocks: 0 },
 };
 
-export function createChores(now: Now, { indexCollectMs }: Limits): ChoresState {
+export function createChores(now: Now, { indexCollectMs, indexCollectBytes }: Limits): ChoresState {
   return {
     oldTrees: [],
     lineages: new Map(),
@@ -157,7 +157,8 @@ export function createChores(now: Now, { indexCollectMs }: Limits): ChoresState 
       open: 0,
       nextAt: (now.mono + indexCollectMs) as MonoMs,
       gone: 0,
-      storedBytes: 0,
+      // The last run may have left nearly as many.
+      storedBytes: indexCollectBytes - (indexCollectBytes >> 3),
     },
     perhapsHere: new Map(),
     unservedKeys: new Set(),

@@ -29,17 +29,21 @@ config site; has a A@0; done adopt; turn [A B]
 ----
   disk drop_index B
 
-# indexes of replaced versions do not wait for the day when many bytes of them have come
-has a A@0; start indexCollectBytes=8KiB; watch list_index_folders drop_index; put a B@1; put a C@2; wait 1s
+# indexes of replaced versions do not wait for the day when many bytes of them have come, or an eighth of that after a start
+has a A@0; start indexCollectBytes=32KiB; watch list_index_folders drop_index; put a B@1; wait 1s
 ----
   nothing
-put a D@3; turn [C D]
+put a C@2; turn [B C]
 ----
   after 1s: disk list_index_folders
-  disk drop_index C
-put a E@4; wait 1s
+  disk drop_index B
+repeat 7: put a I%@1%
+wait 1s
 ----
   nothing
+put a D@20; put a E@21; wait 1s
+----
+  after 1s: disk list_index_folders
 
 # the index of the version before stays until the command `after` has been told what has changed
 define look: wait 1s; done list_index_folders folders=["00"]; done list_indexes images=[A B]
