@@ -3,21 +3,36 @@
  * greater version, so a refusal is no loss, nor an acceptance a gain: what counts is what all of them have in the end.
  */
 import type { ImageId } from "../ids.ts";
+import type { IndexBody } from "../index/builder.ts";
+import { differencesBetween } from "../index/difference.ts";
 import type { Surveyed } from "./survey.ts";
 
 export type Settled =
   | { readonly kind: "open" } // they do not agree yet, or nothing has begun
   | { readonly kind: "ours" }
-  | { readonly kind: "superseded"; readonly by: ImageId };
+  /** `isIn`: the winner has come after our change, and not instead of it. */
+  | { readonly kind: "superseded"; readonly by: ImageId; readonly isIn?: true };
 
-/** @param before  what was there when the replace was made */
-export function settled(servers: readonly Surveyed[], before: ImageId, ours: ImageId): Settled {
+/**
+ * Ours counts only on more than half of the servers: else the others could agree on another change of the same version, and lose ours.
+ *
+ * @param before  what was there when the replace was made; null if a server has said that something newer than ours has come
+ */
+export function settled(servers: readonly Surveyed[], before: ImageId | null, ours: ImageId): Settled {
   const holdings = servers.flatMap((each) => each.holdings);
   const [first] = holdings;
   if (first === undefined || first.image === before) return { kind: "open" };
   if (!holdings.every(({ image, state }) => image === first.image && state === "complete"))
     return { kind: "open" };
-  return first.image === ours ? { kind: "ours" } : { kind: "superseded", by: first.image };
+  if (first.image !== ours) return { kind: "superseded", by: first.image };
+  const all = servers.filter(({ isConfigured }) => isConfigured !== false);
+  return { kind: 2 * holdings.length > all.length ? "ours" : "open" };
+}
+
+/** Whether a later tree has all that ours has changed, so that the change must not be made a second time. */
+export function hasChange(before: IndexBody, ours: IndexBody, later: IndexBody): boolean {
+  const changed = new Set(differencesBetween(before, ours).map(({ path }) => path));
+  return changed.size > 0 && !differencesBetween(ours, later).some(({ path }) => changed.has(path));
 }
 
 /** Reasons that say no more than that another replace has met ours; true where ours may win there all the same. */
@@ -45,7 +60,7 @@ export function isContested(refusals: readonly string[]): boolean {
 /** What becomes of a change whose upload has ended. */
 export type Outcome =
   | { readonly kind: "made" }
-  | { readonly kind: "redo" | "superseded"; readonly by: ImageId }
+  | { readonly kind: "redo" | "superseded"; readonly by: ImageId; readonly isIn?: true }
   | { readonly kind: "failed" };
 
 /**
@@ -56,6 +71,9 @@ export type Outcome =
  */
 export function outcomeOf(succeeded: boolean, seen: Settled, mustSay: boolean, left: number): Outcome {
   if (succeeded) return { kind: "made" };
-  if (seen.kind === "superseded") return { kind: left > 0 ? "redo" : "superseded", by: seen.by };
+  if (seen.kind === "superseded")
+    return seen.isIn === true && !mustSay
+      ? { kind: "made" }
+      : { ...seen, kind: left > 0 ? "redo" : "superseded" };
   return { kind: seen.kind === "ours" && !mustSay ? "made" : "failed" };
 }

@@ -1,22 +1,12 @@
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
-import { whoWins } from "../../adapters/cli/steps/who-wins.ts";
-import type { ImageId, VPath } from "../../kernel/ids.ts";
+import { pause } from "../../adapters/cli/steps/who-wins.ts";
 
 test("looking for the winner leaves no listener behind, however long the upload takes", async () => {
   const done = new AbortController();
-  const options = { path: "/site/current" as VPath, port: 1, clusters: [] };
-  const listeners: number[] = [];
-  const seen = await whoWins(
-    options,
-    "ab".repeat(32) as ImageId,
-    () => {
-      listeners.push(getEventListeners(done.signal, "abort").length);
-      if (listeners.length === 3) done.abort();
-      return null; // our image is not known yet
-    },
-    done.signal,
-  );
-  expect(seen).toEqual({ kind: "open" });
-  expect(listeners).toEqual([0, 0, 0]);
+  for (let look = 0; look < 3; look++) await pause(1, done.signal);
+  expect(getEventListeners(done.signal, "abort")).toEqual([]);
+  const long = pause(3_600_000, done.signal);
+  done.abort();
+  await expect(long).resolves.toBeUndefined();
 });

@@ -88,7 +88,7 @@ export default command({
     [SYSEXIT.local]:
       "this machine allows no mount there: the message says what to install or to start differently; or the local disk or stdout cannot be written",
     [SYSEXIT.again]:
-      "another change was uploaded first, or the deadline passed: the changes stay; try again, or use `--redo`",
+      "another change was uploaded first, the deadline passed, or a command `after` has failed: the changes stay; try again, or use `--redo`",
     [SYSEXIT.refused]:
       "a server refused the changes, which stay; or none of your keys may read the directory",
   },

@@ -26,7 +26,7 @@ import { signing } from "../opening.ts";
 import { jsonObject } from "../output/objects.ts";
 import { newestOf } from "../output/origin.ts";
 import { CHANGE_REASONS, READING_REASONS, sentenceOf } from "../output/reasons.ts";
-import { supersededSentence } from "../output/sentences.ts";
+import { followedSentence, supersededSentence } from "../output/sentences.ts";
 import { quoted, textOfPath } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
@@ -100,7 +100,8 @@ export default command({
       "a change is not possible, a server sent invalid data, or no key of `--trusted-keys` has signed the image",
     [SYSEXIT.noInput]: "no server has the image, the image has no such file, or a local file cannot be read",
     [SYSEXIT.local]: "temporary files or stdout cannot be written, or a local file changed during the upload",
-    [SYSEXIT.again]: "another change was uploaded first, or the deadline passed: try again, or use `--redo`",
+    [SYSEXIT.again]:
+      "another change was uploaded first, the deadline passed, or a command `after` has failed: try again, or use `--redo`",
     [SYSEXIT.refused]: "a server refused the change, or none of your keys may read the directory",
   },
   uploads: true,
@@ -130,6 +131,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
   const trust = await trustOf(command, command.path, keys);
   if (!trust.ok) return voice.fail("keys", trust.detail, SYSEXIT.config);
   const { path } = command;
+  let { edits } = expanded.value;
   for (let left = command.redo; ; left--) {
     const reading = await readForChange(
       command,
@@ -147,7 +149,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
     const note = noteInTargets(changes, reading.index);
     if (note !== null)
       return voice.fail("usage", `--changes ${quoted(command.changesFile ?? "")}: ${note}`, SYSEXIT.usage);
-    const edited = applyEdits(reading.index, expanded.value.edits);
+    const edited = applyEdits(reading.index, edits);
     if (!edited.ok) {
       const change = changes[expanded.value.changeOf[Number(edited.detail)] ?? 0];
       const advice = edited.code === "no_such_entry" ? noteAdvice(change) : "";
@@ -188,6 +190,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
         voice,
         left,
         arriving: origin.arriving?.image ?? null,
+        change: { before: index, base: edited.value.base, folder, trust: trust.value },
         shown: (report) => ofPatch(report, path, expanded.value),
       });
       if (!("by" in ended)) return ended.status;
@@ -196,7 +199,11 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
         return voice.fail("superseded", `${message}: run the command again, or use --redo`, SYSEXIT.again, {
           winner: ended.by,
         });
-      voice.note(`${message}: applying the change to it`);
+      // Only the word of each server is lacking: a rename must not be made twice.
+      if (ended.isIn === true) edits = [];
+      voice.note(
+        ended.isIn === true ? followedSentence(path, ended.by) : `${message}: applying the change to it`,
+      );
       return null;
     };
     const status = await leaveAfter(attempt, () => rmSync(folder, { recursive: true, force: true }));

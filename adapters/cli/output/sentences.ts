@@ -330,6 +330,10 @@ function listOf(names: readonly string[], more: string): string {
 }
 
 /** Another client has changed the directory first. */
+export function followedSentence(path: string, winner: string): string {
+  return `note: ${printable(path)}: the change was made, and another upload has followed it: the servers now have ${winner}`;
+}
+
 export function supersededSentence(path: string, winner: string): string {
   return `${printable(path)}: superseded: another change was uploaded first, and the servers now have ${winner}`;
 }

@@ -24,7 +24,7 @@ import { parseDestination } from "../words/upload-argument.ts";
 import { agrees } from "./editor.ts";
 import { jsonObject } from "../output/objects.ts";
 import { arrivingSentence, newestOf } from "../output/origin.ts";
-import { supersededSentence } from "../output/sentences.ts";
+import { followedSentence, supersededSentence } from "../output/sentences.ts";
 import { atServers, type ForChange, otherImageSentence, readForChange, readingSentence } from "./read.ts";
 import { signerAt } from "./signer.ts";
 import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "./temporary.ts";
@@ -32,10 +32,10 @@ import { quoted } from "../output/text.ts";
 import { scopeOf, type Trust, trustOf } from "./trust.ts";
 import { type Ended, exitOf, upload } from "./upload.ts";
 import type { Voice } from "../output/voice.ts";
-import { whoWins } from "./who-wins.ts";
+import { asReceived } from "./replace-version.ts";
+import { watchRace, withOurs } from "./who-wins.ts";
 
 const READ_MS = 30_000;
-const SETTLE_MS = 30_000; // after a refusal, for servers to agree
 
 export type FileCommand = ClusterOptions & {
   readonly path: VPath;
@@ -164,8 +164,8 @@ async function perform(work: Work): Promise<Changed> {
     if (prepared !== null) return prepared;
     const isProgram = reading.file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
     chmodSync(staged, isProgram ? 0o755 : 0o644);
-    const { ended, seen, finished, isRefused } = await replace(work, reading);
-    const outcome = outcomeOf(ended.succeeded, seen, command.confirm !== null, left);
+    const { ended, seen, finished, isRefused, isTroubled } = await replace(work, reading, trust.value);
+    const outcome = outcomeOf(ended.succeeded, seen, command.confirm !== null || isTroubled, left);
     if ("by" in outcome && (await isRedone(work, outcome))) {
       before = reading;
       continue;
@@ -178,7 +178,8 @@ async function perform(work: Work): Promise<Changed> {
       voice.note(
         `note: the change was made to the version of ${command.clusters[0]?.name}: where another cluster has another one, run the command for that cluster alone`,
       );
-    if (finished !== null) voice.report(won ? { ...finished, ok: true, why: "received" } : finished);
+    if (finished !== null) voice.report(won ? asReceived(finished) : finished);
+    if (won && seen.kind === "superseded") voice.note(followedSentence(command.path, seen.by));
     return { kind: "uploaded", ended: { ...ended, succeeded: won } };
   }
 }
@@ -204,12 +205,14 @@ async function checkSigner(
 async function replace(
   { command, folder, keys, voice, shown }: Work,
   { index, text, origin, entryPoints }: Base,
+  trust: Trust,
 ): Promise<{
   readonly ended: Ended;
   readonly seen: Settled;
   readonly finished: Extract<Report, { type: "finished" }> | null;
   /** Every server that answered refused it because of another version. */
   readonly isRefused: boolean;
+  readonly isTroubled: boolean;
 }> {
   const job: UploadJob = {
     source: join(folder, "tree") as RootName,
@@ -221,23 +224,19 @@ async function replace(
     newest: newestOf(origin),
   };
   const single = command.clusters.length === 1;
-  let ours: ImageId | null = null;
   let finished: Extract<Report, { type: "finished" }> | null = null;
-  const refusals: string[] = [];
-  let isTooEarly = false; // it loses to the present version, and to no other change
+  const race = watchRace(command, index.image);
+  if (!single) race.stop();
   const ended = await upload([job], atServers(command, entryPoints), voice.progressMs, keys, (report) => {
-    if (report.type === "scanned") ours = report.image;
-    if (report.type === "slow_clock" && report.isDoubted === true) isTooEarly = true;
-    if (report.type === "rejected" || report.type === "aborted") refusals.push(report.reason);
+    race.heard(report);
     // With several clusters each one reports its own end.
     if (report.type === "finished" && single) finished = report;
     else voice.report(shown?.(report) ?? report);
   });
-  const isRefused = isContested(refusals);
-  if (!single || ended.succeeded || !isRefused || isTooEarly)
-    return { ended, seen: { kind: "open" }, finished, isRefused };
-  const stop = AbortSignal.timeout(Math.min(SETTLE_MS, command.deadlineMs));
-  return { ended, seen: await whoWins(command, index.image, () => ours, stop), finished, isRefused };
+  const found = await race.after(ended);
+  race.stop();
+  const seen = await withOurs(command, found, { before: index, base: index, folder: job.source, trust });
+  return { ended, seen, finished, isRefused: isContested(race.refusals), isTroubled: race.isTroubled() };
 }
 
 /** Whether to apply the change to the image that was uploaded first; at a terminal the user decides. */

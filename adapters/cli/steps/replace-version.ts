@@ -4,25 +4,18 @@
  */
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { Report } from "../../../kernel/report.ts";
-import {
-  isConflict,
-  isContested,
-  type Outcome,
-  outcomeOf,
-  type Settled,
-} from "../../../kernel/client/settle.ts";
+import { isConflict, isContested, type Outcome, outcomeOf } from "../../../kernel/client/settle.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import type { Storage } from "../../port.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { SYSEXIT } from "../exit.ts";
 import { createFacts, type Facts, learn } from "../output/facts.ts";
 import { arrivingSentence } from "../output/origin.ts";
+import { followedSentence } from "../output/sentences.ts";
 import type { Voice } from "../output/voice.ts";
 import type { ClusterOptions } from "../words/options.ts";
-import { type Ended, upload } from "./upload.ts";
-import { whoWins } from "./who-wins.ts";
-
-const SETTLE_MS = 30_000; // after the upload has ended, for servers to agree
+import { upload } from "./upload.ts";
+import { type Change, watchRace, withOurs } from "./who-wins.ts";
 
 type Finished = Extract<Report, { type: "finished" }>;
 
@@ -32,6 +25,8 @@ export type ReplaceOptions = {
   readonly left: number;
   /** A newer version that the servers were downloading when the change was made. */
   readonly arriving: ImageId | null;
+  /** For a look whether the winner has it already. */
+  readonly change?: Change;
   readonly storage?: (disk: Storage) => Storage;
   /** A report as the user sees it. */
   readonly shown: (report: Report) => Report;
@@ -46,18 +41,15 @@ export async function replaceVersion(
   command: ClusterOptions & { readonly path: VPath },
   source: Omit<UploadJob, "path" | "mode"> & { readonly oldImage: ImageId },
   keys: readonly SigningKey[],
-  { voice, left, arriving, storage, shown }: ReplaceOptions,
+  { voice, left, arriving, change, storage, shown }: ReplaceOptions,
 ): Promise<Replaced> {
   const { oldImage } = source;
   const job: UploadJob = { ...source, path: command.path, mode: "replace" };
-  let ours: ImageId | null = null;
   let finished: Finished | null = null;
   const facts = createFacts();
   const startedAt = performance.now();
-  const refusals: string[] = [];
-  let settleMs = Math.min(SETTLE_MS, command.deadlineMs);
+  const race = watchRace(command, oldImage);
   const stop = new AbortController();
-  const done = new AbortController();
   const uploading = upload(
     [job],
     command,
@@ -65,10 +57,7 @@ export async function replaceVersion(
     keys,
     (report) => {
       learn(facts, report);
-      if (report.type === "scanned") ours = report.image;
-      if (report.type === "rejected" || report.type === "aborted") refusals.push(report.reason);
-      if (report.type === "slow_clock" && report.isDoubted === true) settleMs = 0; // it loses to the present version
-      if (report.type === "error") refusals.push(report.code);
+      race.heard(report);
       // The end of the upload is reported when the servers have agreed on an image.
       if (report.type === "finished") finished = report;
       else voice.report(shown(report));
@@ -76,21 +65,23 @@ export async function replaceVersion(
     // The index goes to one server, which gives it to the others.
     { connections: 1, stop: stop.signal, ...(storage === undefined ? {} : { storage }) },
   );
-  const watching = whoWins(command, oldImage, () => ours, done.signal);
-  const tellEnd = (won: boolean): void => {
-    const end = finished ?? (won ? endSeen(facts, performance.now() - startedAt) : null);
-    if (end !== null) voice.report(won ? { ...end, ok: true, why: "received" } : end);
-  };
-  const mustSay = command.confirm !== null;
-  const first = await Promise.race([uploading, watching]);
-  const ended = "succeeded" in first ? first : mustSay && first.kind === "ours" ? await uploading : null;
-  const seen = "succeeded" in first ? await afterUpload(first, refusals, watching, done, settleMs) : first;
-  const outcome = outcomeOf(ended?.succeeded === true, seen, mustSay, left);
-  done.abort();
+  const first = await Promise.race([uploading, race.decided]);
+  const ended = "succeeded" in first ? first : null;
+  const found = "succeeded" in first ? await race.after(first) : first;
+  race.stop();
   stop.abort();
   await uploading;
-  const won = outcome.kind === "made";
-  tellEnd(won);
+  const seen = change === undefined ? found : await withOurs(command, found, change);
+  const outcome = outcomeOf(
+    ended?.succeeded === true,
+    seen,
+    command.confirm !== null || race.isTroubled(),
+    left,
+  );
+  const [won, ours, { refusals }] = [outcome.kind === "made", race.ours(), race];
+  const end = finished ?? (won ? endSeen(facts, performance.now() - startedAt) : null);
+  if (end !== null) voice.report(won ? asReceived(end) : end);
+  if (won && seen.kind === "superseded") voice.note(followedSentence(command.path, seen.by));
   if (won && ours === oldImage) voice.note("warning: nothing was changed: the image is the same as before");
   if ("by" in outcome) return outcome;
   if (!won && arriving !== null && isContested(refusals))
@@ -99,6 +90,12 @@ export async function replaceVersion(
     status: won ? SYSEXIT.ok : exitOf(ended?.sourceFailed === true, finished, refusals),
     image: ours,
   };
+}
+
+/** The servers have the change, also those that have refused its upload for another one. */
+export function asReceived(end: Finished): Finished {
+  const missing = end.missing?.filter(({ refusal }) => refusal === null || !isConflict(refusal));
+  return { ...end, ok: true, why: "received", ...(missing === undefined ? {} : { missing }) };
 }
 
 /** The end of an upload that was stopped because the servers have the image, while it still waited for others. */
@@ -117,23 +114,6 @@ function endSeen({ uploads }: Facts, elapsedMs: number): Finished | null {
     known: Math.max(accepted.length, received.length + waitingFor.length),
     elapsedMs: Math.round(elapsedMs),
   };
-}
-
-/** The image on which the servers agree. The client waits for it only when another change was refused or accepted. */
-async function afterUpload(
-  { succeeded, sourceFailed }: Ended,
-  refusals: readonly string[],
-  watching: Promise<Settled>,
-  done: AbortController,
-  settleMs: number,
-): Promise<Settled> {
-  if (succeeded || sourceFailed || !isContested(refusals)) return { kind: "open" };
-  const timer = setTimeout(() => done.abort(), settleMs);
-  try {
-    return await watching;
-  } finally {
-    clearTimeout(timer);
-  }
 }
 
 function exitOf(sourceFailed: boolean, finished: Finished | null, refusals: readonly string[]): number {

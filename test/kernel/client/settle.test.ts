@@ -41,11 +41,18 @@ test.each([
   [[server(theirs, "downloading"), server(theirs)], "open"],
   [[server(null)], "open"],
   [[server(ours), server(ours), server(null)], "ours"],
+  [[server(ours), server(null), server(null)], "open"],
+  [[server(ours), server(null)], "open"],
+  [[server(ours), { ...server(null), isConfigured: false }], "ours"],
   [[server(theirs), server(theirs)], "superseded"],
 ] as const)("case %#", (servers, kind) => {
   const found = settled(servers, before, ours);
   expect(found.kind).toBe(kind);
   if (found.kind === "superseded") expect(found.by).toBe(theirs);
+});
+
+test("the version before wins where a server has said that something newer than ours has come", () => {
+  expect(settled([server(before), server(before)], null, ours)).toEqual({ kind: "superseded", by: before });
 });
 
 test("only servers that have refused for another change are waited for, all of them", () => {
@@ -73,6 +80,8 @@ test.each([
   [false, lost, false, 1, "redo"],
   [false, lost, true, 0, "superseded"],
   [false, lost, true, 1, "redo"],
+  [false, { ...lost, isIn: true }, false, 1, "made"],
+  [false, { ...lost, isIn: true }, true, 1, "redo"],
 ] as const)("succeeded %j, seen %j, to be said %j, %i left: %s", (succeeded, seen, mustSay, left, kind) => {
   const outcome = outcomeOf(succeeded, seen, mustSay, left);
   expect(outcome.kind).toBe(kind);
