@@ -14,7 +14,8 @@ export type Settled =
   | { readonly kind: "superseded"; readonly by: ImageId; readonly isIn?: true };
 
 /**
- * Ours counts only on more than half of the servers: else the others could agree on another change of the same version, and lose ours.
+ * Ours counts only on at least half of the servers: else the others could agree on another change of the same version, and lose ours.
+ * Exactly half leaves that risk, and lets a pair of servers work while one is down.
  *
  * @param before  what was there when the replace was made; null if a server has said that something newer than ours has come
  */
@@ -26,7 +27,7 @@ export function settled(servers: readonly Surveyed[], before: ImageId | null, ou
     return { kind: "open" };
   if (first.image !== ours) return { kind: "superseded", by: first.image };
   const all = servers.filter(({ isConfigured }) => isConfigured !== false);
-  return { kind: 2 * holdings.length > all.length ? "ours" : "open" };
+  return { kind: 2 * holdings.length >= all.length ? "ours" : "open" };
 }
 
 /** Whether a later tree has all that ours has changed, so that the change must not be made a second time. */

@@ -15,7 +15,7 @@ beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.64");
   rig.writeFiles(1, [1], { site: {} }, { masterKeys: [rig.publicKey, rig.newKey("colleague").publicLine] });
-  signedAt = Date.now() + 200_000; // servers take what is dated up to five minutes ahead
+  signedAt = 2 * Math.floor(Date.now() / 2) + 200_000; // servers take what is dated up to five minutes ahead
   const privateText = readFileSync(rig.keyFile, "utf8");
   const key = { file: rig.keyFile, privateText, publicLine: rig.publicKey };
   const db = rig.path("server-1/db");

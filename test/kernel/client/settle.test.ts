@@ -42,8 +42,8 @@ test.each([
   [[server(null)], "open"],
   [[server(ours), server(ours), server(null)], "ours"],
   [[server(ours), server(null), server(null)], "open"],
-  [[server(ours), server(null)], "open"],
-  [[server(ours), { ...server(null), isConfigured: false }], "ours"],
+  [[server(ours), server(null)], "ours"],
+  [[server(ours), server(null), { ...server(null), isConfigured: false }], "ours"],
   [[server(theirs), server(theirs)], "superseded"],
 ] as const)("case %#", (servers, kind) => {
   const found = settled(servers, before, ours);
