@@ -97,13 +97,23 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
   }
 
   return {
-    said(host, { mark, path, image, reason }) {
-      const { name } = host;
-      if (mark === "upload_accepted" && !isComing(host, path, image))
-        throw new Violation(
-          "promise_lost",
-          `${name} accepts an image for ${path}, and neither has nor fetches it`,
-        );
+    // An upload may be given up in the step that accepts it: then the cause of that is judged.
+    stepped(host, _, effects) {
+      const open = new Map<string, string>();
+      for (const effect of effects) {
+        if (effect.kind !== "trace") continue;
+        const [path, image] = [String(effect.fields["path"]), String(effect.fields["image"])];
+        if (effect.mark === "upload_accepted") open.set(path, image);
+        if (effect.mark === "download_aborted" && open.get(path) === image) open.delete(path);
+      }
+      for (const [path, image] of open)
+        if (!isComing(host, path, image))
+          throw new Violation(
+            "promise_lost",
+            `${host.name} accepts an image for ${path}, and neither has nor fetches it`,
+          );
+    },
+    said({ name }, { mark, path, reason }) {
       const [place, now] = [`${name} ${path}`, world.timeline.now()];
       if (mark === "download_started") startedAt.set(place, now);
       if (mark !== "download_aborted") return;
