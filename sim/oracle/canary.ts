@@ -6,12 +6,17 @@ import { Violation } from "./violation.ts";
 
 export type Canaries = Judge<"said"> & {
   /** `steps`: servers by name, of an upload. */
-  expect(upload: number, steps: readonly (readonly string[])[]): void;
+  expect(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
+  /** A server has heard that a release without a version before has failed, and stays without it. */
+  hasLeft(host: string, path: string, image: string): boolean;
+  hasAnyLeft(): boolean;
 };
 
 export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): Canaries {
   const plans = new Map<number, readonly (readonly string[])[]>();
   const had = new Set<string>();
+  const firsts = new Set<number>();
+  const left = new Set<string>();
 
   function has(host: string, path: string, image: string): boolean {
     const { ids } = trees.shownAt(host, path);
@@ -26,8 +31,15 @@ export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): C
   }
 
   return {
-    expect: (upload, steps) => void plans.set(upload, steps),
+    expect(upload, steps, isFirst) {
+      plans.set(upload, steps);
+      if (isFirst) firsts.add(upload);
+    },
+    hasLeft: (host, path, image) => left.has(`${host} ${path} ${image}`),
+    hasAnyLeft: () => left.size > 0,
     said({ host, mark, path, image }) {
+      if (mark === "canary_failed" && ledger.uploadsOf(path, image).every(({ id }) => firsts.has(id)))
+        left.add(`${host} ${path} ${image}`);
       if (mark !== "download_done") return;
       had.add(`${host} ${path} ${image}`);
       const uploads = ledger.uploadsOf(path, image);

@@ -46,8 +46,8 @@ export type Circumstances = {
   readonly alone: boolean;
   /** A server of 0.6.12 is a member: an image with a name that is not UTF-8 comes to none. */
   readonly textOnly?: boolean;
-  /** Files of a version were changed there during its check, so the server keeps it out. */
-  readonly isChanged?: (host: string, path: string, image: string) => boolean;
+  /** Files of a version were changed there during its check, or its canary release has failed without a version before. */
+  readonly keepsOut?: (host: string, path: string, image: string) => boolean;
   /** Virtual microseconds. */
   readonly time: number;
 };
@@ -57,7 +57,7 @@ export function judgeConvergence(
   trees: Trees,
   retention: Retention,
   database: Pick<Database, "floorAt" | "isPromised">,
-  { sites, gone, abandoned, alone, time, textOnly = false, isChanged }: Circumstances,
+  { sites, gone, abandoned, alone, time, textOnly = false, keepsOut }: Circumstances,
 ): Convergence {
   const excused: Excuse[] = [];
   let missing: string | null = null;
@@ -132,7 +132,7 @@ export function judgeConvergence(
         // A first image takes the place of nothing, also not of what others have put there.
         !((site.append || site.isChanged) && trees.isBlocked(site, path)) &&
         !isAmongOtherLevels(site, path) &&
-        isChanged?.(site.host, path, winner?.image ?? "") !== true &&
+        keepsOut?.(site.host, path, winner?.image ?? "") !== true &&
         (winner?.timestamp ?? 0) <= site.wall() + FUTURE_MS, // before its time no server may take it
     );
     const below = new Set<string>();

@@ -80,7 +80,9 @@ export type Moment = { readonly time: number; readonly latest: number };
 export type Oracle = Judge<"started" | "clockSet" | "disturbed" | "performed"> & {
   expectUpload(upload: Upload): void;
   /** These servers try an upload first, step by step. */
-  expectCanary(upload: number, steps: readonly (readonly string[])[]): void;
+  expectCanary(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
+  /** Some server stays without a first version whose canary release has failed. */
+  isHalfReleased(): boolean;
   observe(observation: Observation): void;
   /** An upload was accepted by a server whose clock allows no signature after `latest`, in milliseconds. */
   expectPresent(upload: number, host: string, latest: number): void;
@@ -334,7 +336,8 @@ export function createOracle(options: OracleOptions): Oracle {
     hooks,
     histories,
     expectUpload: (upload) => ledger.expect(upload),
-    expectCanary: (upload, steps) => canaries.expect(upload, steps),
+    expectCanary: (upload, steps, isFirst) => canaries.expect(upload, steps, isFirst),
+    isHalfReleased: () => canaries.hasAnyLeft(),
     observe(observation) {
       ledger.note(observation);
       if (observation.kind !== "accepted") return;
@@ -433,7 +436,8 @@ export function createOracle(options: OracleOptions): Oracle {
       return judgeConvergence(ledger, trees, retention, database, {
         ...circumstances,
         sites: circumstances.sites.flatMap((site) => inUse(site, ledger)),
-        isChanged: (host, path, image) => changed.has(`${placeOf(host, path)} ${image}`),
+        keepsOut: (host, path, image) =>
+          changed.has(`${placeOf(host, path)} ${image}`) || canaries.hasLeft(host, path, image),
       });
     },
     unfoundDamage(sites, isRegular) {

@@ -162,7 +162,7 @@ export function allowancesOf(cluster: Cluster): Allowances {
     // A server keeps a version out whose files were changed during its check.
     const isEdited = has("edit");
     if (isEdited && script.cluster.hooks?.check != null) return true;
-    if (cluster.oracle.hooks.wasMisled()) return true;
+    if (cluster.oracle.hooks.wasMisled() || cluster.oracle.isHalfReleased()) return true;
     // Where only a signature was refused, the image is here, and it rests longest: until then two listings differ.
     if (isSignedAgain() && script.lines.some(isObstacle)) return true;
     // A server that keeps other images than its peers tells them so, and so does one that cannot know how old an image is.

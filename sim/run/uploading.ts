@@ -56,7 +56,7 @@ function planOf(
   const asked = [...to, ...cluster.nodes.keys()];
   const present = asked.map((name) => imageAt(cluster, name, path)).find((image) => image !== null) ?? null;
   const before = withFiles(cluster, present);
-  oracle.expectCanary(id, steps);
+  oracle.expectCanary(id, steps, before === undefined);
   if (before !== undefined)
     oracle.expectUpload({
       id: retreat,
