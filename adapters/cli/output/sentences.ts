@@ -329,11 +329,12 @@ function listOf(names: readonly string[], more: string): string {
   return names.slice(0, NAMES_MAX).map(printable).join(", ") + (names.length > NAMES_MAX ? more : "");
 }
 
-/** Another client has changed the directory first. */
+/** Another client has made its change on top of ours. */
 export function followedSentence(path: string, winner: string): string {
   return `note: ${printable(path)}: the change was made, and another upload has followed it: the servers now have ${winner}`;
 }
 
+/** Another client has changed the directory first. */
 export function supersededSentence(path: string, winner: string): string {
   return `${printable(path)}: superseded: another change was uploaded first, and the servers now have ${winner}`;
 }
