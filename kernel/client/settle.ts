@@ -2,9 +2,10 @@
  * How a conditional replace ends when another one meets it. Servers take whichever comes first and then agree on the
  * greater version, so a refusal is no loss, nor an acceptance a gain: what counts is what all of them have in the end.
  */
-import type { ImageId } from "../ids.ts";
+import type { ImageId, MachineId } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import { differencesBetween } from "../index/difference.ts";
+import type { Report } from "../report.ts";
 import type { Surveyed } from "./survey.ts";
 
 export type Settled =
@@ -56,6 +57,63 @@ export function isUndecided(reason: string): boolean {
 /** Whether servers may yet agree on something: each that refused ours or gave it up did so because of another one. */
 export function isContested(refusals: readonly string[]): boolean {
   return refusals.length > 0 && refusals.every(isConflict);
+}
+
+/** What a client has learnt of its conditional replace, from reports of the upload and from looks at the servers. */
+export type Contest = {
+  readonly before: ImageId;
+  /** Null until it is computed. */
+  ours: ImageId | null;
+  /** Why servers have refused the upload or given it up, and errors of the client. */
+  readonly refusals: string[];
+  readonly received: Set<MachineId>;
+  /** The command `after` has failed for ours on some server. */
+  isTroubled: boolean;
+  /** Ours loses to the present version, and to no other change. */
+  isTooEarly: boolean;
+  /** A look has found ours on the servers. */
+  wasOurs: boolean;
+};
+
+export function createContest(before: ImageId): Contest {
+  return {
+    before,
+    ours: null,
+    refusals: [],
+    received: new Set(),
+    isTroubled: false,
+    isTooEarly: false,
+    wasOurs: false,
+  };
+}
+
+export function heard(contest: Contest, report: Report): void {
+  if (report.type === "scanned") contest.ours = report.image;
+  if (report.type === "rejected" || report.type === "aborted") contest.refusals.push(report.reason);
+  if (report.type === "error") contest.refusals.push(report.code);
+  if (report.type === "slow_clock" && report.isDoubted === true) contest.isTooEarly = true;
+  if (report.type === "received") contest.received.add(report.machine);
+  if ("hooks" in report && report.hooks?.after === "failed") contest.isTroubled = true;
+}
+
+/** Whether a server has said that something newer than ours has come: then the version before may be the winner, signed again. */
+export function isOvertaken({ refusals, isTooEarly }: Contest): boolean {
+  return !isTooEarly && refusals.some((each) => isConflict(each) && !isUndecided(each));
+}
+
+/** How things stood when a look at the servers began. */
+export type Look = { readonly isOvertaken: boolean; readonly hasEnded: boolean; readonly mustSay: boolean };
+
+/** While the upload runs, ours wins only when the servers that have it have also reported that. */
+export function looked(contest: Contest, servers: readonly Surveyed[], look: Look): Settled {
+  const { before, ours, received, isTroubled } = contest;
+  if (ours === null) return { kind: "open" };
+  const found = settled(servers, look.isOvertaken ? null : before, ours);
+  if (found.kind === "superseded" && contest.wasOurs) return { ...found, isIn: true };
+  if (found.kind !== "ours") return found;
+  contest.wasOurs = true;
+  const isReported = received.size >= servers.filter(({ holdings }) => holdings.length > 0).length;
+  return look.hasEnded || (isReported && !isTroubled && !look.mustSay) ? found : { kind: "open" };
 }
 
 /** What becomes of a change whose upload has ended. */

@@ -9,7 +9,7 @@ import { dirname, join } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { refused } from "../../../kernel/result.ts";
 import type { Report } from "../../../kernel/report.ts";
-import { isContested, type Outcome, outcomeOf, type Settled } from "../../../kernel/client/settle.ts";
+import { heard, isContested, type Outcome, outcomeOf, type Settled } from "../../../kernel/client/settle.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { type ByteString, textOfByteString } from "../../../kernel/text.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
@@ -228,7 +228,7 @@ async function replace(
   const race = watchRace(command, index.image);
   if (!single) race.stop();
   const ended = await upload([job], atServers(command, entryPoints), voice.progressMs, keys, (report) => {
-    race.heard(report);
+    heard(race.contest, report);
     // With several clusters each one reports its own end.
     if (report.type === "finished" && single) finished = report;
     else voice.report(shown?.(report) ?? report);
@@ -236,7 +236,13 @@ async function replace(
   const found = await race.after(ended);
   race.stop();
   const seen = await withOurs(command, found, { before: index, base: index, folder: job.source, trust });
-  return { ended, seen, finished, isRefused: isContested(race.refusals), isTroubled: race.isTroubled() };
+  return {
+    ended,
+    seen,
+    finished,
+    isRefused: isContested(race.contest.refusals),
+    isTroubled: race.contest.isTroubled,
+  };
 }
 
 /** Whether to apply the change to the image that was uploaded first; at a terminal the user decides. */

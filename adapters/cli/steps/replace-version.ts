@@ -4,7 +4,7 @@
  */
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { Report } from "../../../kernel/report.ts";
-import { isConflict, isContested, type Outcome, outcomeOf } from "../../../kernel/client/settle.ts";
+import { heard, isConflict, isContested, type Outcome, outcomeOf } from "../../../kernel/client/settle.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import type { Storage } from "../../port.ts";
 import type { SigningKey } from "../../keys/private.ts";
@@ -57,7 +57,7 @@ export async function replaceVersion(
     keys,
     (report) => {
       learn(facts, report);
-      race.heard(report);
+      heard(race.contest, report);
       // The end of the upload is reported when the servers have agreed on an image.
       if (report.type === "finished") finished = report;
       else voice.report(shown(report));
@@ -75,10 +75,11 @@ export async function replaceVersion(
   const outcome = outcomeOf(
     ended?.succeeded === true,
     seen,
-    command.confirm !== null || race.isTroubled(),
+    command.confirm !== null || race.contest.isTroubled,
     left,
   );
-  const [won, ours, { refusals }] = [outcome.kind === "made", race.ours(), race];
+  const won = outcome.kind === "made";
+  const { ours, refusals } = race.contest;
   const end = finished ?? (won ? endSeen(facts, performance.now() - startedAt) : null);
   if (end !== null) voice.report(won ? asReceived(end) : end);
   if (won && seen.kind === "superseded") voice.note(followedSentence(command.path, seen.by));

@@ -1,8 +1,17 @@
 /** The winner of two conditional replaces that met: the image that all servers have, and none before they agree. */
 import { expect, test } from "vitest";
-import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
-import { isContested, isUndecided, outcomeOf, settled } from "../../../kernel/client/settle.ts";
+import type { Address, ImageId, MachineId, VPath } from "../../../kernel/ids.ts";
+import {
+  createContest,
+  hasChange,
+  isContested,
+  isUndecided,
+  looked,
+  outcomeOf,
+  settled,
+} from "../../../kernel/client/settle.ts";
 import type { Holding, Surveyed } from "../../../kernel/client/survey.ts";
+import { indexOf } from "../trees.ts";
 
 const [before, ours, theirs] = ["a", "b", "c"].map((digit) => digit.repeat(64) as ImageId) as [
   ImageId,
@@ -65,6 +74,48 @@ test("where something newer is, ours will not come to be", () => {
   expect(isUndecided("replace_doesnt_match_index")).toBe(true);
   for (const reason of ["older_than_present", "superseded_by_newer", "disk_full"])
     expect(isUndecided(reason), reason).toBe(false);
+});
+
+const RUNNING = { isOvertaken: false, hasEnded: false, mustSay: false };
+test.each([
+  [2, false, RUNNING, "ours"],
+  [1, false, RUNNING, "open"],
+  [2, true, RUNNING, "open"],
+  [2, false, { ...RUNNING, mustSay: true }, "open"],
+  [0, false, { ...RUNNING, hasEnded: true }, "ours"],
+] as const)(
+  "two servers show ours, %i have reported it, trouble %j, %j: %s",
+  (count, isTroubled, look, kind) => {
+    const received = new Set(["1", "2"].slice(0, count) as MachineId[]);
+    const contest = { ...createContest(before), ours, received, isTroubled };
+    expect(looked(contest, [server(ours), server(ours)], look).kind).toBe(kind);
+  },
+);
+
+test("a winner has come after ours only if a look has found ours before", () => {
+  const contest = { ...createContest(before), ours };
+  expect(looked(contest, [server(theirs)], RUNNING)).toEqual({ kind: "superseded", by: theirs });
+  looked(contest, [server(ours)], RUNNING);
+  expect(looked(contest, [server(theirs)], RUNNING)).toEqual({ kind: "superseded", by: theirs, isIn: true });
+});
+
+/** Files `/a`, `/b` and so on, each with the content of its digit; `-`: there is none. */
+function files(marks: string) {
+  const leaves = marks
+    .split("")
+    .map((mark, at) => [`/${"abcd"[at]}`, { size: 1, mark: Number(mark), executable: false }] as const);
+  return indexOf(Object.fromEntries(leaves.filter(([, { mark }]) => !Number.isNaN(mark))));
+}
+
+test.each([
+  ["12-", "21-", "213", true], // a swap, and a new file on top of it
+  ["12-", "21-", "123", false],
+  ["12-", "21-", "23-", false], // one of its files is another one now
+  ["12-", "1--", "3--", true],
+  ["12-", "1--", "32-", false],
+  ["12-", "12-", "123", false], // nothing was changed
+])("of %s ours has made %s, and the winner is %s: it has the change, %j", (old, own, later, has) => {
+  expect(hasChange(files(old), files(own), files(later))).toBe(has);
 });
 
 const open = { kind: "open" } as const;
