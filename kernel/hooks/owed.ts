@@ -24,7 +24,8 @@ export function markFor(node: NodeState, { path, promised }: Download): HookMark
   const isOwing = isNew && hooksAt(node, path).after !== null;
   // A version whose command has not begun is skipped, so the next command is told its changes too.
   const skipped = stays.find((each) => !hasBegun(node, path, each));
-  const old = skipped === undefined ? (committed?.image ?? null) : skipped.old;
+  // A version that comes back is compared with the skipped one, which readers have seen: its own list would be empty.
+  const old = skipped === undefined || skipped.old === image ? (committed?.image ?? null) : skipped.old;
   const owed = isOwing ? [...stays, { timestamp, image, old }] : stays;
   // What was refused is newer where an older version comes after all, and stays refused.
   const isOlder = before.refused !== null && compareVersions(promised, before.refused) < 0;

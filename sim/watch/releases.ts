@@ -66,7 +66,7 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
     // The command of the version before may be owed from before a start, or for a new signature.
     if (skipped === undefined && !begun.has(`${place} ${old}`) && old !== null)
       replaced.delete(`${place} ${image}`);
-    else replaced.set(`${place} ${image}`, skipped === undefined ? old : skipped);
+    else replaced.set(`${place} ${image}`, skipped === undefined || skipped === image ? old : skipped);
   }
 
   function judgeOld({ name }: Host, { event, place: { path }, image, old }: HookRun): void {

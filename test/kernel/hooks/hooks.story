@@ -117,6 +117,13 @@ put a A@0; done list_changes; put a B@1; put a C@2; done run_hook list_changes
   run after /site/a A old=null
   run after /site/a C old=A
 
+# a version that comes back during its own command is compared with the skipped one
+hooked after=reload; watch run_hook=old
+put a A@0; done list_changes; put a B@1; put a A@2; done run_hook list_changes
+----
+  run after /site/a A old=null
+  run after /site/a A old=B
+
 # a command that ends with its directory counts as not run
 hooked after=reload; put a A@0; done list_changes; watch put_mark log:config_changed
 config; fail run_hook failed
