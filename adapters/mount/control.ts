@@ -20,7 +20,10 @@ export type Demand =
 /** `trouble`: null when it is done; else why not. `note`: what else the user has to know. */
 export type Reply = { readonly trouble: string | null; readonly note?: string };
 
-export type Control = { close(): void };
+export type Control = {
+  /** No command begins from now on. Resolves when the last one has ended: until then the changes are its own. */
+  close(): Promise<void>;
+};
 export type Talk = {
   ask(demand: Demand): Promise<Reply>;
   close(): void;
@@ -68,8 +71,16 @@ export function openControl(
   let holder: Socket | null = null;
   /** While changes are settled or dropped, their folder is not whole. */
   let isAnswering = false;
+  let closed: (() => void) | null = null;
+
+  function closeIfFree(): void {
+    if (closed === null || holder !== null || isAnswering) return;
+    for (const socket of sockets) socket.end();
+    closed();
+  }
 
   async function reply(socket: Socket, demand: Demand): Promise<Reply> {
+    if (closed !== null && holder !== socket) return { trouble: ENDED };
     if (isAnswering || (holder !== null && holder !== socket)) return { trouble: BUSY };
     holder = demand.ask === "hold" ? socket : null;
     isAnswering = holder === null;
@@ -84,11 +95,13 @@ export function openControl(
       if (holder !== socket) return;
       holder = null;
       dropped();
+      closeIfFree();
     });
     onLine(socket, (line) => {
-      void reply(socket, JSON.parse(line) as Demand).then((said) =>
-        socket.write(`${JSON.stringify(said)}\n`),
-      );
+      void reply(socket, JSON.parse(line) as Demand).then((said) => {
+        socket.write(`${JSON.stringify(said)}\n`);
+        closeIfFree();
+      });
     });
   });
   return withSocketName(folder, (name, close) => {
@@ -99,8 +112,11 @@ export function openControl(
         done({
           close() {
             server.close();
-            for (const socket of sockets) socket.end();
             rmSync(join(folder, CONTROL), { force: true });
+            return new Promise((isFree) => {
+              closed = isFree;
+              closeIfFree();
+            });
           },
         });
       });

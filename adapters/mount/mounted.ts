@@ -35,6 +35,7 @@ export type MountedOptions = {
 export type Mounted = {
   /** Takes the directory away; `gone` follows. */
   readonly detach: () => void;
+  /** The directory is not mounted any more, and no command uploads or drops its changes. */
   readonly gone: Promise<void>;
   /** The tree has changed by itself: programs see it at once. */
   readonly renew: (outdated: Outdated) => Promise<void>;
@@ -67,15 +68,17 @@ export async function mountTree(
   if (!attached.ok) return attached;
   const { fd, close } = attached.value;
   let ended = (): void => {};
+  let isOpen = true;
   const gone = new Promise<void>((done) => (ended = done));
   const channel = openChannel(fd, {
     handle: (request) => requests.handle(request),
     isWaiting: () => requests.isWaiting(),
     gone() {
       requests.fail();
-      control?.close();
+      const free = control?.close();
+      isOpen = false;
       close();
-      ended();
+      void Promise.resolve(free).then(ended);
     },
   });
   const detach = (): void => {
@@ -93,8 +96,10 @@ export async function mountTree(
   });
   const renew = async ({ names, directories }: Outdated): Promise<void> => {
     if (names.length + directories.length > NOTICES_MAX) return; // the system asks again after `CHANGING_MS`
-    for (const { directory: own, name } of names) await channel.notify(outdatedName(own, name));
-    for (const own of directories) await channel.notify(outdatedDirectory(own));
+    const ofNames = names.map(({ directory: own, name }) => outdatedName(own, name));
+    // After an unmount another file may have the number of the descriptor.
+    for (const notice of [...ofNames, ...directories.map(outdatedDirectory)])
+      if (isOpen) await channel.notify(notice);
   };
   const release = (): void => {
     released();

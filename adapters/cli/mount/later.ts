@@ -74,7 +74,7 @@ async function attempt(
     const upload = (by: Talk | null): Promise<number | typeof ENDED> =>
       commit(recalled(command, found.record), { directory: written, folder }, by, run, kind === "end");
     const status = isWritable && !isKept ? await upload(talk) : SYSEXIT.ok;
-    if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && talk !== null)
+    if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && folder.isMounted())
       run.voice.note(
         `${quoted(written)} stays mounted: \`umount\` keeps its changes here, \`ciruela mount discard\` drops them`,
       );
@@ -170,8 +170,6 @@ async function commit(
       if (exited) run.voice.note(`${keptSentence(place, record.path)}; ${todo}`);
     },
   );
-  // The directory was unmounted meanwhile: the process of the mount has uploaded the changes, or says why not.
-  if (status !== SYSEXIT.ok && talk !== null && (await hasClosed(talk))) return ENDED;
   if (status !== SYSEXIT.ok || talk === null) {
     if (status === SYSEXIT.ok) await settleLeft(kept, version, image, folder, versions);
     version.close();
@@ -182,10 +180,6 @@ async function commit(
   if (trouble !== null)
     run.voice.note(`warning: ${quoted(directory)} still shows the version before: ${trouble}`);
   return status;
-}
-
-function hasClosed({ closed }: Talk): Promise<boolean> {
-  return Promise.race([closed.then(() => true), setTimeout(LOCK_AGAIN_MS, false)]);
 }
 
 /** As soon as no other command uploads the changes. */

@@ -40,7 +40,7 @@ test("a mount takes back what a command has begun that was killed before its ans
   socket.destroy = () => own.destroy();
   own.write('{"ask":"hold"}\n');
   await until(() => isDropped);
-  control.close();
+  await control.close();
   expect(isDropped).toBe(true);
 });
 
@@ -57,5 +57,30 @@ test("a second command waits until the upload of the first one is settled", asyn
   settled!({ trouble: null });
   await settling;
   expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: null });
-  control.close();
+  second?.close();
+  await control.close();
 });
+
+test.each(["settles", "is killed"])(
+  "an unmount waits for the command that uploads, until it %s",
+  async (end) => {
+    const control = await openControl(
+      folder,
+      async () => ({ trouble: null }),
+      () => {},
+    );
+    const [first, second] = [await talkTo(folder), await talkTo(folder)];
+    await first?.ask({ ask: "hold" });
+    let isFree = false;
+    const closing = control.close().then(() => (isFree = true));
+    expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: ENDED });
+    expect(await talkTo(folder)).toBeNull();
+    expect(isFree).toBe(false);
+    if (end === "is killed") first?.close();
+    else
+      expect(await first?.ask({ ask: "settle", image: "ab".repeat(32) as ImageId })).toEqual({
+        trouble: null,
+      });
+    await Promise.all([closing, first?.closed, second?.closed]);
+  },
+);
