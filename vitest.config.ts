@@ -9,7 +9,7 @@ delete process.env["NODE_EXTRA_CA_CERTS"];
 const LONG = [
   "test/adapters/{code-cache,keys-private,storage-threads}.test.ts",
   "test/adapters/mount/{commit-random,tree-model}.test.ts",
-  "test/cli/{client,disk,keys,patch-put,pipes,raw-words,sources}.test.ts",
+  "test/cli/{client,disk,keys,never-answered,patch-put,pipes,raw-words,sources}.test.ts",
   "test/e2e/!(typed).test.ts",
   "test/kernel/{catalog/full-listing,index/merge}.test.ts",
   "test/mutants/{by-test,mutants}.test.ts",

@@ -84,7 +84,10 @@ async function perform(typed: Typed): Promise<number> {
     const [code, message] = causeOf(error);
     return voice.fail(code, message, exits[code]);
   };
-  process.once("uncaughtException", (error) => process.exit(ended(voice, crashed(error))));
+  const crash = (error: unknown): never => process.exit(ended(voice, crashed(error)));
+  process.once("uncaughtException", crash);
+  // Node itself would end with 0, which a script takes for a success.
+  process.once("beforeExit", () => crash("the command waits for an answer that cannot come any more"));
   const table: Run["table"] = async () => {
     const describe = await loadClient();
     return tableOf((write) => describe(version, write));

@@ -149,6 +149,7 @@ export function talkTo(folder: string): Promise<Talk | null> {
         closed: new Promise((ended) => socket.once("close", () => ended())),
         ask: (demand) =>
           new Promise((give) => {
+            if (!socket.writable) return give({ trouble: ENDED });
             waiting.push(give);
             socket.write(`${JSON.stringify(demand)}\n`);
           }),

@@ -25,6 +25,8 @@ test("a command hears that the mount has ended", async () => {
   await once(server.listen(join(folder, CONTROL)), "listening");
   const talk = await talkTo(folder);
   expect(await talk?.ask({ ask: "end" })).toEqual({ trouble: ENDED });
+  await talk?.closed;
+  expect(await talk?.ask({ ask: "end" }), "also one that asks afterwards").toEqual({ trouble: ENDED });
   server.close();
 });
 

@@ -1,0 +1,30 @@
+/** A process of Node that has nothing left to wait for ends with 0, also in the middle of a command. */
+import { mkdirSync } from "node:fs";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { SYSEXIT } from "../../adapters/cli/exit.ts";
+import { folderOf } from "../../adapters/mount/folder.ts";
+import { build } from "../adapters/built.ts";
+import { Rig, rowsOf } from "../rig/rig.ts";
+
+let rig: Rig;
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.233");
+});
+afterAll(() => rig.close());
+
+const NEVER_CONNECTS =
+  "import net from 'node:net'; net.Socket.prototype.connect = function () { return this; };";
+
+test("a command whose answer cannot come is no success", async () => {
+  const [state, directory] = [rig.path("state"), rig.path("mounted")];
+  vi.stubEnv("XDG_STATE_HOME", state);
+  mkdirSync(String(folderOf(directory)?.path), { recursive: true });
+  vi.unstubAllEnvs();
+  const ended = await rig.client(["mount", "--json", "commit", directory], {
+    XDG_STATE_HOME: state,
+    NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(NEVER_CONNECTS)}`,
+  });
+  expect(ended.status, ended.stderr).toBe(SYSEXIT.bug);
+  expect(rowsOf(ended).at(-1)).toMatchObject({ type: "result", reason: "bug" });
+});
