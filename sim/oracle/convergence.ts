@@ -40,6 +40,8 @@ export type Circumstances = {
   readonly sites: readonly Site[];
   /** A client that might still serve an upload is there no more. */
   readonly gone: (upload: number) => boolean;
+  /** The server has refused the client of an upload, which offers it no more. */
+  readonly hasRefused?: (host: string, upload: number) => boolean;
   /** A winner that no server can have any more excuses its path, until it is given up: then the next has to be everywhere. */
   readonly abandoned: boolean;
   /** Some server lies, or is broken for ever: no other server may have what it alone has shown. */
@@ -57,7 +59,16 @@ export function judgeConvergence(
   trees: Trees,
   retention: Retention,
   database: Pick<Database, "floorAt" | "isPromised">,
-  { sites, gone, abandoned, alone, time, textOnly = false, keepsOut }: Circumstances,
+  {
+    sites,
+    gone,
+    hasRefused = () => false,
+    abandoned,
+    alone,
+    time,
+    textOnly = false,
+    keepsOut,
+  }: Circumstances,
 ): Convergence {
   const excused: Excuse[] = [];
   let missing: string | null = null;
@@ -92,10 +103,15 @@ export function judgeConvergence(
           levels === levelOf(path)
         );
       });
+    // Its client is there, and of no use: some servers have refused it, and the others do not know that their copy is damaged.
+    const isShutOut = (id: number): boolean =>
+      sites.some(({ host }) => hasRefused(host, id)) &&
+      sites.some(({ host }) => trees.shownAt(host, path).ids.includes(id)) &&
+      sites.every(({ host }) => hasRefused(host, id) || trees.shownAt(host, path).ids.includes(id));
     // The servers that accepted it never had it all, and its client is gone: no server can have it.
     // Of what came before a winner that is lost itself, the copies were replaced by it.
     const lost = (id: number): boolean =>
-      gone(id) && (!trees.isSafe(id) || alone || abandoned) && !isHeld(id);
+      (gone(id) || isShutOut(id)) && (!trees.isSafe(id) || alone || abandoned) && !isHeld(id);
     // What only others have accepted need not get here.
     const isKnown = (id: number): boolean =>
       sites.some(({ host }) => ledger.accepted.get(id)?.has(host) === true);

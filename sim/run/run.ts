@@ -96,8 +96,11 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
   options.built?.(world);
 
   function judge(abandoned = false): Convergence {
+    const clientOf = (id: number) => [...clients.values()].find((each) => each.id === id);
+    const hasRefused = (server: string, id: number): boolean =>
+      cluster.refused.has(`${clientOf(id)?.name} ${world.host(server)?.station.address}`);
     const gone = (id: number): boolean => {
-      const spec = [...clients.values()].find((each) => each.id === id);
+      const spec = clientOf(id);
       if (spec === undefined || world.host(spec.name)?.state() === "down") return true;
       if (cluster.misheard.has(spec.name)) return true;
       // The client of a rollback has no files, and those of the servers may be damaged.
@@ -105,9 +108,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       // It may have missed the end of its upload, in a message that was damaged.
       if (cluster.damaged.has(spec.name) && cluster.deserted.has(spec.name)) return true;
       // A client that was sent only to lying servers, or that the others refused, learns of no other server.
-      const isOpen = (name: string): boolean =>
-        cluster.hostile.size === 0 ||
-        !cluster.refused.has(`${spec.name} ${world.host(name)?.station.address}`);
+      const isOpen = (name: string): boolean => cluster.hostile.size === 0 || !hasRefused(name, id);
       return !spec.upload.to.some(
         (name) => isCore(script, name) && !cluster.hostile.has(name) && isOpen(name),
       );
@@ -115,6 +116,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     return oracle.convergence({
       sites: coreSites(cluster),
       gone,
+      hasRefused,
       abandoned,
       time: world.timeline.now(),
       textOnly: [...nodes.values()].some(({ isOld }) => isOld === true),
