@@ -92,13 +92,17 @@ export async function upload(
       const merged = mergeTrees(version.index, own.tree, index, sent);
       if (!merged.ok) return conflict(voice, path, kept, merged.conflicts);
       const { tree } = merged;
-      if (isSameTree(tree, index)) {
+      const isThere = isSameTree(tree, index);
+      if (isThere && (index.image === image || (await servers.isOnHalf(index.image)))) {
         noted.add(index.image);
         voice.note(`the servers have what ${quoted(directory)} has: nothing was uploaded`);
         return { kind: "made", status: SYSEXIT.ok, image: index.image };
       }
       const runs = withMovedBlocks(tree, version.index, own, runsIn(tree, own));
-      next = { tree, printed: await printTree(tree), runs, there: present };
+      if (isThere) voice.note("fewer than half of the servers have the changes: uploading them again");
+      // The others still have the mounted version then, and take nothing in place of another one.
+      const there = isThere ? { ...present, index: version.index } : present;
+      next = { tree, printed: await printTree(tree), runs, there };
     }
     noted.add(next.printed.index.image); // before anything leaves this machine
     const ended = await servers.replace(next, left);

@@ -2,6 +2,7 @@
 import { rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { releasesAt } from "../../kernel/client/releases.ts";
+import { isOnHalf } from "../../kernel/client/settle.ts";
 import type { Run } from "../../kernel/client/uploader.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 import type { IndexBody } from "../../kernel/index/builder.ts";
@@ -61,6 +62,8 @@ export type Servers = {
   newest(): Promise<Present | Trouble>;
   /** Whether one of these images was there, and nothing has taken it back. */
   had(images: readonly ImageId[]): Promise<boolean>;
+  /** Whether so many servers have an image that its upload would count. */
+  isOnHalf(image: ImageId): Promise<boolean>;
   /** @param left  how often the changes may still be put on top of a newer version */
   replace(next: Replacing, left: number): Promise<Replaced>;
 };
@@ -82,6 +85,7 @@ export function serversOf(
 ): Servers {
   const { path, port, clusters } = options;
   const entryPoints = clusters[0]?.entryPoints ?? [];
+  const look = (): ReturnType<typeof survey> => survey(path, { port, entryPoints, deadlineMs: READ_MS });
   return {
     async newest() {
       const trust = await trustOf(options, path, keys);
@@ -97,8 +101,9 @@ export function serversOf(
       const arriving = origin.arriving?.image ?? null;
       return { index, newest: newestOf(origin), arriving, entryPoints: reading.entryPoints };
     },
+    isOnHalf: async (image) => isOnHalf(await look(), image),
     async had(images) {
-      const all = await survey(path, { port, entryPoints, deadlineMs: READ_MS });
+      const all = await look();
       const { versions } = releasesAt(all.filter(({ answered }) => answered));
       return versions.some(({ image, isTakenBack }) => images.includes(image) && !isTakenBack);
     },

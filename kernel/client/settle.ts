@@ -27,8 +27,15 @@ export function settled(servers: readonly Surveyed[], before: ImageId | null, ou
   if (!holdings.every(({ image, state }) => image === first.image && state === "complete"))
     return { kind: "open" };
   if (first.image !== ours) return { kind: "superseded", by: first.image };
+  return { kind: isOnHalf(servers, ours) ? "ours" : "open" };
+}
+
+/** Servers that do not answer count as servers without the image. */
+export function isOnHalf(servers: readonly Surveyed[], wanted: ImageId): boolean {
   const all = servers.filter(({ isConfigured }) => isConfigured !== false);
-  return { kind: 2 * holdings.length >= all.length ? "ours" : "open" };
+  const holdings = servers.flatMap((each) => each.holdings);
+  const whole = holdings.filter(({ image, state }) => image === wanted && state === "complete");
+  return whole.length > 0 && 2 * whole.length >= all.length;
 }
 
 /** Whether a later tree has all that ours has changed, so that the change must not be made a second time. */

@@ -411,6 +411,7 @@ export class Mount {
         const { version } = cluster.stored(cluster.image);
         return { index: version.index, arriving: null };
       },
+      isOnHalf: async () => true,
       had: async (images) => {
         this.#at();
         return images.some((image) => cluster.history.slice(-VERSIONS_KEPT).includes(image));

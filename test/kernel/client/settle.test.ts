@@ -5,6 +5,7 @@ import {
   createContest,
   hasChange,
   isContested,
+  isOnHalf,
   isUndecided,
   looked,
   outcomeOf,
@@ -40,6 +41,15 @@ function server(image: ImageId | null, state: Holding["state"] = "complete"): Su
     isCopy: false,
   };
 }
+
+test.each([
+  [[], false],
+  [[server(ours), server(before), server(before)], false],
+  [[server(ours), server(ours, "downloading"), server(null)], false],
+  [[server(ours), server(ours), server(before)], true],
+] as const)("an image on half of the servers, case %#", (servers, is) => {
+  expect(isOnHalf(servers, ours)).toBe(is);
+});
 
 test.each([
   [[], "open"],
