@@ -26,7 +26,7 @@ const ALONE = ["test/adapters/{key-files,sockets,admission,stranger-limit}.test.
 /** They take longest or wait most, whatever their size: a run that ended with one of them would leave a processor idle. */
 const FIRST = [
   ...["sim/scripts", "adapters/sockets", "sim/kernel", "programs/interop/interop", "mutants/mutants"],
-  ...["mount", "edit", "cleanup", "confirm", "arriving", "closed-keys", "last-run", "demo"].map((name) => `e2e/${name}`),
+  ...["mount", "mount-overlaps", "edit", "cleanup", "confirm", "arriving", "closed-keys", "last-run", "demo"].map((name) => `e2e/${name}`),
 ];
 
 class LongestFirst extends BaseSequencer {

@@ -12,6 +12,7 @@ const AT_EMPTY_PATH = 0x1000;
 const NO_NAME = Buffer.alloc(1);
 export const RENAME_NOREPLACE = 1;
 export const RENAME_EXCHANGE = 2;
+const LOCK_SH = 1;
 const LOCK_EX = 2;
 const LOCK_NB = 4;
 const NAME_BYTES_MAX = 255;
@@ -154,6 +155,10 @@ export function waitWritten(fd: number): void {
 }
 export function flockExclusive(fd: number): void {
   checked(flockC(fd, LOCK_EX | LOCK_NB));
+}
+/** The same beside other shared locks; an exclusive lock of this descriptor becomes a shared one. */
+export function flockShared(fd: number): void {
+  checked(flockC(fd, LOCK_SH | LOCK_NB));
 }
 const IPPROTO_TCP = 6;
 const TCP_NOTSENT_LOWAT = 25;

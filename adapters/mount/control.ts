@@ -59,11 +59,12 @@ function onLine(socket: Socket, take: (line: string) => void): void {
 
 /**
  * One command at a time has changes deferred: others are refused meanwhile.
+ * @param answer   `isAwaited`: the command has not ended yet
  * @param dropped  it has ended without an upload
  */
 export function openControl(
   folder: string,
-  answer: (demand: Demand) => Promise<Reply>,
+  answer: (demand: Demand, isAwaited: () => boolean) => Promise<Reply>,
   dropped: () => void,
 ): Promise<Control> {
   rmSync(join(folder, CONTROL), { force: true });
@@ -84,7 +85,7 @@ export function openControl(
     if (isAnswering || (holder !== null && holder !== socket)) return { trouble: BUSY };
     holder = demand.ask === "hold" ? socket : null;
     isAnswering = holder === null;
-    return answer(demand).finally(() => (isAnswering = false));
+    return answer(demand, () => sockets.has(socket)).finally(() => (isAnswering = false));
   }
 
   const server = createServer((socket) => {

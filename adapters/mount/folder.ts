@@ -4,10 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import {
-  closeSync,
   existsSync,
-  mkdirSync,
-  openSync,
   readdirSync,
   readFileSync,
   readlinkSync,
@@ -19,8 +16,8 @@ import {
 import { homedir } from "node:os";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
-import { ErrnoError, flockExclusive } from "../disk/libc.ts";
 import { CONTROL } from "./control.ts";
+import { type FolderLock, openLock } from "./lock.ts";
 import { openSent, type SentNotes } from "./sent.ts";
 import { readJournal } from "./tree/journal.ts";
 
@@ -60,7 +57,7 @@ export type MountRecord = {
 /** Why changes stay on this machine after an unmount. */
 export type KeptWhy = { readonly reason: string; readonly message: string };
 
-export type MountFolder = {
+export type MountFolder = FolderLock & {
   readonly path: string;
   /** For `createTree`. */
   readonly changes: string;
@@ -78,16 +75,14 @@ export type MountFolder = {
   keepWhy(why: KeptWhy | null): void;
   whyKept(): KeptWhy | null;
   remove(): void;
-  /** False while another process has the mount, or uploads its changes. It lasts as long as this process. */
-  lock(): boolean;
   /** Whether a process listens to commands, as that of a mount does. */
   isMounted(): boolean;
-  /** Whether a process has locked it. */
-  isLocked(): boolean;
 };
 
 const NAME_DIGITS = 16;
-const [RECORD, INDEX, LOCK, WHY] = ["mount.json", "index", "lock", "kept.json"] as const;
+const [RECORD, INDEX, WHY] = ["mount.json", "index", "kept.json"] as const;
+/** Of a folder while it is deleted. */
+const GONE = ".gone";
 /** Of files that are to take the place of others. */
 const NEW = ".new";
 
@@ -134,7 +129,8 @@ export function allFolders(): readonly MountFolder[] {
   const mounts = mountsFolder();
   if (mounts === null) return [];
   try {
-    return readdirSync(mounts).map((name) => folderAt(join(mounts, name)));
+    const names = readdirSync(mounts).filter((name) => !name.endsWith(GONE));
+    return names.map((name) => folderAt(join(mounts, name)));
   } catch {
     return []; // none was ever made
   }
@@ -194,18 +190,22 @@ function folderAt(path: string): MountFolder {
         return null;
       }
     },
-    remove: () => rmSync(path, { recursive: true, force: true }),
-    lock() {
-      mkdirSync(path, { recursive: true, mode: 0o700 });
-      return locked(join(path, LOCK)) !== null;
-    },
+    remove: () => removeAtOnce(path),
     isMounted: () => isThere(CONTROL),
-    isLocked() {
-      const file = locked(join(path, LOCK));
-      if (file !== null) closeSync(file);
-      return file === null;
-    },
+    ...openLock(path),
   };
+}
+
+/** A process that waits for the lock makes the folder anew as soon as the lock has gone: it must not find a part of the old one. */
+function removeAtOnce(path: string): void {
+  const all = { recursive: true, force: true };
+  rmSync(`${path}${GONE}`, all); // of a process that was killed here
+  try {
+    renameSync(path, `${path}${GONE}`);
+  } catch {
+    return rmSync(path, all); // some file systems need room for a new name
+  }
+  rmSync(`${path}${GONE}`, all);
 }
 
 function imageOfJournal(changes: string): ImageId | null {
@@ -213,18 +213,5 @@ function imageOfJournal(changes: string): ImageId | null {
     return readJournal(changes)?.image ?? null;
   } catch {
     return null; // of a later release
-  }
-}
-
-/** The lock lasts until it is closed; null: another process has it. */
-function locked(path: string): number | null {
-  const file = openSync(path, "a");
-  try {
-    flockExclusive(file);
-    return file;
-  } catch (error) {
-    closeSync(file);
-    if (error instanceof ErrnoError) return null;
-    throw error;
   }
 }

@@ -10,6 +10,8 @@ import { outdatedDirectory, outdatedName, type Room } from "./fuse/protocol.ts";
 import { createRequests, type Requests } from "./fuse/requests.ts";
 import type { Outdated } from "./tree/move-on.ts";
 
+export type Discarded = { readonly outdated: Outdated; readonly note?: string };
+
 export type MountedOptions = {
   readonly directory: string;
   readonly isShared: boolean;
@@ -25,8 +27,8 @@ export type MountedOptions = {
   readonly totalBytes: () => number;
   /** Shows the version that the changes were uploaded with, without the changes. */
   readonly settle: (image: ImageId) => Promise<Outdated>;
-  /** Drops the changes. `note`: why the newest version is not shown. */
-  readonly discard: () => Promise<{ readonly outdated: Outdated; readonly note?: string }>;
+  /** Drops the changes, unless the command has ended before the servers answer: then null. `note`: why the newest version is not shown. */
+  readonly discard: (isAwaited: () => boolean) => Promise<Discarded | null>;
   /** An upload of the changes has ended: programs go on. */
   readonly released: () => void;
   readonly crashed: (error: unknown) => void;
@@ -105,7 +107,7 @@ export async function mountTree(
     released();
     requests.release();
   };
-  const answer = async (demand: Demand): Promise<Reply> => {
+  const answer = async (demand: Demand, isAwaited: () => boolean): Promise<Reply> => {
     switch (demand.ask) {
       case "hold":
         requests.hold();
@@ -118,7 +120,9 @@ export async function mountTree(
         }
         break;
       case "discard": {
-        const { outdated, ...more } = await discard();
+        const discarded = await discard(isAwaited);
+        if (discarded === null) break;
+        const { outdated, ...more } = discarded;
         await renew(outdated);
         released();
         return { trouble: null, ...more };
@@ -131,8 +135,8 @@ export async function mountTree(
   };
   const control: Control | null = await openControl(
     folder,
-    (demand) =>
-      answer(demand).catch((error: unknown) => ({
+    (demand, isAwaited) =>
+      answer(demand, isAwaited).catch((error: unknown) => ({
         trouble: error instanceof Error ? error.message : String(error),
       })),
     release,

@@ -308,25 +308,6 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     expect(textOf(served("/b"))).toBe("theirs\n");
   });
 
-  test.each(["commit", "end"])("an unmount leaves the upload to a `%s` that has begun it", async (verb) => {
-    await upload({ a: "1\n" });
-    await mounts.mount(own, "--write");
-    writeFileSync(at("/a"), "2\n");
-    const folder = String((await mounts.listed()).find(({ directory }) => directory === at())?.["folder"]);
-    for (const server of [1, 2]) process.kill(rig.pidOf(server), "SIGSTOP");
-    const ended = ends(verb);
-    try {
-      await until("the upload has begun", () => existsSync(`${folder}/sent`));
-      execFileSync("umount", ["-l", at()]);
-      await until("the mount has gone", () => !existsSync(`${folder}/control`));
-    } finally {
-      for (const server of [1, 2]) process.kill(rig.pidOf(server), "SIGCONT");
-    }
-    expect(await ended).not.toContain("warning");
-    await until("nothing is left", () => !existsSync(folder));
-    await until("the change has arrived", () => textOf(served("/a")) === "2\n");
-  });
-
   test("two ends of one mount both wait until its changes are uploaded", async () => {
     await upload({ a: "1\n" });
     await mounts.mount(own, "--write");

@@ -14,7 +14,7 @@ import { quoted } from "../output/text.ts";
 import type { MountCommand, MountWanted } from "./command.ts";
 import { agrees, isTerminal } from "../steps/editor.ts";
 import { failed } from "../steps/read.ts";
-import { failNotMounted, keysFor, type Place, placeFor, recalled } from "./run.ts";
+import { failNotMounted, isMounted, keysFor, type Place, placeFor, recalled } from "./run.ts";
 import { changesIn, failDamaged, type Kept, keptSentence, uploadChanges } from "./upload.ts";
 import { settleTree, type Versions, versionsOf } from "./versions.ts";
 import { NO_TRUST } from "../steps/trust.ts";
@@ -24,6 +24,9 @@ const LOCK_AGAIN_MS = 100;
 const DONE: Reply = { trouble: null };
 const TOLD_MS = 1_000; // most end sooner
 const ACCESS_MS = 30_000; // of blocks that the servers have to give
+const LOOK = "`ciruela history` shows what they have, and `ciruela rollback` takes it back";
+const SENT_BEFORE = `an upload of them had begun, and servers may take it all the same: ${LOOK}`;
+const UPLOADED_BY_END = `the mount has just ended, and has uploaded any changes to the servers: ${LOOK}`;
 
 type Later = Extract<MountWanted, { kind: "commit" | "discard" | "end" }>;
 
@@ -38,7 +41,7 @@ export async function perform(
   return status === ENDED ? perform(command, wanted, run, true) : status;
 }
 
-/** `ENDED`: the directory was unmounted meanwhile, and the process of the mount listens no more. */
+/** `ENDED`: the directory was unmounted meanwhile, or mounted again, and the command begins anew. */
 async function attempt(
   command: MountCommand,
   { kind, directory: written }: Later,
@@ -50,7 +53,9 @@ async function attempt(
   const { directory, folder } = place;
   const talk = await talkTo(folder.path);
   try {
-    const hasWaited = talk === null && ((await waitForUpload(folder, written, run)) || wasThere);
+    const waited = talk === null ? await waitForUpload(folder, written, run) : "no";
+    if (waited === "mounted") return ENDED;
+    const hasWaited = talk === null && (waited === "yes" || wasThere);
     const isDead = talk === null && takeAwayDead(directory);
     const left = talk === null ? await changesIn(folder) : null;
     if (left === "damaged")
@@ -60,6 +65,7 @@ async function attempt(
     const found = folder.read();
     if (found === null || (talk === null && left === null)) {
       if ((hasWaited && kind !== "discard") || (isDead && kind === "end")) return SYSEXIT.ok;
+      if (hasWaited && kind === "discard") run.voice.note(`warning: ${UPLOADED_BY_END}`);
       return failNotMounted(run.voice, written);
     }
     const { isWritable, isCommitOnly = false } = found.record;
@@ -71,8 +77,12 @@ async function attempt(
       );
     if (kind === "discard") return await discard(folder, talk, written, run);
     const isKept = kind === "end" && isCommitOnly;
-    const upload = (by: Talk | null): Promise<number | typeof ENDED> =>
-      commit(recalled(command, found.record), { directory: written, folder }, by, run, kind === "end");
+    const upload = (by: Talk | null): Promise<number | typeof ENDED> => {
+      const leave = by === null ? null : folder.joinLock();
+      const own = { directory: written, folder };
+      const turn = { talk: by, waits: kind === "end", isJoined: leave !== null };
+      return commit(recalled(command, found.record), own, turn, run).finally(leave);
+    };
     const status = isWritable && !isKept ? await upload(talk) : SYSEXIT.ok;
     if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && folder.isMounted())
       run.voice.note(
@@ -85,7 +95,10 @@ async function attempt(
     await talk.closed;
     if (!isWritable) return status;
     // What programs have changed since is uploaded by the process of the mount, which has no terminal to say that it failed.
-    await waitForUpload(folder, written, run);
+    if ((await waitForUpload(folder, written, run)) === "mounted") {
+      run.voice.note(`${quoted(written)} was mounted again meanwhile`);
+      return status;
+    }
     if ((await changesIn(folder)) === null) return status;
     if (!isKept) return await upload(null);
     run.voice.note(`the changes of ${quoted(written)} stay here: \`ciruela mount commit\` uploads them`);
@@ -95,12 +108,20 @@ async function attempt(
   }
 }
 
-/** After an unmount its process uploads the changes: until it has ended, no other one does. Returns false if there was none. */
-async function waitForUpload(folder: MountFolder, written: string, { voice }: Run): Promise<boolean> {
+/**
+ * After an unmount its process uploads the changes: until it has ended, no other one does. Returns whether there was one, or that a new
+ * mount has the folder by now.
+ */
+async function waitForUpload(
+  folder: MountFolder,
+  written: string,
+  { voice }: Run,
+): Promise<"yes" | "no" | "mounted"> {
   const begun = performance.now();
   let isTold = false;
   let hasWaited = false;
   while (folder.read() !== null && !folder.lock()) {
+    if (await isMounted(folder)) return "mounted";
     hasWaited = true;
     if (!isTold && performance.now() - begun > TOLD_MS) {
       voice.note(`waiting until the changes of ${quoted(written)} are uploaded`);
@@ -108,7 +129,7 @@ async function waitForUpload(folder: MountFolder, written: string, { voice }: Ru
     }
     await setTimeout(LOCK_AGAIN_MS);
   }
-  return hasWaited;
+  return hasWaited ? "yes" : "no";
 }
 
 async function discard(
@@ -117,22 +138,36 @@ async function discard(
   written: string,
   run: Run,
 ): Promise<number | typeof ENDED> {
+  const image = folder.read()?.record.image;
+  const wasSent = image !== undefined && folder.sent.isOpen(image);
   if (talk === null) folder.remove();
   const { trouble, note } = talk === null ? DONE : await talk.ask({ ask: "discard" });
   if (trouble === ENDED) return ENDED;
-  if (trouble !== null) return run.voice.fail("no_mount", `${quoted(written)}: ${trouble}`, SYSEXIT.local);
+  if (trouble !== null)
+    return run.voice.fail(
+      "no_mount",
+      `${quoted(written)}: ${trouble}`,
+      trouble === BUSY ? SYSEXIT.again : SYSEXIT.local,
+    );
   run.voice.note(`the changes of ${quoted(written)} were dropped`);
+  if (wasSent) run.voice.note(`warning: ${SENT_BEFORE}`);
   if (note !== undefined) run.voice.note(`note: ${quoted(written)} shows ${note}`);
   return SYSEXIT.ok;
 }
 
-/** @param waits  for another command that uploads the changes */
+type Turn = {
+  readonly talk: Talk | null;
+  /** For another command that uploads the changes. */
+  readonly waits: boolean;
+  /** The command shares the lock of the mount. */
+  readonly isJoined: boolean;
+};
+
 async function commit(
   command: MountCommand,
   place: Place,
-  talk: Talk | null,
+  { talk, waits, isJoined }: Turn,
   run: Run,
-  waits: boolean,
 ): Promise<number | typeof ENDED> {
   const { folder, directory } = place;
   const unchanged = (): number => {
@@ -175,10 +210,13 @@ async function commit(
     version.close();
     return status;
   }
-  version.close();
   const { trouble } = await talk.ask({ ask: "settle", image: image ?? index.image });
-  if (trouble !== null)
+  // The process of the mount was killed. Unless it had gone on with the new version, no program has written since the hold.
+  if (trouble === ENDED && isJoined && image !== null && folder.read()?.record.image !== image)
+    await settleLeft(kept, version, image, folder, versions);
+  else if (trouble !== null && trouble !== ENDED)
     run.voice.note(`warning: ${quoted(directory)} still shows the version before: ${trouble}`);
+  version.close();
   return status;
 }
 

@@ -5,7 +5,7 @@
  */
 import type { ImageId } from "../../../kernel/ids.ts";
 import { goOnAlone } from "../../mount/background.ts";
-import { mountTree } from "../../mount/mounted.ts";
+import { type Discarded, mountTree } from "../../mount/mounted.ts";
 import { keepingRoom, openRoom, type Room, takeRoom } from "../../mount/room.ts";
 import { keepingWhole } from "../../mount/whole-files.ts";
 import type { Outdated } from "../../mount/tree/move-on.ts";
@@ -60,8 +60,14 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     version = settled.version;
     return settled.outdated;
   };
-  const discard = async (): Promise<{ outdated: Outdated; note?: string }> => {
-    const next = await newestSoon(versions);
+  const discard = async (isAwaited: () => boolean): Promise<Discarded | null> => {
+    const found = await newestSoon(versions);
+    const next = found.ok ? { ...found, times: await versions.times.of(found.value) } : found;
+    // After Ctrl-C the user goes on with the changes.
+    if (!isAwaited()) {
+      if (next.ok) next.value.close();
+      return null;
+    }
     takeRoom(folder.path); // a full disk is a reason to drop them
     if (!next.ok) {
       const outdated = tree.discard();
@@ -70,9 +76,8 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
       return { outdated, note: `the version that they were made in, which may not be the newest: ${why}` };
     }
     const note = noteOf(next.value);
-    const times = await versions.times.of(next.value);
     version = next.value;
-    const outdated = tree.discard({ version, times });
+    const outdated = tree.discard({ version, times: next.times });
     note();
     folder.sent.clear();
     return { outdated };

@@ -1,0 +1,148 @@
+/** A command of a mount that an unmount, a signal, a restart or a missing server overtakes. */
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { SYSEXIT } from "../../adapters/cli/exit.ts";
+import { BUSY, talkTo } from "../../adapters/mount/control.ts";
+import { openLock } from "../../adapters/mount/lock.ts";
+import { build } from "../adapters/built.ts";
+import { Mounts } from "../rig/mounts.ts";
+import { endOf, until } from "../rig/process.ts";
+import { Rig } from "../rig/rig.ts";
+
+const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
+const SERVERS = [1, 2, 3];
+
+describe.runIf(canMount)("a mount with a change", () => {
+  let rig: Rig;
+  let mounts: Mounts;
+  let nth = 0;
+  /** Each test has a path and a mount of its own. */
+  let own: string;
+  let folder: string;
+  const at = (path = ""): string => mounts.at(own, path);
+  const textAt = (server: number): string => readFileSync(`${rig.rootOf(server)}/${own}/a`, "utf8");
+  const allHave = (text: string): Promise<void> =>
+    until(`all servers have ${text}`, () => SERVERS.every((each) => textAt(each) === text));
+  const hasBegun = (): Promise<void> => until("the upload has begun", () => existsSync(`${folder}/sent`));
+
+  beforeAll(async () => {
+    await build();
+    rig = await Rig.create("127.0.234");
+    await rig.startAll(SERVERS.length);
+    mkdirSync(rig.path("source"));
+    writeFileSync(rig.path("source", "a"), "old");
+  });
+  afterAll(() => rig.close());
+  beforeEach(async () => {
+    own = `mount-${++nth}`;
+    const sent = await rig.sync(
+      "--confirm",
+      "all",
+      "--replace",
+      `${rig.path("source")}:/site/${own}`,
+      rig.addressOf(1),
+    );
+    expect(sent.status, sent.stderr).toBe(0);
+    mounts = new Mounts(rig, `/site/${own}`, SERVERS);
+    await mounts.mount(own, "--write");
+    writeFileSync(at("/a"), "new");
+    folder = String((await mounts.listed()).find(({ directory }) => directory === at())?.["folder"]);
+    return () => mounts.close();
+  });
+
+  async function whileFrozen(act: () => Promise<void>): Promise<void> {
+    for (const server of SERVERS) process.kill(rig.pidOf(server), "SIGSTOP");
+    await act().finally(() => {
+      for (const server of SERVERS) process.kill(rig.pidOf(server), "SIGCONT");
+    });
+  }
+
+  async function succeeds(verb: string): Promise<string> {
+    const { status, stderr } = await mounts.later(verb, own);
+    expect(status, stderr).toBe(0);
+    return stderr;
+  }
+
+  test.each(["commit", "end"])("an unmount leaves the upload to the `%s` that has begun it", async (verb) => {
+    let said = Promise.resolve("");
+    await whileFrozen(async () => {
+      said = succeeds(verb);
+      await hasBegun();
+      execFileSync("umount", ["-l", at()]);
+      await until("the mount has gone", () => !existsSync(`${folder}/control`));
+    });
+    expect(await said).not.toContain("warning");
+    await until("nothing is left", () => !existsSync(folder));
+    await allHave("new");
+  });
+
+  test.each(["commit", "end"])("a mount that is killed during `%s` begins again after it", async (verb) => {
+    const pid = await mounts.pidOf(own);
+    let said = Promise.resolve("");
+    await whileFrozen(async () => {
+      said = succeeds(verb);
+      await hasBegun();
+      process.kill(pid, "SIGKILL");
+      await until("the mount has gone", () => !mounts.isMounted(own));
+      expect(openLock(folder).isLocked()).toBe(true);
+    });
+    await Promise.all([said, mounts.mount(own, "--write")]);
+    expect(readFileSync(at("/a"), "utf8")).toBe("new");
+    expect(await succeeds("status")).toContain("has no changes");
+    await allHave("new");
+  });
+
+  test("Ctrl-C stops a discard that waits for the servers", async () => {
+    const talk = await talkTo(folder);
+    // A hold that is given back at once tells whether another command has its turn.
+    const isBusy = async (): Promise<boolean> => {
+      const other = await talkTo(folder);
+      const reply = await other?.ask({ ask: "hold" });
+      other?.close();
+      await other?.closed;
+      return reply?.trouble === BUSY;
+    };
+    await whileFrozen(async () => {
+      void talk?.ask({ ask: "discard" });
+      await until("the discard has begun", isBusy);
+      expect((await mounts.later("discard", own)).status).toBe(SYSEXIT.again);
+      talk?.close();
+      await talk?.closed;
+    });
+    await until("the discard has ended", async () => !(await isBusy()));
+    expect(readFileSync(at("/a"), "utf8")).toBe("new");
+  });
+
+  test("a discard after an interrupted commit warns that the upload may arrive", async () => {
+    await whileFrozen(async () => {
+      const command = rig.spawnClient(["mount", "commit", at()]);
+      const ended = endOf(command);
+      await until("an image was noted", async () => (await succeeds("status")).includes("interrupted"));
+      command.kill("SIGINT");
+      await ended;
+    });
+    expect(await succeeds("discard")).toContain("servers may take it all the same");
+  });
+
+  test("changes that one of three servers has are not uploaded yet", async () => {
+    for (const server of [2, 3]) await rig.stop(server);
+    const first = rig.spawnClient(["mount", "commit", at()]);
+    const interrupted = endOf(first);
+    await until("one server has it", () => textAt(1) === "new");
+    first.kill("SIGINT");
+    await interrupted;
+    const second = rig.spawnClient(["mount", "commit", at()]);
+    const ended = endOf(second);
+    let said = "";
+    second.stderr?.on("data", (text: Buffer) => (said += text.toString()));
+    await until("the command has looked at the servers", () =>
+      /half of the servers|nothing was uploaded/.test(said),
+    );
+    expect(said).toContain("fewer than half");
+    await Promise.all([rig.start(2), rig.start(3)]);
+    expect((await ended).status, said).toBe(0);
+    expect(SERVERS.filter((each) => textAt(each) === "new").length).toBeGreaterThan(1);
+    expect(await succeeds("status")).toContain("has no changes");
+  });
+});
