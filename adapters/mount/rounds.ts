@@ -60,12 +60,16 @@ export async function upload(
     const message = `${supersededSentence(path, winner)}: ${kept}; ${todo}`;
     return failed(voice, "superseded", message, SYSEXIT.again, { winner });
   };
+  const tellRedo = (winner: ImageId): void =>
+    voice.note(`${supersededSentence(path, winner)}: applying the changes to it`);
   const { image } = version.index;
   const known = await mounted.sent.read(image);
   const noted = mounted.sent.begin(image, own.printed);
   const isOurs = new Set([image, ...known.flatMap(({ images }) => images)]);
+  // A server that is behind would take the changes, and with them undo a newer version.
+  let ahead = await servers.replacedAt(image);
   // What was sent before may be there now.
-  let isMerged = known.length > 0;
+  let isMerged = known.length > 0 || ahead.length > 0;
   for (let left = options.redo; ; left--) {
     let next: Replacing = {
       tree: own.tree,
@@ -74,11 +78,12 @@ export async function upload(
       there: { index: version.index, arriving: null },
     };
     if (isMerged) {
-      const present = await servers.newest();
+      const present = await servers.newest(ahead);
       if ("message" in present)
         return failed(voice, present.code, `${present.message}; ${kept}`, present.status);
       const { index } = present;
       if (!isOurs.has(index.image) && left <= 0) return superseded(index.image);
+      if (!isOurs.has(index.image) && left === options.redo) tellRedo(index.image);
       if (index.hashName !== own.tree.hashName || index.blockBytes !== own.tree.blockBytes)
         return failed(
           voice,
@@ -93,7 +98,7 @@ export async function upload(
       if (!merged.ok) return conflict(voice, path, kept, merged.conflicts);
       const { tree } = merged;
       const isThere = isSameTree(tree, index);
-      if (isThere && (index.image === image || (await servers.isOnHalf(index.image)))) {
+      if (isThere && (await servers.isOnHalf(index.image))) {
         noted.add(index.image);
         voice.note(`the servers have what ${quoted(directory)} has: nothing was uploaded`);
         return { kind: "made", status: SYSEXIT.ok, image: index.image };
@@ -114,8 +119,8 @@ export async function upload(
     }
     noted.drop(next.printed.index.image);
     if (ended.kind === "superseded") return superseded(ended.by);
-    voice.note(`${supersededSentence(path, ended.by)}: applying the changes to it`);
-    isMerged = true;
+    tellRedo(ended.by);
+    [isMerged, ahead] = [true, []];
   }
 }
 

@@ -12,7 +12,7 @@ import { syncFolder } from "./tree/journal.ts";
 export type Sent = Printed & {
   /** More than one after changes of others were put below it. */
   readonly images: readonly ImageId[];
-  /** A server had one of them. */
+  /** Half of the servers had one of them. */
   readonly hasArrived: boolean;
 };
 
@@ -23,8 +23,9 @@ export type SentNotes = {
   read(base: ImageId): Promise<readonly Sent[]>;
   /** Notes the tree, for images that have it. */
   begin(base: ImageId, own: Printed): SentNote;
-  /** A server has this image. Returns false for one that was not sent. */
-  arrived(base: ImageId, image: ImageId): boolean;
+  has(base: ImageId, image: ImageId): boolean;
+  /** Half of the servers have this image. */
+  arrived(base: ImageId, image: ImageId): void;
   /** The changes were settled, or dropped. */
   clear(): void;
 };
@@ -108,11 +109,11 @@ export function openSent(folder: string): SentNotes {
         drop: (image) => put(note.images.filter((each) => each !== image)),
       };
     },
+    has: (base, image) => notes(base).some(({ note }) => note.images.includes(image)),
     arrived(base, image) {
       const found = notes(base).find(({ note }) => note.images.includes(image));
-      if (found === undefined) return false;
-      if (found.note.hasArrived !== true) write(found.number, { ...found.note, hasArrived: true });
-      return true;
+      if (found !== undefined && found.note.hasArrived !== true)
+        write(found.number, { ...found.note, hasArrived: true });
     },
     clear() {
       try {

@@ -2,7 +2,7 @@
 import { rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { releasesAt } from "../../kernel/client/releases.ts";
-import { isOnHalf } from "../../kernel/client/settle.ts";
+import { isOnHalf, replacedAt, wasOnHalf } from "../../kernel/client/settle.ts";
 import type { Run } from "../../kernel/client/uploader.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 import type { IndexBody } from "../../kernel/index/builder.ts";
@@ -59,8 +59,11 @@ export type Replacing = {
 };
 
 export type Servers = {
-  newest(): Promise<Present | Trouble>;
-  /** Whether one of these images was there, and nothing has taken it back. */
+  /** @param ahead  are asked in place of the named servers */
+  newest(ahead: readonly string[]): Promise<Present | Trouble>;
+  /** Servers with another image; none unless they are at least half. */
+  replacedAt(image: ImageId): Promise<readonly string[]>;
+  /** Whether one of these images was on half of the servers, and nothing has taken it back. */
   had(images: readonly ImageId[]): Promise<boolean>;
   /** Whether so many servers have an image that its upload would count. */
   isOnHalf(image: ImageId): Promise<boolean>;
@@ -87,10 +90,11 @@ export function serversOf(
   const entryPoints = clusters[0]?.entryPoints ?? [];
   const look = (): ReturnType<typeof survey> => survey(path, { port, entryPoints, deadlineMs: READ_MS });
   return {
-    async newest() {
+    async newest(ahead) {
       const trust = await trustOf(options, path, keys);
       if (!trust.ok) return { code: "keys", message: trust.detail, status: SYSEXIT.config };
-      const reading = await readForChange(options, { kind: "index" }, trust.value, voice);
+      const asked = ahead.length > 0 ? atServers(options, ahead) : options;
+      const reading = await readForChange(asked, { kind: "index" }, trust.value, voice);
       if (!reading.ok) {
         const { code } = reading;
         return { code, message: readingSentence(path, reading), status: EXIT_OF_READING[code] };
@@ -102,10 +106,13 @@ export function serversOf(
       return { index, newest: newestOf(origin), arriving, entryPoints: reading.entryPoints };
     },
     isOnHalf: async (image) => isOnHalf(await look(), image),
+    replacedAt: async (image) => replacedAt(await look(), image),
     async had(images) {
       const all = await look();
       const { versions } = releasesAt(all.filter(({ answered }) => answered));
-      return versions.some(({ image, isTakenBack }) => images.includes(image) && !isTakenBack);
+      return versions.some(
+        ({ image, isTakenBack }) => images.includes(image) && !isTakenBack && wasOnHalf(all, image),
+      );
     },
     async replace({ tree, printed, runs, there }, left) {
       const { index, newest, arriving } = there;

@@ -2,7 +2,7 @@
  * How a conditional replace ends when another one meets it. Servers take whichever comes first and then agree on the
  * greater version, so a refusal is no loss, nor an acceptance a gain: what counts is what all of them have in the end.
  */
-import type { ImageId, MachineId } from "../ids.ts";
+import type { Address, ImageId, MachineId } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import { differencesBetween } from "../index/difference.ts";
 import type { Report } from "../report.ts";
@@ -32,10 +32,27 @@ export function settled(servers: readonly Surveyed[], before: ImageId | null, ou
 
 /** Servers that do not answer count as servers without the image. */
 export function isOnHalf(servers: readonly Surveyed[], wanted: ImageId): boolean {
-  const all = servers.filter(({ isConfigured }) => isConfigured !== false);
-  const holdings = servers.flatMap((each) => each.holdings);
-  const whole = holdings.filter(({ image, state }) => image === wanted && state === "complete");
-  return whole.length > 0 && 2 * whole.length >= all.length;
+  return isHalf(servers, (each) => shows(each, (image) => image === wanted));
+}
+
+/** The servers with another image than `before`, if they are at least half: one that is behind would still take a change of `before`. */
+export function replacedAt(servers: readonly Surveyed[], before: ImageId): readonly Address[] {
+  const hasOther = (each: Surveyed): boolean => shows(each, (image) => image !== before);
+  return isHalf(servers, hasOther) ? servers.filter(hasOther).map(({ address }) => address) : [];
+}
+
+/** Whether an image has counted: of one that fewer servers have had, the next upload may have known nothing. */
+export function wasOnHalf(servers: readonly Surveyed[], wanted: ImageId): boolean {
+  return isHalf(servers, ({ versions }) => versions?.some(({ image }) => image === wanted) === true);
+}
+
+function shows({ holdings }: Surveyed, is: (image: ImageId) => boolean): boolean {
+  return holdings.some(({ image, state }) => state === "complete" && is(image));
+}
+
+function isHalf(servers: readonly Surveyed[], counts: (server: Surveyed) => boolean): boolean {
+  const count = servers.filter(counts).length;
+  return count > 0 && 2 * count >= servers.filter(({ isConfigured }) => isConfigured !== false).length;
 }
 
 /** Whether a later tree has all that ours has changed, so that the change must not be made a second time. */

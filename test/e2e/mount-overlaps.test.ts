@@ -1,6 +1,6 @@
 /** A command of a mount that an unmount, a signal, a restart or a missing server overtakes. */
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { SYSEXIT } from "../../adapters/cli/exit.ts";
 import { BUSY, talkTo } from "../../adapters/mount/control.ts";
@@ -8,7 +8,7 @@ import { openLock } from "../../adapters/mount/lock.ts";
 import { build } from "../adapters/built.ts";
 import { Mounts } from "../rig/mounts.ts";
 import { endOf, until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { plant, Rig } from "../rig/rig.ts";
 
 const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
 const SERVERS = [1, 2, 3];
@@ -29,6 +29,12 @@ describe.runIf(canMount)("a mount with a change", () => {
   beforeAll(async () => {
     await build();
     rig = await Rig.create("127.0.234");
+    // A version names the servers that refuse it by files such as `not-server-2`.
+    const check = rig.script(`! [ -e "not-$(echo "$CIRUELA_DIR" | grep -o 'server-[0-9]')" ]`);
+    for (const server of SERVERS) {
+      rig.configure(server, SERVERS);
+      writeFileSync(`${rig.configOf(server)}/server.yaml`, `check: [${check}]\nkeep-versions: 3\n`);
+    }
     await rig.startAll(SERVERS.length);
     mkdirSync(rig.path("source"));
     writeFileSync(rig.path("source", "a"), "old");
@@ -58,8 +64,16 @@ describe.runIf(canMount)("a mount with a change", () => {
     });
   }
 
-  async function succeeds(verb: string): Promise<string> {
-    const { status, stderr } = await mounts.later(verb, own);
+  async function uploadOther(files: Record<string, string>): Promise<void> {
+    const source = plant(rig.path(`${own}-other`), { a: "old", ...files });
+    await rig.sync("--replace", `${source}:/site/${own}`, rig.addressOf(2));
+    await until("two servers have it", () =>
+      [2, 3].every((each) => existsSync(`${rig.rootOf(each)}/${own}/other`)),
+    );
+  }
+
+  async function succeeds(verb: string, ...options: readonly string[]): Promise<string> {
+    const { status, stderr } = await mounts.later(verb, own, ...options);
     expect(status, stderr).toBe(0);
     return stderr;
   }
@@ -123,6 +137,25 @@ describe.runIf(canMount)("a mount with a change", () => {
       await ended;
     });
     expect(await succeeds("discard")).toContain("servers may take it all the same");
+  });
+
+  test("a redo applies changes that one server alone had before another upload", async () => {
+    for (const name of ["/not-server-2", "/not-server-3"]) writeFileSync(at(name), "");
+    expect((await mounts.later("commit", own)).status).toBe(SYSEXIT.refused);
+    await until("one server has it", () => textAt(1) === "new");
+    await uploadOther({ other: "" });
+    await allHave("old");
+    for (const name of ["/not-server-2", "/not-server-3"]) rmSync(at(name));
+    await succeeds("commit", "--redo");
+    await allHave("new");
+    expect(existsSync(at("/other"))).toBe(true);
+  });
+
+  test("a commit does not undo a newer version through a server that is behind", async () => {
+    await uploadOther({ other: "", "not-server-1": "" });
+    const { status, stderr } = await mounts.later("commit", own);
+    expect(status, stderr).toBe(SYSEXIT.again);
+    expect(SERVERS.map(textAt)).toEqual(["old", "old", "old"]);
   });
 
   test("changes that one of three servers has are not uploaded yet", async () => {

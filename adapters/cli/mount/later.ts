@@ -84,10 +84,12 @@ async function attempt(
       return commit(recalled(command, found.record), own, turn, run).finally(leave);
     };
     const status = isWritable && !isKept ? await upload(talk) : SYSEXIT.ok;
-    if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && folder.isMounted())
+    if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && (await isMounted(folder)))
       run.voice.note(
-        `${quoted(written)} stays mounted: \`umount\` keeps its changes here, \`ciruela mount discard\` drops them`,
+        `${quoted(written)} stays mounted: \`umount\` tries once more and keeps the changes here if that fails, \`ciruela mount discard\` drops them`,
       );
+    const kept = `the changes of ${quoted(written)} stay here: \`ciruela mount commit\` uploads them`;
+    if (isKept && talk === null) run.voice.note(kept);
     if (kind === "commit" || status !== SYSEXIT.ok || talk === null) return status;
     const { trouble } = await askAfterOthers(talk, { ask: "end" });
     if (trouble !== null && trouble !== ENDED)
@@ -101,7 +103,7 @@ async function attempt(
     }
     if ((await changesIn(folder)) === null) return status;
     if (!isKept) return await upload(null);
-    run.voice.note(`the changes of ${quoted(written)} stay here: \`ciruela mount commit\` uploads them`);
+    run.voice.note(kept);
     return status;
   } finally {
     talk?.close();

@@ -349,7 +349,8 @@ export class Mount {
         isOpen: () => false,
         read: async () => [],
         begin: () => ({ add: () => undefined, drop: () => undefined }),
-        arrived: () => false,
+        has: () => false,
+        arrived: () => undefined,
         clear: () => undefined,
       };
     return {
@@ -412,6 +413,7 @@ export class Mount {
         return { index: version.index, arriving: null };
       },
       isOnHalf: async () => true,
+      replacedAt: async () => [], // the replace finds it out
       had: async (images) => {
         this.#at();
         return images.some((image) => cluster.history.slice(-VERSIONS_KEPT).includes(image));

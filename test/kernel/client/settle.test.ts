@@ -9,9 +9,11 @@ import {
   isUndecided,
   looked,
   outcomeOf,
+  replacedAt,
   settled,
+  wasOnHalf,
 } from "../../../kernel/client/settle.ts";
-import type { Holding, Surveyed } from "../../../kernel/client/survey.ts";
+import type { Holding, ListedVersion, Surveyed } from "../../../kernel/client/survey.ts";
 import { indexOf } from "../trees.ts";
 
 const [before, ours, theirs] = ["a", "b", "c"].map((digit) => digit.repeat(64) as ImageId) as [
@@ -49,6 +51,18 @@ test.each([
   [[server(ours), server(ours), server(before)], true],
 ] as const)("an image on half of the servers, case %#", (servers, is) => {
   expect(isOnHalf(servers, ours)).toBe(is);
+});
+
+test("a version is replaced when half of the servers have others", () => {
+  expect(replacedAt([server(before), server(ours), server(theirs)], before)).toHaveLength(2);
+  expect(replacedAt([server(null), server(theirs), server(theirs)], before)).toHaveLength(2);
+  expect(replacedAt([server(before), server(null), server(theirs)], before)).toHaveLength(0);
+});
+
+test("a version has counted when half of the servers keep it", () => {
+  const keeper = { ...server(theirs), versions: [{ image: ours } as ListedVersion] };
+  expect(wasOnHalf([keeper, server(theirs), server(null)], ours)).toBe(false);
+  expect(wasOnHalf([keeper, keeper, server(null)], ours)).toBe(true);
 });
 
 test.each([
