@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import type { Ended } from "../rig/process.ts";
+import { type Ended, until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3, 4] as const;
@@ -14,7 +14,7 @@ beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.199");
   const check = rig.script(
-    `case "$CIRUELA_DIR" in */server-3/*) [ -e "${rig.path("mended")}" ] || ! grep -q two page;; esac`,
+    `case "$CIRUELA_DIR" in */server-3/*) [ -e "${rig.path("mended")}" ] || ! grep -q two page || ! cat other >> "${rig.path("refused")}";; esac`,
   );
   for (const server of SERVERS) {
     rig.configure(server, SERVERS);
@@ -39,11 +39,16 @@ const tell = (...words: readonly string[]): Promise<Ended> =>
 test("a change of one file is a change of the newest version", async () => {
   writeFileSync(rig.path("local"), "y");
   const ended = await tell("put-file", "-s", rig.path("local"), "-f", "/other");
-  expect(ended, ended.stderr).toMatchObject({ status: 3, stderr: expect.stringContaining("check_refused") });
+  // The server that is behind refuses the client. It gets the version from the others, and its check may run after the command has ended.
+  const reason = expect.stringMatching(/check_refused|replace_doesnt_match_index/);
+  expect(ended, ended.stderr).toMatchObject({ status: 3, stderr: reason });
   expect([shown("page"), shown("other")]).toEqual([
     ["two", "two", "one", "two"],
     ["y", "y", "x", "y"],
   ]);
+  await until("its check has refused the change", () =>
+    readFileSync(rig.path("refused"), "utf8").includes("y"),
+  );
 }, 60_000);
 
 test("once its cause is mended the server takes the version, without its uploader", async () => {
