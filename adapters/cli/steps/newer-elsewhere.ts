@@ -13,7 +13,7 @@ type Origin = Extract<Reading, { ok: true }>["origin"];
 
 /** Few servers are behind at the same time. */
 const ASKED_MAX = 8;
-/** Servers that are down take no more time than this. */
+/** Servers that are down take no more time than this, once half of the others have answered or failed. */
 const WAIT_MS = 500;
 
 /** The address of such a server; null when none of those asked has a newer one. */
@@ -32,11 +32,25 @@ export async function newerElsewhere(
     return there !== null && isLater(there, here) ? address : null;
   };
   const late = new AbortController();
-  const nothing = setTimeout(WAIT_MS, null, { signal: late.signal }).catch(() => null);
-  const others = addressesIn(await Promise.race([get(from, "/peers/"), nothing])).slice(0, ASKED_MAX);
-  const answers = await Promise.all(others.map((each) => Promise.race([ask(each), nothing])));
+  const waited = setTimeout(WAIT_MS, null, { signal: late.signal }).catch(() => null);
+  const asked = addressesIn(await get(from, "/peers/"))
+    .slice(0, ASKED_MAX)
+    .map(ask);
+  const nothing = Promise.all([waited, halfOf(asked)]).then(() => null);
+  const answers = await Promise.all(asked.map((each) => Promise.race([each, nothing])));
   late.abort();
   return answers.find((address) => address !== null) ?? null;
+}
+
+/** On a busy machine or a long line all answers are late. Each page has its own limit of time. */
+function halfOf(asked: readonly Promise<unknown>[]): Promise<void> {
+  return new Promise((done) => {
+    let count = 0;
+    const ended = (): void => {
+      if (2 * ++count >= asked.length) done();
+    };
+    for (const each of asked) each.then(ended, ended);
+  });
 }
 
 function addressesIn(peers: Page | null): readonly string[] {

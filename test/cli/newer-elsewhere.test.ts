@@ -1,0 +1,25 @@
+/** The look at other servers before a change: a server that is behind must not be believed because the others are slow. */
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { expect, onTestFinished, test } from "vitest";
+import { newerElsewhere } from "../../adapters/cli/steps/newer-elsewhere.ts";
+import type { Address, ImageId, VPath } from "../../kernel/ids.ts";
+
+const PATH = "/site/current" as VPath;
+const SLOW_MS = 600;
+
+async function serving(page: object, afterMs: number): Promise<Address> {
+  const server = createServer((_, answer) => setTimeout(() => answer.end(JSON.stringify(page)), afterMs));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close());
+  return `127.0.0.1:${(server.address() as AddressInfo).port}` as Address;
+}
+
+test("a newer version is found where all answers are slow", async () => {
+  const version = { image: "b".repeat(64), timestamp: "2026-01-02T00:00:00Z" };
+  const ahead = await serving({ paths: { [PATH]: version } }, SLOW_MS);
+  const behind = await serving({ other: { addr: ahead } }, SLOW_MS);
+  const origin = { address: behind, timestamp: Date.parse("2026-01-01T00:00:00Z") };
+  expect(await newerElsewhere(PATH, "a".repeat(64) as ImageId, origin, 1)).toBe(ahead);
+});
