@@ -28,6 +28,8 @@ export type Asked = {
   readonly count?: number;
   /** Also what comes after the first trouble. */
   readonly all?: boolean;
+  /** Called for each failed run as soon as it ends. */
+  readonly failed?: (finding: Finding, at: number) => void;
   /** Told of each finding how many seconds of processor time it took. */
   readonly spent?: (seconds: number, at: number) => void;
   /** Told at the end which functions of the kernel were run; without it nothing is counted. */
@@ -84,6 +86,7 @@ export async function findingsOf(
       const { finding, seconds } = await pool.run({ ...task, versions: versions ?? [] });
       findings[at] = finding;
       if (asked.all !== true && finding.trouble !== null) wanted = Math.min(wanted, at + 1);
+      if (finding.trouble !== null) asked.failed?.(finding, at);
       progress?.count((done += 1));
       asked.spent?.(seconds, at);
     });

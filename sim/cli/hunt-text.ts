@@ -3,6 +3,7 @@ import { CELLS, FAULT_NAMES } from "../script/kinds.ts";
 import { printCounts, sumOf, totalOf } from "../check/counts.ts";
 import { type Counts, SIGHTS } from "../run/tally.ts";
 import { SECOND } from "../world/timeline.ts";
+import { groupFailures } from "./failure-groups.ts";
 import type { Shares } from "./hunted.ts";
 import type { Reach } from "./reach.ts";
 import { describeReach, reachObject } from "./reach-text.ts";
@@ -123,6 +124,10 @@ export function huntObject(
     seconds: Math.round(seconds),
     processorSeconds: { seeds: Number(shares.seeds.toFixed(1)), kept: Number(shares.kept.toFixed(1)) },
     failed: results.flatMap(({ name, trouble }) => (trouble === null ? [] : [{ name, trouble }])),
+    failureGroups: groupFailures(results).map(({ code, runs }) => ({
+      code,
+      runs: runs.map(({ name }) => name),
+    })),
     seen: Object.fromEntries(KINDS.map((kind) => [kind, seenIn(results, kind)])),
     neverSeen: {
       ...Object.fromEntries(KINDS.map((kind) => [kind, isOwn ? [] : neverSeen(results, kind)])),

@@ -4,6 +4,7 @@ import { CELLS, canMeet, FAULT_NAMES } from "../script/kinds.ts";
 import { PHASES } from "../script/phases.ts";
 import { exitOf } from "./code.ts";
 import { command, EXIT, flag, optional, type Read, say, Usage } from "./command.ts";
+import { describeFailureGroups, groupFailures, summarizeFailure } from "./failure-groups.ts";
 import { findingsOf, type Hunters } from "./findings.ts";
 import { describeHunt, huntObject } from "./hunt-text.ts";
 import { keptAndSeeds, seedsAlone } from "./hunted.ts";
@@ -22,7 +23,7 @@ import type { Reach } from "./reach.ts";
 import { type Result, resultOf } from "./result.ts";
 import { mergeResults, readResults, writeLines } from "./results.ts";
 import { tableOf } from "./table.ts";
-import { describeTrouble } from "./text.ts";
+import { describeTrouble, type Repeat, shrinkCommand } from "./text.ts";
 import { tasksOf, workOf } from "./work.ts";
 import type { Task } from "./worker.ts";
 
@@ -34,29 +35,31 @@ const asMinutes: Read<number> = (option, text) =>
   /^\d{1,5}(\.\d+)?$/.test(text) ? Number(text) : refuse(option, text, "no number");
 
 export const hunt = command({
-  about: `New seeds and the scripts of \`test/sim/scripts\`, where mended failures are kept, in turn, until the time is over or one
-fails. The seeds get at least half of the processor time. Prints how many, how the time was shared, simulated time of all
-servers, faults by kind, the upper bound of the rate of failures that is left at 95 %, and by name every mark, fault and
-phase that was not seen, every function of the kernel that was never entered, and every kind of script line that never
-changed anything.`,
+  about: `Runs new seeds and the regression scripts of \`test/sim/scripts\` in turn, until the time is over or a run fails. The seeds
+get at least half of the CPU time. The summary counts runs, simulated time and faults, and gives an upper bound on the
+failure rate at 95 % confidence. It also names every mark, fault and phase that did not occur, every kernel function that
+was never entered, and every kind of script line that had no effect.`,
   options: {
     "--minutes": optional("N", asMinutes),
     "--first": optional("SEED", asSeed),
     "--seeds": optional("A..B", asSeeds, "these seeds alone, however long they take"),
+    "--keep-going": flag(
+      "continue after a failure, and group the failures by invariant; scripts are not reduced",
+    ),
     "--json": flag(
       "all of it as one JSON object, with the branches of the kernel that were never taken; seeds take longer",
     ),
     ...CAMPAIGN,
   },
-  derive({ minutes, first, seeds }) {
+  derive({ minutes, first, seeds, "keep-going": keepGoing }) {
     if (seeds !== null && (minutes !== null || first !== null))
       throw new Usage("--seeds names all seeds: --minutes and --first do not go with it");
     const from = first ?? 1;
     const range: Seeds = seeds ?? { kind: "seeds", from, to: from + SEEDS_MAX - 1 };
-    return { range, lengthMs: seeds === null ? (minutes ?? 1) * 60_000 : Infinity };
+    return { range, lengthMs: seeds === null ? (minutes ?? 1) * 60_000 : Infinity, keepGoing };
   },
   async run(asked) {
-    const { json, out } = asked;
+    const { json, out, keepGoing } = asked;
     // Kept scripts are of the kernel, and say nothing about another protocol.
     const work = await (asked.seeds !== null || asked.cast !== null ? seedsAlone : keptAndSeeds)(
       asked.range,
@@ -68,11 +71,18 @@ changed anything.`,
       performance.now() - began < asked.lengthMs || work.shares().seeds < work.shares().kept;
     function* tasks(): Iterable<Task> {
       const hashed = json || out !== null;
+      const shrinkRunsMax = keepGoing ? 0 : SHRINK_RUNS_MAX;
       for (let at = 0; at < work.count && goesOn(); at++)
-        yield { of: work.of(at), twice: at % TWICE_EACH === 0, hashed, shrinkRunsMax: SHRINK_RUNS_MAX };
+        yield { of: work.of(at), twice: at % TWICE_EACH === 0, hashed, shrinkRunsMax };
     }
     let reach: Reach | null = null;
     const findings = await findingsOf(asked, tasks(), {
+      all: keepGoing,
+      // Report each failure at once, so that an interrupted hunt does not lose it.
+      failed(finding, at) {
+        if (keepGoing) process.stderr.write(`${summarizeFailure(resultOf(work.nameOf(at), finding))}\n`);
+      },
+      ...(asked.seeds === null ? {} : { count: work.count }),
       spent: work.spent,
       reached: (of) => (reach = of),
       branches: json,
@@ -85,11 +95,15 @@ changed anything.`,
     const summary = [results, seconds, reach, work.shares()] as const;
     say(json ? JSON.stringify(huntObject(...summary)) : describeHunt(...summary));
     if (out !== null) await writeLines(out, { results, reach });
-    const last = findings.length - 1;
-    const bad = findings[last];
-    if (bad?.trouble != null && !json)
-      say(`\n${describeTrouble(work.nameOf(last), bad, { ...asked, what: work.wordsOf(last) })}`);
-    return exitOf(bad);
+    const firstFailedAt = findings.findIndex(({ trouble }) => trouble !== null);
+    const firstFailure = findings[firstFailedAt];
+    if (firstFailure === undefined || json) return exitOf(firstFailure);
+    const repeatOf = (at: number): Repeat => ({ ...asked, what: work.wordsOf(at) });
+    const report = keepGoing
+      ? describeFailureGroups(groupFailures(results), (run) => shrinkCommand(repeatOf(results.indexOf(run))))
+      : describeTrouble(work.nameOf(firstFailedAt), firstFailure, repeatOf(firstFailedAt));
+    say(`\n${report}`);
+    return exitOf(firstFailure);
   },
 });
 

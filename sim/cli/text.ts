@@ -115,6 +115,10 @@ function smaller(shrunk: string, repeat: Repeat): readonly string[] {
   ];
 }
 
+export function shrinkCommand(repeat: Repeat): string {
+  return `npm run sim -- shrink ${repeat.what}${suffix(repeat)}`;
+}
+
 function suffix({ mutant, cast = null }: Repeat): string {
   return `${mutant === null ? "" : ` --mutant ${mutant}`}${cast === null ? "" : ` --cast ${shellWord(cast)}`}`;
 }

@@ -49,6 +49,18 @@ describe("a bug in one line is found", { timeout: 240_000 }, () => {
   });
 });
 
+test("hunt --keep-going runs every seed after a failure and exits with status 1", {
+  timeout: 120_000,
+}, async () => {
+  const planted = ["--mutant", "reported_early", "--jobs", "1"];
+  const { code, out, err } = await sim("hunt", "--seeds", "3..6", "--keep-going", ...planted);
+  expect(code).toBe(1);
+  expect(out).toMatch(/^4 seeds in \d+ s, [2-4] failed/);
+  expect(out).toMatch(/^false_success: \d runs?$/m);
+  expect(out).toMatch(/npm run sim -- shrink --seed \d --mutant reported_early$/m);
+  expect(err).toMatch(/^seed \d: false_success: /m);
+});
+
 test("a failure is explained, kept small, and its shards are merged", { timeout: 120_000 }, async () => {
   const why = await sim("why", "--seed", "4", "--mutant", "reported_early");
   expect(why.code).toBe(1);

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { describeFailureGroups, groupFailures } from "../../sim/cli/failure-groups.ts";
 import { describeHunt } from "../../sim/cli/hunt-text.ts";
 import type { Result } from "../../sim/cli/result.ts";
 import { CELLS, FAULT_NAMES } from "../../sim/script/kinds.ts";
@@ -57,4 +58,30 @@ test("a hunt says how its processor time was shared", () => {
   expect(describeHunt([QUIET], 10, null, { seeds: 6, kept: 4 })).toContain(
     "processor time: 6.0 s (60 %) for new seeds, 4.0 s (40 %) for kept scripts",
   );
+});
+
+test("groups failures by invariant, with the largest group and the shortest run first", () => {
+  const failure = (name: string, code: string, steps: number): Result => ({
+    ...QUIET,
+    name,
+    code,
+    steps,
+    trouble: `${code}: cause\nmore`,
+  });
+  const groups = groupFailures([
+    failure("seed 1", "acked_lost", 10),
+    failure("seed 2", "not_converged", 900),
+    { ...QUIET, name: "seed 3" },
+    failure("seed 4", "not_converged", 50),
+  ]);
+  expect(describeFailureGroups(groups, ({ name }) => `shrink ${name}`).split("\n")).toEqual([
+    "failures by invariant:",
+    "not_converged: 2 runs",
+    "  seed 4: cause",
+    "  seed 2: cause",
+    "  to reduce the shortest run: shrink seed 4",
+    "acked_lost: 1 run",
+    "  seed 1: cause",
+    "  to reduce the shortest run: shrink seed 1",
+  ]);
 });
