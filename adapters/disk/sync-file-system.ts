@@ -6,13 +6,12 @@ import { fsyncSync, statfsSync } from "node:fs";
 import { release } from "node:os";
 import { ErrnoError, syncfs, waitWritten } from "./libc.ts";
 
-/** `f_type` as statfs(2) lists it. */
+/** `f_type` as statfs(2) lists it. ZFS is left out because its syncfs can report success on a suspended pool. */
 const REACHES_THE_DISK: ReadonlySet<number> = new Set([
   0xef53, // ext2, ext3, ext4
   0x58465342, // XFS
   0x9123683e, // btrfs
   0xf2f52010, // F2FS
-  0x2fc12fc1, // ZFS
   0x01021994, // tmpfs, which has no disk
 ]);
 
