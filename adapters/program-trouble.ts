@@ -1,7 +1,7 @@
 /** Why the system does not start a program, in words. */
 import { accessSync, constants, statSync } from "node:fs";
 import { delimiter, isAbsolute } from "node:path";
-import { errnoOf } from "./config/text-file.ts";
+import { errnoOf } from "./os-error.ts";
 
 /** By the code of the failure. Those that are missing here are told from the files. */
 const CAUSES: Readonly<Record<string, string>> = {

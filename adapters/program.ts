@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn, type SpawnOptions } from "node:child_process";
 import { setTimeout } from "node:timers/promises";
 import { accepted, refused, type Result } from "../kernel/result.ts";
-import { errnoOf } from "./config/text-file.ts";
+import { errnoOf } from "./os-error.ts";
 import { causeOf } from "./program-trouble.ts";
 
 export type ProgramOptions = SpawnOptions & { readonly cwd?: string };

@@ -1,9 +1,9 @@
 /** Directories that cannot be used now. A server waits for them, since a disk may be mounted later. */
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
+import { errnoOf } from "../os-error.ts";
 import { type Folder, placeIn } from "./folder.ts";
 import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
-import { errnoOf } from "./text-file.ts";
 
 /** @param path  the configuration folder */
 export function rootWarnings(

@@ -6,10 +6,10 @@ import { Command, CommanderError, InvalidArgumentError, Option } from "commander
 import type { Features } from "../../kernel/features/feature.ts";
 import { type MachineId, parseMachineId } from "../../kernel/ids.ts";
 import { disableFeatureOption } from "../feature-option.ts";
+import { errnoOf } from "../os-error.ts";
 import { describeKeyCommands, type KeyCommand } from "./key-options.ts";
 import { parseDuration } from "./duration.ts";
 import { shown } from "./problem.ts";
-import { errnoOf } from "./text-file.ts";
 
 export type ServerOptions = {
   readonly configBaseDir: string;

@@ -1,16 +1,8 @@
 /** Reads a file that an operator wrote: a plain file of bounded size, without ever waiting for a writer; and its text. */
-import {
-  closeSync,
-  constants,
-  fstatSync,
-  lstatSync,
-  openSync,
-  readdirSync,
-  readSync,
-  realpathSync,
-} from "node:fs";
+import { constants, fstatSync, lstatSync, openSync, readdirSync, readSync, realpathSync } from "node:fs";
 import { join, sep } from "node:path";
 import { compareText, linesOf, utf8Decode } from "../../kernel/text.ts";
+import { closeQuietly, errnoOf } from "../os-error.ts";
 import { type Problem, wholeFile } from "./problem.ts";
 
 export type ReadFile =
@@ -57,7 +49,7 @@ export function readTextFile(path: string, inside: string | null = null): ReadFi
   } catch (error) {
     return ofErrno(error, path);
   } finally {
-    closeSync(fd);
+    closeQuietly(fd);
   }
 }
 
@@ -149,12 +141,6 @@ export function strangeBlank(file: string, line: number, offset: number, piece: 
     what: `${name} where a space belongs`,
     mend: "type a space here",
   };
-}
-
-/** The code of a failed call, for messages. */
-export function errnoOf(error: unknown): string {
-  const code = error instanceof Error && "code" in error ? error.code : null;
-  return typeof code === "string" ? code : String(error);
 }
 
 function ofErrno(error: unknown, path: string): ReadFile {

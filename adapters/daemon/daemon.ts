@@ -6,6 +6,7 @@ import { setFlagsFromString } from "node:v8";
 import type { Config } from "../../kernel/config.ts";
 import { createNode, mayOpen, pageFor, speaksTls, step, wakeAt } from "../../kernel/node.ts";
 import { lastHeard, overviewOf, pathsAfter } from "../../kernel/overview.ts";
+import { osErrorName } from "../os-error.ts";
 import { withVersionKeys } from "./version-keys.ts";
 import { healthOf, healthWords, metricsOf, questionFor, statusPage } from "../../kernel/status.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -148,7 +149,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       },
     });
   } catch (error) {
-    const code = errnoOf(error);
+    const code = osErrorName(error);
     if (code === null) throw error;
     log.trace("start_failed", { code, detail: `${settings.host}:${config.port}: ${adviceOf(code)}` });
     return EXIT.io;
@@ -169,11 +170,6 @@ function exitCodeOf(ending: Ending): number {
 function threadsFor(most: number): number {
   // More than processors only wait for each other: a block is digested on one.
   return Math.min(most, Math.max(THREADS_MIN, availableParallelism()));
-}
-
-function errnoOf(error: unknown): string | null {
-  const code = error instanceof Error && "code" in error ? error.code : null;
-  return typeof code === "string" && /^E[A-Z0-9]+$/.test(code) ? code : null;
 }
 
 function adviceOf(errno: string): string {

@@ -1,9 +1,9 @@
 /** The database folder before a start: if the server once ran as root, root owns folders in it; other users must not reach its lock. */
-import { accessSync, closeSync, constants, fchmodSync, fstatSync, openSync, readdirSync } from "node:fs";
+import { accessSync, constants, fchmodSync, fstatSync, openSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type Problem, wholeFile } from "../config/problem.ts";
-import { errnoOf } from "../config/text-file.ts";
-import { ErrnoError, openat } from "../disk/libc.ts";
+import { openat } from "../disk/libc.ts";
+import { closeQuietly, errnoOf, osErrorName } from "../os-error.ts";
 
 /** By name, since a file system of its own also has a `lost+found`. */
 const FOLDERS = ["indexes", "signatures"];
@@ -70,10 +70,10 @@ function usingOpened(open: () => number, use: (directory: number) => string | nu
     directory = open();
     return use(directory);
   } catch (error) {
-    if (error instanceof ErrnoError || errnoOf(error) !== null) return null;
+    if (osErrorName(error) !== null) return null;
     throw error;
   } finally {
-    if (directory !== null) closeSync(directory);
+    if (directory !== null) closeQuietly(directory);
   }
 }
 

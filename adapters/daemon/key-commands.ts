@@ -16,8 +16,9 @@ import { linesOf } from "../../kernel/text.ts";
 import { CLUSTER_KEY, readClusterKeys } from "../config/cluster-key-file.ts";
 import type { KeyCommand } from "../config/key-options.ts";
 import { type Problem, printProblem, wholeFile } from "../config/problem.ts";
-import { errnoOf, readTextFile } from "../config/text-file.ts";
+import { readTextFile } from "../config/text-file.ts";
 import { PAGE_TOKENS, printToken, readTokens } from "../config/tokens-file.ts";
+import { errnoOf } from "../os-error.ts";
 import { CLUSTER_KEYS_MAX, newClusterKey, parseClusterKeys } from "../trust/cluster-key.ts";
 import { digestOfToken, newToken, pageToken } from "../trust/page-token.ts";
 

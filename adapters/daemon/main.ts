@@ -5,7 +5,7 @@ import { featuresWithout } from "../../kernel/features/feature.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { printProblem, type Problem, wholeFile } from "../config/problem.ts";
 import { EXIT_CONFIG, parseServerOptions, type ServerOptions } from "../config/server-options.ts";
-import { errnoOf } from "../config/text-file.ts";
+import { errnoOf } from "../os-error.ts";
 import { readVersion } from "../version.ts";
 import { clockOf, readOffset } from "./clock-file.ts";
 import { connectionsFor, filesMax } from "./open-files.ts";

@@ -6,8 +6,8 @@
 import { accessSync, constants, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type Problem, wholeFile } from "../config/problem.ts";
-import { errnoOf } from "../config/text-file.ts";
 import { listOwn, readOwn, storeOwn } from "../disk/database-file.ts";
+import { errnoOf } from "../os-error.ts";
 import type { ModeBefore, SavedMode } from "./security.ts";
 
 const MODE = "mode";

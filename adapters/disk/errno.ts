@@ -19,13 +19,11 @@ const CODES: ReadonlyMap<string, FsCode> = new Map([
   ["EMLINK", "too_many_links"],
   ["EXDEV", "other_device"],
   ["EINVAL", "unsupported"],
-  ["EOPNOTSUPP", "unsupported"],
   ["ENOTSUP", "unsupported"],
   ["ENOSYS", "unsupported"],
   ["ENAMETOOLONG", "name_too_long"],
   ["EBUSY", "busy"],
   ["EAGAIN", "busy"],
-  ["EWOULDBLOCK", "busy"],
 ]);
 
 export function codeOfErrno(name: string): FsCode {

@@ -17,6 +17,7 @@ import {
 } from "../../kernel/storage/call.ts";
 import { byteString } from "../../kernel/text.ts";
 import { createBlake2b } from "../blake2b.ts";
+import { closeQuietly, osErrorName } from "../os-error.ts";
 import { codeOfErrno } from "./errno.ts";
 import * as libc from "./libc.ts";
 import { createManyFiles } from "./many-files.ts";
@@ -116,14 +117,13 @@ export async function createFileSystem(
       const { dev, ino } = fs.statSync(name, { bigint: true });
       if (dev === before.dev && ino === before.ino) return before.handle;
     }
-    const handle = openRoot(name);
+    const opened = openNamed(name);
     if (before !== undefined) {
       unnamed.push(before.handle); // programs that began in it end in it
       watches.end();
     }
-    const { dev, ino } = fs.fstatSync(handle, { bigint: true });
-    named.set(name, { handle, dev, ino });
-    return handle;
+    named.set(name, opened);
+    return opened.handle;
   }
 
   function perform(call: FsCall): FsValue {
@@ -211,26 +211,30 @@ export async function createFileSystem(
       try {
         return perform(call);
       } catch (error) {
-        const errno = errnoOf(error);
+        const errno = osErrorName(error);
         if (errno === null) throw error;
         throw new FsFailure(codeOfErrno(errno), call.call, errno);
       }
     },
     atRest() {
-      for (const handle of unnamed.splice(0)) fs.closeSync(handle);
+      for (const handle of unnamed.splice(0)) closeQuietly(handle);
     },
   };
 }
 
-/** The error's name when the system said no; null when it is a bug of ours. */
-function errnoOf(error: unknown): string | null {
-  if (error instanceof libc.ErrnoError) return error.errno;
-  const code = error instanceof Error && "code" in error ? error.code : null;
-  return typeof code === "string" && /^E[A-Z0-9]+$/.test(code) && !code.startsWith("ERR_") ? code : null;
-}
-
 function openRoot(name: RootName): Handle {
   return fs.openSync(name, O_RDONLY | O_DIRECTORY | O_CLOEXEC) as Handle;
+}
+
+function openNamed(name: RootName): Named {
+  const handle = openRoot(name);
+  try {
+    const { dev, ino } = fs.fstatSync(handle, { bigint: true });
+    return { handle, dev, ino };
+  } catch (error) {
+    closeQuietly(handle);
+    throw error;
+  }
 }
 
 function openAt(dir: number, name: FileName, flags: number): Handle {
@@ -240,7 +244,12 @@ function openAt(dir: number, name: FileName, flags: number): Handle {
 /** The mode is set apart, because the process's mask would take bits away. */
 function createAt(dir: number, name: FileName): Handle {
   const fd = libc.openat(dir, name, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, FILE_MODE);
-  fs.fchmodSync(fd, FILE_MODE);
+  try {
+    fs.fchmodSync(fd, FILE_MODE);
+  } catch (error) {
+    closeQuietly(fd);
+    throw error;
+  }
   return fd as Handle;
 }
 
@@ -251,7 +260,7 @@ function makeDirectoryAt(dir: number, name: FileName): void {
   try {
     fs.fchmodSync(fd, DIRECTORY_MODE);
   } finally {
-    fs.closeSync(fd);
+    closeQuietly(fd);
   }
 }
 

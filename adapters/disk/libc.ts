@@ -4,6 +4,9 @@
  */
 import { constants } from "node:os";
 import koffi from "koffi";
+import { ErrnoError, errnoName } from "../os-error.ts";
+
+export { ErrnoError };
 
 const AT_FDCWD = -100;
 const AT_SYMLINK_FOLLOW = 0x400;
@@ -16,16 +19,6 @@ const LOCK_SH = 1;
 const LOCK_EX = 2;
 const LOCK_NB = 4;
 const NAME_BYTES_MAX = 255;
-
-const ERRNO_NAMES = new Map(Object.entries(constants.errno).map(([name, number]) => [number, name]));
-
-/** No `Error`: many are plain answers, and to note a stack costs more than the call. */
-export class ErrnoError {
-  readonly errno: string;
-  constructor(errno: string) {
-    this.errno = errno;
-  }
-}
 
 /** A name as C wants it: its bytes and a NUL. */
 export function cString(bytes: string): Buffer {
@@ -46,8 +39,7 @@ function nameOf(bytes: string): Buffer {
 
 function checked(result: number): number {
   if (result >= 0) return result;
-  const number = koffi.errno();
-  throw new ErrnoError(ERRNO_NAMES.get(number) ?? `errno ${number}`);
+  throw new ErrnoError(errnoName(koffi.errno()));
 }
 
 const libc = koffi.load("libc.so.6");

@@ -14,6 +14,7 @@ import {
   type Stamped,
 } from "../../kernel/storage/call.ts";
 import type { Blake2b } from "../blake2b.ts";
+import { closeQuietly } from "../os-error.ts";
 import { ErrnoError, openat } from "./libc.ts";
 import { last, lookAt, lookOpen, TIMES_WORDS } from "./stat.ts";
 
@@ -70,7 +71,7 @@ export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCa
       try {
         digestFile(fd, size, executable[at] === true);
       } finally {
-        fs.closeSync(fd);
+        closeQuietly(fd);
       }
       for (let start = 0; start < size; start += blockBytes, place += DIGEST_BYTES)
         blake2b(buffer.subarray(start, Math.min(start + blockBytes, size)), hashes, place);
@@ -86,7 +87,7 @@ export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCa
     try {
       for (let at = 0; at < names.length; at++) {
         if (at === 0 || names[at] !== names[at - 1]) {
-          if (fd >= 0) fs.closeSync(fd);
+          if (fd >= 0) closeQuietly(fd);
           fd = -1;
           fd = open(dir, names[at]);
           lookOpen(fd);
@@ -101,7 +102,7 @@ export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCa
           if (digest[byte] !== hashes[at * DIGEST_BYTES + byte]) refuse();
       }
     } finally {
-      if (fd >= 0) fs.closeSync(fd);
+      if (fd >= 0) closeQuietly(fd);
     }
     return all;
   }

@@ -4,6 +4,7 @@
  */
 import { access, constants, readFile } from "node:fs/promises";
 import type { Space } from "../../kernel/event.ts";
+import { errnoOf } from "../os-error.ts";
 import { codeOfErrno } from "./errno.ts";
 
 export type Refusal = NonNullable<Space["refusal"]>;
@@ -18,7 +19,7 @@ export async function refusalOf(folder: string): Promise<Refusal | null> {
 }
 
 export function refusalBy(error: unknown): Refusal {
-  const name = error instanceof Error && "code" in error ? String(error.code) : String(error);
+  const name = errnoOf(error);
   return { code: codeOfErrno(name), detail: name };
 }
 

@@ -2,8 +2,9 @@
  * Directories that a program leaves open for a later one. Threads share the list, since a descriptor is the process's: the thread
  * that has taken its number out of the list closes it.
  */
-import { closeSync, constants, fstatSync } from "node:fs";
+import { constants, fstatSync } from "node:fs";
 import type { Handle } from "../../kernel/storage/call.ts";
+import { closeQuietly } from "../os-error.ts";
 import { openat } from "./libc.ts";
 
 const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000; // O_CLOEXEC, absent from Node's list
@@ -36,7 +37,7 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
   function drop(isUnused: (fd: number) => boolean): void {
     for (let at = 0; at < slots.length; at++) {
       const fd = takeIf(at, isUnused);
-      if (fd !== null) closeSync(fd);
+      if (fd !== null) closeQuietly(fd);
     }
   }
 
@@ -46,14 +47,14 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
       if (slots.some((_, at) => isWatchOf(at, dir))) return; // that one knows of all that was lost since
       const fd = openat(dir, ".", FLAGS, 0);
       for (let at = 0; at < slots.length; at++) if (Atomics.compareExchange(slots, at, 0, fd) === 0) return;
-      closeSync(fd);
+      closeQuietly(fd);
     },
     take(dir) {
       for (let at = 0; at < slots.length; at++) {
         const fd = takeIf(at, (each) => isSame(each, dir));
         if (fd === null) continue;
         if (isSame(fd, dir)) return fd as Handle;
-        closeSync(fd); // between the look and the taking the number became another directory's
+        closeQuietly(fd); // between the look and the taking the number became another directory's
       }
       return undefined;
     },

@@ -7,7 +7,7 @@
  */
 import { connect } from "node:net";
 import { brief } from "../config/problem.ts";
-import { errnoOf } from "../config/text-file.ts";
+import { errnoOf } from "../os-error.ts";
 import { fieldsOf, stringField, uint32Field } from "./fields.ts";
 import { AgentRefused, type SigningKey } from "./private.ts";
 import { keyOfBlob } from "./public.ts";

@@ -4,7 +4,8 @@
  */
 import { statSync } from "node:fs";
 import { streamOf } from "../byte-stream.ts";
-import { errnoOf, FILE_BYTES_MAX, type ReadFile, readTextFile } from "../config/text-file.ts";
+import { FILE_BYTES_MAX, type ReadFile, readTextFile } from "../config/text-file.ts";
+import { errnoOf } from "../os-error.ts";
 
 const came = new Map<string, ReadFile>();
 

@@ -1,8 +1,8 @@
 /** What the text of a private key file holds: keys, keys that a passphrase opens, or the reason why neither. */
 import { createPrivateKey, createPublicKey, type KeyObject, sign } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../kernel/signature/public-key.ts";
-import { errnoOf } from "../config/text-file.ts";
 import { shown } from "../config/problem.ts";
+import { errnoOf } from "../os-error.ts";
 import { damaged, encrypted, makeKey, unreadable, unsupported } from "./advice.ts";
 import { isReadable, type OpenSshKey, parseOpenSsh, seedOf } from "./openssh.ts";
 import { pkcs8Of } from "./pair.ts";

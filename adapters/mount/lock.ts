@@ -4,8 +4,8 @@
  */
 import { closeSync, fstatSync, mkdirSync, openSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { errnoOf } from "../config/text-file.ts";
 import { ErrnoError, flockExclusive, flockShared } from "../disk/libc.ts";
+import { errnoOf } from "../os-error.ts";
 
 export type FolderLock = {
   /** False while another process has the mount, or uploads its changes. It lasts as long as this process. */

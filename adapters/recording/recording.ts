@@ -1,7 +1,7 @@
 /** The recordings of a server: one at its end on a bug, one at each SIGUSR2, and one of the whole run when it is wanted. */
 import type { NodeState } from "../../kernel/node.ts";
 import type { Ended } from "../../kernel/recording.ts";
-import { errnoOf } from "../config/text-file.ts";
+import { errnoOf } from "../os-error.ts";
 import type { Machine, Tracer } from "../port.ts";
 import { writeRecording } from "./files.ts";
 import type { About } from "./format.ts";

@@ -1,6 +1,6 @@
 /** A recording that goes into a file as it is made, for as long as the disk takes it. */
 import { closeSync, openSync, readSync, statSync, write, writeSync } from "node:fs";
-import { errnoOf } from "../config/text-file.ts";
+import { errnoOf } from "../os-error.ts";
 import { FILE_MODE } from "./files.ts";
 import { type About, END, headOf, partOf } from "./format.ts";
 import type { Sink } from "./recorder.ts";

@@ -14,9 +14,10 @@ import { dirname, join } from "node:path";
 import type { KeyId } from "../../kernel/security.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { type Problem, shown } from "../config/problem.ts";
-import { errnoOf, foreignEncoding, readTextFile } from "../config/text-file.ts";
+import { foreignEncoding, readTextFile } from "../config/text-file.ts";
 import { isIPv6, isOddAddress, normalHost, normalName } from "../net/address.ts";
 import { splitName } from "../net/names.ts";
+import { errnoOf } from "../os-error.ts";
 
 export type KnownClusters = {
   /** Null without a home directory. */

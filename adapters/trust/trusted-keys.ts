@@ -11,9 +11,10 @@ import { keyOf, parseVPath, type VPath } from "../../kernel/ids.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { type Problem, printProblem, shown, wholeFile } from "../config/problem.ts";
-import { errnoOf, foreignEncoding, readTextFile, strangeBlank } from "../config/text-file.ts";
+import { foreignEncoding, readTextFile, strangeBlank } from "../config/text-file.ts";
 import { joinedKeys, type PublicKeys, parsePublicKeys, printPublicKey } from "../keys/public.ts";
 import { isIPv6, normalHost, normalName } from "../net/address.ts";
+import { errnoOf } from "../os-error.ts";
 import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
 
 /** A path in a cluster, as the user has named both. */

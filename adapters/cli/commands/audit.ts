@@ -18,7 +18,7 @@ import { contactWords } from "../../../kernel/contact.ts";
 import { type ImageId, parseImageId, type VPath } from "../../../kernel/ids.ts";
 import { entryOf } from "../../../kernel/index/view.ts";
 import { accepted, refused, type Result } from "../../../kernel/result.ts";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 import { command, type Decided } from "../command.ts";
 import { STATUSES, SYSEXIT } from "../exit.ts";
 import { reading } from "../opening.ts";

@@ -4,7 +4,7 @@ import { existsSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { IMAGE_NAME_BYTES_MAX } from "../../../kernel/catalog/image-name.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 import { command } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { reading } from "../opening.ts";

@@ -1,7 +1,7 @@
 /** `ciruela put-file`: adds one local file to an image, or replaces one. */
 import { chmodSync, statSync } from "node:fs";
 import type { Report } from "../../../kernel/report.ts";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 import { command } from "../command.ts";
 import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";

@@ -9,7 +9,7 @@ import { ANSWER_MS } from "../../../kernel/client/reader.ts";
 import type { VPath } from "../../../kernel/ids.ts";
 import { accepted, refused, type Result } from "../../../kernel/result.ts";
 import { type Version, watchVersions } from "../../../readers/ciruela-reader.js";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 import { command, type Decided } from "../command.ts";
 import { STATUSES, SYSEXIT, type Trouble } from "../exit.ts";
 import { withAccess } from "../opening.ts";

@@ -3,7 +3,7 @@
  * writing ends and the upload goes on; a full disk is reported.
  */
 import { writeSync } from "node:fs";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 
 const AGAIN_MS = 5;
 /** Of a pipe; of a socket that was closed with something unread in it. */

@@ -13,8 +13,8 @@ import { heard, isContested, type Outcome, outcomeOf, type Settled } from "../..
 import type { RootName } from "../../../kernel/storage/call.ts";
 import { type ByteString, textOfByteString } from "../../../kernel/text.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
-import { errnoOf } from "../../config/text-file.ts";
 import type { SigningKey } from "../../keys/private.ts";
+import { errnoOf } from "../../os-error.ts";
 import { EXIT, EXIT_OF } from "../exit.ts";
 import { allOf, fileOf } from "../words/arguments.ts";
 import { agreesTo, refusalOf } from "./build-on.ts";

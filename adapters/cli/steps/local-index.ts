@@ -7,7 +7,7 @@ import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { DiskRequest, DiskResult } from "../../../kernel/storage/request.ts";
 import { streamOf } from "../../byte-stream.ts";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 import { sourceSentence } from "../output/sentences.ts";
 import { quoted } from "../output/text.ts";
 

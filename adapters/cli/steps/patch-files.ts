@@ -19,7 +19,7 @@ import { kindOf, pathOf } from "../../../kernel/index/view.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import { type ByteString, byteString, bytesOf, compareBytes } from "../../../kernel/text.ts";
 import { streamOf } from "../../byte-stream.ts";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 import { isClosed, isTemporary } from "./closed.ts";
 import { copyContent } from "./copy-content.ts";
 import type { Change } from "./patch-changes.ts";

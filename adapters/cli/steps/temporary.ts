@@ -3,7 +3,7 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 import { quoted } from "../output/text.ts";
 
 /** Error codes of writing, not of reading; the third is that of `ulimit -f`. */

@@ -1,6 +1,6 @@
 /** The directory that this program was started in may be removed by now: `.` is there, empty, and nothing can be in it. */
 import { isAbsolute } from "node:path";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 
 /** Whether a path begins in a directory that was removed. */
 export function beginsNowhere(path: string): boolean {

@@ -9,7 +9,7 @@ import { delimiter, dirname, join } from "node:path";
 import type { Writable } from "node:stream";
 import koffi from "koffi";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoName, errnoOf } from "../../os-error.ts";
 import { startProgram } from "../../program.ts";
 import { adviceOnHelper, adviceWithoutHelper, CONTAINER, thisMachine } from "./advice.ts";
 
@@ -71,13 +71,9 @@ export async function attach(
     if (errno === 0) return accepted(await guarded(device.value, options.directory, true));
     closeSync(device.value);
     if (errno !== EPERM && errno !== EACCES)
-      return refused("local_disk", `the system refuses the mount (${nameOf(errno)})`);
+      return refused("local_disk", `the system refuses the mount (${errnoName(errno)})`);
   } else if (device.ok) closeSync(device.value);
   return attachAsUser(options);
-}
-
-function nameOf(errno: number): string {
-  return Object.entries(constants.errno).find(([, number]) => number === errno)?.[0] ?? `errno ${errno}`;
 }
 
 /** Why nothing can be mounted there; null when it can. */
@@ -154,7 +150,7 @@ async function attachAsUser({
 }: AttachOptions): Promise<Result<Attached, "local_disk">> {
   const pair = [0, 0];
   if (socketpair(UNIX, STREAM | CLOSE_ON_EXEC, 0, pair) !== 0)
-    return refused("local_disk", `no socket for ${HELPER} (${nameOf(koffi.errno())})`);
+    return refused("local_disk", `no socket for ${HELPER} (${errnoName(koffi.errno())})`);
   const [its = 0, own = 0] = pair;
   const mode = isReadOnly ? "ro" : "rw";
   const options = [mode, "nosuid,nodev,default_permissions,fsname=ciruela,subtype=ciruela"];

@@ -5,7 +5,7 @@
 import { writeSync, writevSync } from "node:fs";
 import { constants } from "node:os";
 import koffi from "koffi";
-import { errnoOf } from "../../config/text-file.ts";
+import { errnoOf } from "../../os-error.ts";
 import { ANSWER_BYTES, DATA_BYTES_MAX, putAnswer } from "./protocol.ts";
 
 export type Channel = {

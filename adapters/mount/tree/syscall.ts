@@ -1,15 +1,14 @@
-/** Calls of Node's file system, whose errors go on as the system's. */
+/** Runs calls of `node:fs` and converts their operating-system errors to `ErrnoError`. */
 import { writeSync } from "node:fs";
 import { ErrnoError } from "../../disk/libc.ts";
-
-const ERRNO = /^E[A-Z0-9]+$/; // Node's own begin with ERR_
+import { osErrorName } from "../../os-error.ts";
 
 export function syscall<T>(run: () => T): T {
   try {
     return run();
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    throw typeof code === "string" && ERRNO.test(code) ? new ErrnoError(code) : error;
+    const name = osErrorName(error);
+    throw name === null ? error : new ErrnoError(name);
   }
 }
 
