@@ -61,20 +61,44 @@ export function newestIn({ versions, arriving }: Situation<Judged>): Rank | null
     : present;
 }
 
+type VersionList<Version> = { readonly versions: readonly Version[] };
+
 /**
- * The version before another one: none that was taken back, whose command `after` has failed everywhere, or that was overtaken while
- * some servers tried it. An older one is then on far more servers.
+ * The version that the cluster served before the given one, whatever the result of its hooks. Skips versions that were rolled back, and
+ * those that a newer upload superseded while they were on a few canaries: an older version is then on at least twice as many servers.
  */
-export function beforeIn<Version extends Judged>(
-  { versions }: { readonly versions: readonly Version[] },
+export function predecessorIn<Version extends Judged>(
+  { versions }: VersionList<Version>,
   { image, timestamp }: Rank,
 ): Version | null {
   const before = versions.filter(
-    (each) => !each.isTakenBack && !each.afterFailed && each.image !== image && each.timestamp < timestamp,
+    (each) => !each.isTakenBack && each.image !== image && each.timestamp < timestamp,
   );
   const wasEverywhere = ({ holders }: Version, at: number): boolean =>
     !before.slice(at).some((older) => older.holders.length >= 2 * holders.length);
   return before.find(wasEverywhere) ?? null;
+}
+
+/** The version that stays when a release is stopped. One whose `after` hook failed on every server is the last resort. */
+export function beforeIn<Version extends Judged>(found: VersionList<Version>, newest: Rank): Version | null {
+  const healthy = found.versions.filter(({ afterFailed }) => !afterFailed);
+  return predecessorIn({ versions: healthy }, newest) ?? predecessorIn(found, newest);
+}
+
+/**
+ * The default target of `rollback`. A version whose `after` hook failed qualifies only if the hook failed for the current version too,
+ * which suggests that the hook is broken rather than the version.
+ *
+ * @param candidates  the versions that may be chosen
+ */
+export function rollbackTargetIn<Version extends Judged>(
+  { versions }: VersionList<Version>,
+  newest: Rank,
+  candidates: readonly Version[] = versions,
+): Version | null {
+  const before = beforeIn({ versions: candidates }, newest);
+  const hasCurrentFailed = versions.some(({ isPresent, afterFailed }) => isPresent && afterFailed);
+  return before?.afterFailed === true && !hasCurrentFailed ? null : before;
 }
 
 /**

@@ -1,5 +1,5 @@
 /** `ciruela diff`: what differs between two versions of a directory. */
-import { beforeIn } from "../../../kernel/client/releases.ts";
+import { predecessorIn } from "../../../kernel/client/releases.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
 import { command } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
@@ -43,7 +43,7 @@ export default command({
     const present = found.versions.find(({ isPresent }) => isPresent) ?? found.versions[0];
     const newer = to === null ? accepted(present) : chosenIn(found, to);
     if (!newer.ok) return failedVersions(voice, path, newer);
-    const before = newer.value === undefined ? undefined : (beforeIn(found, newer.value) ?? undefined);
+    const before = newer.value === undefined ? undefined : (predecessorIn(found, newer.value) ?? undefined);
     const older = from === null ? accepted(before) : chosenIn(found, from);
     if (!older.ok) return failedVersions(voice, path, older);
     if (older.value === undefined || newer.value === undefined)

@@ -1,5 +1,5 @@
 /** `ciruela history`: the versions that servers have of a directory. */
-import { beforeIn, RELEASE_END_MS } from "../../../kernel/client/releases.ts";
+import { predecessorIn, RELEASE_END_MS } from "../../../kernel/client/releases.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { printPublicKey } from "../../keys/public.ts";
@@ -61,7 +61,7 @@ async function history(
     return index;
   };
   for (const version of versions) {
-    const before = beforeIn({ versions }, version);
+    const before = predecessorIn({ versions }, version);
     const [newer, older] = before === null ? [null, null] : [await known(version), await known(before)];
     const amounts = newer === null || older === null ? null : amountsOf(changesBetween(older, newer));
     tellVersion(path, version, found.value, amounts, voice);

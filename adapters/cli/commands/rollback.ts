@@ -2,8 +2,14 @@
  * `ciruela rollback`: an older version takes the place of the present one. While a newer version is still on its way to some servers, that
  * is the one to go back from.
  */
-import { beforeIn, comingBackIn, newestIn, wayBackFrom } from "../../../kernel/client/releases.ts";
-import type { ImageId } from "../../../kernel/ids.ts";
+import {
+  beforeIn,
+  comingBackIn,
+  newestIn,
+  rollbackTargetIn,
+  wayBackFrom,
+} from "../../../kernel/client/releases.ts";
+import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { SigningKey } from "../../keys/private.ts";
 import { command, type Decided } from "../command.ts";
 import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
@@ -82,9 +88,10 @@ async function rollback(
   const fail = failing(voice, path);
   const found = await situationOf(command, keys, fail);
   if (typeof found === "number") return found;
-  const chosen = targetOf(found, command.to);
-  if (!chosen.ok) return fail(chosen.code, versionsSentence(path, chosen));
-  const { target } = chosen;
+  const named = command.to === null ? null : chosenIn(found, command.to);
+  if (named?.ok === false) return fail(named.code, versionsSentence(path, named));
+  const target = named?.value ?? defaultTargetOf(found);
+  if (target === null) return fail("no_such_version", noTargetMessage(path, found));
   const newest = newestIn(found) ?? target;
   const from = found.versions.find(({ image }) => image === newest.image);
   const signed = from === undefined ? "which is on its way" : signedSentence(from);
@@ -115,21 +122,34 @@ async function rollback(
   return signAgain(command, target.image, way, voice, keys);
 }
 
-type Chosen =
-  | { readonly ok: true; readonly target: ShownVersion }
-  | { readonly ok: false; readonly code: "no_such_version" | "ambiguous"; readonly detail: string };
-
-function targetOf(found: Situation, to: string | null): Chosen {
-  const named = to === null ? null : chosenIn(found, to);
-  if (named?.ok === false) return named;
+function defaultTargetOf(found: Situation): ShownVersion | null {
   const newest = newestIn(found);
-  // Where no version of a trusted key is older, the refusal names the key of the other one.
-  const accepted = { versions: acceptedIn(found.versions, found.trust) };
-  const before = newest === null ? null : (beforeIn(accepted, newest) ?? beforeIn(found, newest));
-  const target = named?.value ?? comingBackIn(found, Date.now()) ?? before;
-  return target === null
-    ? { ok: false, code: "no_such_version", detail: "no version before the present one is kept" }
-    : { ok: true, target };
+  if (newest === null) return null;
+  return (
+    comingBackIn(found, Date.now()) ??
+    rollbackTargetIn(found, newest, acceptedIn(found.versions, found.trust)) ??
+    rollbackTargetIn(found, newest) // untrusted: the caller refuses it and names its key
+  );
+}
+
+/** Explains why there is no default target. Retained versions that were skipped remain available through `--to`. */
+function noTargetMessage(path: VPath, found: Situation): string {
+  const newest = newestIn(found);
+  const skipped = found.versions.filter(
+    ({ image, afterFailed, isTakenBack }) => image !== newest?.image && (afterFailed || isTakenBack),
+  );
+  const suggested = skipped.find(({ isTakenBack }) => !isTakenBack) ?? skipped[0];
+  if (suggested === undefined)
+    return versionsSentence(path, {
+      code: "no_such_version",
+      detail: "no version before the present one is kept",
+    });
+  const causes = new Set(
+    skipped.map((each) => (each.isTakenBack ? "was taken back" : "failed its `after` hook")),
+  );
+  const problem = `other versions are retained, but each of them ${[...causes].join(" or ")}, so nothing was changed`;
+  const remedy = `to roll back anyway, choose one from \`ciruela history\`, such as --to ${suggested.image}`;
+  return `${printable(path)}: no_such_version: ${problem}; ${remedy}`;
 }
 
 async function tellDifference(

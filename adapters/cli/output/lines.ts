@@ -74,7 +74,8 @@ export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: 
           if (upload === null) return;
           say(finishedSentence(upload));
           for (const sentence of missingSentences(upload)) say(sentence);
-          const unchecked = uncheckedSentence(upload);
+          // A server that already serves the version ran its check when the version first arrived.
+          const unchecked = report.isSignedAgain ? null : uncheckedSentence(upload);
           if (unchecked !== null) say(unchecked);
           return;
         }

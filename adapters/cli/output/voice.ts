@@ -13,7 +13,8 @@ export type Voice = {
   readonly progressMs: number;
   /** Public keys of the user, as lines of key files; and warnings about the files that they come from. */
   keys(publicKeys: readonly string[], warnings: readonly string[]): void;
-  report(report: Report): void;
+  /** `isSignedAgain` marks the `finished` report of an upload that only renews the signature of a version that servers have. */
+  report(report: Report & { readonly isSignedAgain?: true }): void;
   /** What the command was asked for; one of the two is null where it is for programs or for people alone. */
   data(line: string | null, object: JsonObject | null): void;
   /** The same, unchanged. */

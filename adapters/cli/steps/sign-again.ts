@@ -56,12 +56,9 @@ export async function signAgain(
 ): Promise<number> {
   const source = "" as RootName; // nothing is read
   const job = { source, known: image, path: command.path, mode: "replace", oldImage: null, ...more } as const;
-  // A server that has the version has checked it when it came: that it checks nothing now is no news.
-  const ended = await upload([job], command, voice.progressMs, keys, (report) => {
-    if ((report.type !== "received" && report.type !== "hooks") || report.hooks?.after === "failed")
-      voice.report(report);
-    else if (report.type === "received") voice.report({ ...report, hooks: null });
-  });
+  const ended = await upload([job], command, voice.progressMs, keys, (report) =>
+    voice.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report),
+  );
   await endReleases(ended, command, keys, voice);
   return ended.succeeded ? EXIT.ok : EXIT.upload;
 }

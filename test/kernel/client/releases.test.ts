@@ -1,6 +1,14 @@
 /** What clients take for the newest version, for the one before, and for one that can be released again. */
 import { expect, test } from "vitest";
-import { againIn, beforeIn, comingBackIn, newestIn, releasesAt } from "../../../kernel/client/releases.ts";
+import {
+  againIn,
+  beforeIn,
+  comingBackIn,
+  newestIn,
+  predecessorIn,
+  releasesAt,
+  rollbackTargetIn,
+} from "../../../kernel/client/releases.ts";
 import type { ListedVersion, Surveyed } from "../../../kernel/client/survey.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 
@@ -115,6 +123,22 @@ test("a version whose command has failed on each server that has it is not the o
   const now = version("d", 9 * SECOND);
   expect(seen(server(1, [now, failed, ONE]), server(2, [now, failed, ONE]))).toMatchObject({ before: "a" });
   expect(seen(server(1, [now, failed, ONE]), server(2, [now, TWO, ONE]))).toMatchObject({ before: "b" });
+});
+
+test("a version whose after hook failed is compared, and is a rollback target only as a last resort", () => {
+  const failed = (each: ListedVersion): ListedVersion => ({ ...each, afterFailed: true });
+  const choices = (...versions: readonly ListedVersion[]) => {
+    const found = releasesAt([server(1, versions)]);
+    const [compared, stop, rollback] = [predecessorIn, beforeIn, rollbackTargetIn].map(
+      (choose) => choose(found, BAD)?.image ?? null,
+    );
+    return { compared, stop, rollback };
+  };
+  expect(choices(failed(BAD), failed(TWO), ONE)).toEqual({ compared: "b", stop: "a", rollback: "a" });
+  expect(choices(failed(BAD), failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: "b" });
+  expect(choices(BAD, failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: null });
+  // BAD is still in flight, so the servers serve TWO.
+  expect(choices(failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: "b" });
 });
 
 test("a version that a check keeps out everywhere can be released again as long as a server has it", () => {
