@@ -13,6 +13,14 @@ export function withoutNear(told: readonly Address[], initial: Iterable<Address>
   return [...initial].some(isNear) ? told : told.filter((each) => !isNear(each));
 }
 
+const IP_AND_PORT =
+  /^(\[[0-9a-f]{0,4}:[0-9a-f:]{1,34}[0-9.]{0,15}\]|([0-9]{1,3}\.){3}[0-9]{1,3}):[0-9]{1,5}$/i;
+
+/** False for a host name, so that a malicious server cannot trigger DNS lookups through a field that holds addresses. */
+export function isIpAndPort(text: string): boolean {
+  return IP_AND_PORT.test(text);
+}
+
 function isNear(address: Address): boolean {
   return MACHINE_OR_LINK.test(address);
 }

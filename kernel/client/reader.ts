@@ -354,7 +354,7 @@ function answer(
   }
   if (what === "index" && response.type === "GetIndexAt") {
     const address = state.links.conns.get(conn)?.address;
-    if (address !== undefined) named(state, address, response.hosts);
+    if (address !== undefined) named(state, address, response);
     if (response.data === null) return giveUp(state, "nothing_there", "", out);
     indexCame(state, conn, response.data, response.isDifference === true, response.hosts, out);
   } else if (what === "index" && response.type === "GetIndex") {

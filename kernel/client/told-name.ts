@@ -11,8 +11,9 @@ import { type Address, hostOf, type OpId } from "../ids.ts";
 /** `NAME:PORT`, also where the name has a port or colons of its own: with another port it is another server. */
 export type ToldName = Brand<string, "ToldName">;
 
-export function toldBy(teller: Address, name: string): ToldName {
-  return (name + teller.slice(hostOf(teller).length)) as ToldName;
+/** @param port  the sender's listening port, if it reported one; behind a tunnel it differs from the port that was dialled */
+export function toldBy(teller: Address, name: string, port?: number): ToldName {
+  return (name + (port === undefined ? teller.slice(hostOf(teller).length) : `:${port}`)) as ToldName;
 }
 
 /** As the server has told it. */

@@ -17,6 +17,7 @@ import { keyed } from "../prng.ts";
 import { answered, countRefusal, createLinks, expire, opened, send } from "../rpc/links.ts";
 import type { RootName } from "../storage/call.ts";
 import type { DiskResult } from "../storage/request.ts";
+import { createAddressBook } from "./uploader/addresses.ts";
 import {
   announce,
   connClosed,
@@ -105,7 +106,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
       looks: new Map(),
       answeredAt: null,
       surveys: createSurveys(now),
-      addressOf: new Map(),
+      book: createAddressBook(),
       sharesFrom: 0,
     }),
   );
@@ -173,6 +174,7 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     accepted: new Set(),
     rejected: new Map(),
     discovered: new Map(),
+    nameUses: new Map(),
     occupied: new Map(),
     isCrowded: false,
     done: new Map(),

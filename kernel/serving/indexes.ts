@@ -3,7 +3,7 @@ import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import { type ConnId, type ImageId, levelOf } from "../ids.ts";
 import { disk, type NodeState } from "../node/state.ts";
-import { hostsFor } from "../publish/publish.ts";
+import { hostListFor } from "./hosts.ts";
 import { speaks } from "../rpc/links.ts";
 import { isInDoubt } from "../scrub/state.ts";
 import type { DiskResult } from "../storage/request.ts";
@@ -45,7 +45,8 @@ export function serveIndex(node: NodeState, asker: Asker, question: IndexQuestio
   const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
   if (committed !== null)
     return read(node, { kind: "serve_index", asker, image: committed.image, question }, false);
-  answer(node, asker, { type: "GetIndexAt", data: null, hosts: hostsFor(node, path) });
+  const hosts = hostListFor(node, asker.conn, path, { withAddresses: false });
+  answer(node, asker, { type: "GetIndexAt", data: null, ...hosts });
 }
 
 type Reading = {
@@ -78,12 +79,12 @@ export function indexRead(node: NodeState, waiting: Reading, result: DiskResult)
     if (data === null) return answerError(node, asker, "index not found");
     return answer(node, asker, { type: "GetIndex", data, ...form });
   }
-  const hosts = hostsFor(node, question.path);
+  const hosts = hostListFor(node, asker.conn, question.path, { withAddresses: false });
   const isUnready = isOwing(node, question.path, image) || isInDoubt(node.scrub, question.path);
   const owing = isUnready ? ({ isOwing: true } as const) : {};
   // A difference ends with the same line.
   const told = question.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
-  answer(node, asker, { type: "GetIndexAt", hosts, ...told, ...owing });
+  answer(node, asker, { type: "GetIndexAt", ...hosts, ...told, ...owing });
 }
 
 /** The text of an index whose image is being fetched: it may not be on the disk yet. */

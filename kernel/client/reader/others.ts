@@ -5,7 +5,7 @@ import { withoutNear } from "../near.ts";
 import { operation } from "../../operations.ts";
 import { shuffle } from "../../prng.ts";
 import { resolveTold, toldBy } from "../told-name.ts";
-import type { Hosts } from "../../wire/message.ts";
+import type { HostList } from "../../wire/message.ts";
 import type { ReaderState } from "./state.ts";
 
 /**
@@ -14,12 +14,12 @@ import type { ReaderState } from "./state.ts";
  */
 const OTHERS_MAX = 4;
 
-export function named(state: ReaderState, teller: Address, hosts: Hosts): void {
+export function named(state: ReaderState, teller: Address, { hosts, details }: HostList): void {
   const { config, others, prng } = state;
   if (!config.asksOthers) return;
   for (const text of shuffle(prng, [...hosts.values()])) {
     if (others.names.size >= OTHERS_MAX) return;
-    const name = toldBy(teller, text);
+    const name = toldBy(teller, text, details?.port);
     if (others.names.has(name)) continue;
     others.names.add(name);
     others.waiting.push(name);

@@ -10,12 +10,12 @@ import { shuffle } from "../../prng.ts";
 import type { ServerName } from "../../report.ts";
 import { ask, closed, connectionTo, mayDial, send, speaks } from "../../rpc/links.ts";
 import { INDEX_SENT_BYTES_MAX } from "../../wire/limits.ts";
-import { toldBy } from "../told-name.ts";
+import { machineAtAddress } from "./addresses.ts";
 import { saysBehind } from "./behind.ts";
 import { FUTURE } from "./clocks.ts";
 import { waitingFor } from "./verdict.ts";
 import type { Notification, Request, Response } from "../../wire/message.ts";
-import { discover, discoverHosts, lookUp, sharedNames } from "./names.ts";
+import { discover, discoverHosts, lookUp, qualifiedName } from "./names.ts";
 import { nameOf } from "./servers.ts";
 import { connectionsFor, dialled, divide, knows } from "./sharing.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
@@ -121,7 +121,7 @@ export function response(
     return report(out, { type: "rejected", host: address, reason: message.text, fatal: true, ...subject });
   }
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir") return;
-  discoverHosts(transfer, address, message.hosts);
+  discoverHosts(transfer, address, message.hosts, message.details);
   const isWeak = transfer.job.mode === "append_weak";
   if (isWeak && message.reason === ARRIVES) {
     // Nothing is there yet: in a moment the other image is, or it was given up and ours is taken.
@@ -173,7 +173,7 @@ export function notification(
     if (message.type === "AbortedImage" && !message.forwarded && transfer.conns.get(conn) === "asked")
       continue;
     const { machine, hostname: host } = message;
-    if (!discover(transfer, machine, toldBy(address, host))) continue;
+    if (!discover(transfer, machine, qualifiedName(transfer.cluster, address, host))) continue;
     if (!message.forwarded) transfer.machineAt.set(address, machine);
     if (message.type === "AbortedImage") {
       if (OVERTAKEN.includes(message.reason)) transfer.overtakenAt ??= now.mono;
@@ -227,15 +227,10 @@ export function notification(
  * and says nothing of our signature.
  */
 function forgetRefusal(transfer: Transfer, machine: MachineId): void {
-  const { cluster, discovered, machineAt, rejected } = transfer;
+  const { rejected } = transfer;
   for (const [address, { reason }] of rejected) {
     if (OVERTAKEN.includes(reason) || OF_SIGNATURE.includes(reason)) continue;
-    const name = discovered.get(machine);
-    const isNamed = name !== undefined && cluster.candidates.get(name)?.includes(address) === true;
-    const isOwn = machineAt.has(address)
-      ? machineAt.get(address) === machine
-      : isNamed && !sharedNames(transfer).has(name);
-    if (isOwn) rejected.delete(address);
+    if (machineAtAddress(transfer, address) === machine) rejected.delete(address);
   }
 }
 

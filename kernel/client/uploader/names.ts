@@ -4,23 +4,29 @@ import type { Address, MachineId } from "../../ids.ts";
 import { withoutNear } from "../near.ts";
 import { operation } from "../../operations.ts";
 import { resolveTold, toldBy, type ToldName } from "../told-name.ts";
+import type { HostDetails } from "../../wire/host-details.ts";
 import type { Hosts } from "../../wire/message.ts";
+import { isSharedName, recordDetails, SERVERS_MAX } from "./addresses.ts";
 import { type Cluster, report, type Transfer, type UploaderState, type Waiting } from "./state.ts";
 
-/** Servers that are known of one upload: as many as a cluster is made for. */
-const SERVERS_MAX = 10_000;
 /** Names that are tried until enough servers have taken an upload. */
 const CANDIDATES_MAX = 256;
 /** Names that are resolved at once. */
 const LOOKING_MAX = 64;
 
 /** Other servers that a server names as configured for the path. Their names lead to their addresses. */
-export function discoverHosts(transfer: Transfer, teller: Address, hosts: Hosts): void {
-  const { cluster, discovered } = transfer;
+export function discoverHosts(
+  transfer: Transfer,
+  teller: Address,
+  hosts: Hosts,
+  details?: HostDetails,
+): void {
+  const { cluster } = transfer;
+  if (details !== undefined) recordDetails(cluster, teller, details);
   for (const [machine, text] of hosts) {
-    const name = toldBy(teller, text);
+    const name = qualifiedName(cluster, teller, text);
     if (!discover(transfer, machine, name)) return;
-    discovered.set(machine, name);
+    setName(transfer, machine, name);
     if (!cluster.candidates.has(name) && cluster.candidates.size < CANDIDATES_MAX)
       cluster.candidates.set(name, null);
   }
@@ -34,18 +40,33 @@ export function discover(transfer: Transfer, machine: MachineId, name: ToldName)
     transfer.isCrowded = true;
     return false;
   }
-  discovered.set(machine, name);
+  setName(transfer, machine, name);
   return true;
 }
 
-/** Names that lead to the addresses of several servers, as that of a service does. */
-export function sharedNames({ cluster, discovered }: Transfer): ReadonlySet<ToldName> {
-  const once = new Set<ToldName>();
-  const shared = new Set<ToldName>();
-  for (const name of discovered.values()) {
-    if (once.has(name) && (cluster.candidates.get(name)?.length ?? 0) > 0) shared.add(name);
-    once.add(name);
+/** Adds the port to a name that the server at `sender` has reported. */
+export function qualifiedName({ book }: Cluster, sender: Address, name: string): ToldName {
+  return toldBy(sender, name, book.listenPort.get(sender));
+}
+
+/** Records the name of a machine, or removes the machine if `name` is null. */
+export function setName({ discovered, nameUses }: Transfer, machine: MachineId, name: ToldName | null): void {
+  const before = discovered.get(machine);
+  if (before !== undefined) {
+    const uses = (nameUses.get(before) ?? 0) - 1;
+    if (uses > 0) nameUses.set(before, uses);
+    else nameUses.delete(before);
   }
+  if (name === null) return void discovered.delete(machine);
+  discovered.set(machine, name);
+  nameUses.set(name, (nameUses.get(name) ?? 0) + 1);
+}
+
+/** Names that lead to the addresses of several servers, as that of a service does. */
+export function sharedNames(transfer: Transfer): ReadonlySet<ToldName> {
+  const shared = new Set<ToldName>();
+  for (const [machine, name] of transfer.discovered)
+    if (isSharedName(transfer, machine, name)) shared.add(name);
   return shared;
 }
 

@@ -1,23 +1,32 @@
 /** The servers of an upload by name: each has the same address and host name in all reports of a run. */
-import type { Address, MachineId } from "../../ids.ts";
+import type { MachineId } from "../../ids.ts";
 import type { Missing, ServerName } from "../../report.ts";
 import { hostnameIn } from "../server-page.ts";
 import type { Surveyed } from "../survey.ts";
 import { plainName } from "../told-name.ts";
+import { addressesOf, displayAddressOf, identifiedAt, machineAtAddress } from "./addresses.ts";
 import { copiesOf, seenAt } from "./surveys.ts";
 import type { Transfer } from "./state.ts";
 
 export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
-  const { cluster, discovered, machineAt, done } = transfer;
+  const { cluster, discovered, done } = transfer;
   const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
   const told = discovered.get(machine);
-  const led = told === undefined ? null : cluster.candidates.get(told)?.[0];
-  const connected = [...machineAt].find(([, each]) => each === machine)?.[0];
-  const address = cluster.addressOf.get(machine) ?? connected ?? led ?? seen?.address ?? null;
-  if (address !== null) cluster.addressOf.set(machine, address);
-  // Without an address there is only the name by which others know it.
-  const named = address === null && told !== undefined ? plainName(told) : null;
-  return { machine, address, hostname: seen?.hostname ?? hostnameIn(done.get(machine) ?? null) ?? named };
+  const address = displayAddressOf(transfer, machine);
+  const listedAs = told === undefined ? null : plainName(told);
+  const hostname = seen?.hostname ?? hostnameIn(done.get(machine) ?? null);
+  return { machine, address, hostname: hostname ?? (address === null ? listedAs : null) };
+}
+
+/** Counts the servers that accepted the upload. A server that accepted it at two addresses counts once. */
+export function countAccepting(transfer: Transfer): number {
+  const servers = new Set<string>();
+  for (const address of transfer.accepted) {
+    const seen = seenAt(transfer, address);
+    const machine = seen?.isCopy === true ? null : (identifiedAt(transfer, address) ?? seen?.machine);
+    servers.add(machine ?? seen?.address ?? address);
+  }
+  return servers.size;
 }
 
 /** Those that have reported the image, or say themselves that they hold it. */
@@ -33,13 +42,18 @@ export function holdersOf(transfer: Transfer): readonly ServerName[] {
 
 /** Servers that lack the image, as far as is known, and why. */
 export function missingOf(transfer: Transfer): readonly Missing[] {
-  const { cluster, job, discovered, accepted, rejected, aborted, machineAt } = transfer;
-  const out = new Map<string, Missing>();
+  const { cluster, job, discovered, accepted, rejected, aborted } = transfer;
+  const missing: Missing[] = [];
+  // The loops below find one server under different identifiers: its machine id, and each of its addresses.
+  const listed = new Set<string>();
   const add = (name: ServerName, seen: Surveyed | null, refusal: string | null): void => {
-    const { problems = [], silence = null, isCopy = false } = seen ?? {};
-    const key = (isCopy ? null : name.machine) ?? name.address ?? name.hostname ?? "";
+    const { problems = [], silence = null, isCopy = false, addresses = [] } = seen ?? {};
+    const machine = isCopy ? null : name.machine;
+    const keys = [machine ?? [], name.address ?? [], addresses].flat();
+    const isListed = keys.some((key) => listed.has(key));
+    for (const key of keys) listed.add(key);
     const unread = seen?.answered === true ? {} : ({ isUnread: true } as const);
-    if (!out.has(key)) out.set(key, { ...name, refusal, problems, silence, ...unread });
+    if (!isListed) missing.push({ ...name, refusal, problems, silence, ...unread });
   };
   const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
   for (const machine of discovered.keys()) {
@@ -47,25 +61,29 @@ export function missingOf(transfer: Transfer): readonly Missing[] {
     const name = nameOf(transfer, machine);
     const refused = name.address === null ? undefined : rejected.get(name.address);
     if (refused?.reason === "no_config") continue;
-    add(name, byMachine?.get(machine) ?? null, aborted.get(machine) ?? refused?.reason ?? null);
+    // A survey does not learn the machine id of a server that is down and that its peers have forgotten.
+    const seen = byMachine?.get(machine) ?? (name.address === null ? null : seenAt(transfer, name.address));
+    add(name, seen, aborted.get(machine) ?? refused?.reason ?? null);
+    for (const address of addressesOf(transfer, machine)) if (!rejected.has(address)) listed.add(address);
   }
   for (const address of [...accepted, ...rejected.keys()]) {
     const refusal = rejected.get(address)?.reason ?? null;
     if (refusal === "no_config" || transfer.doneAt.has(address) || transfer.confirmed.has(address)) continue;
     const seen = seenAt(transfer, address);
-    const machine = machineAt.get(address) ?? machineBehind(transfer, address) ?? seen?.machine ?? null;
+    const machine = machineAtAddress(transfer, address) ?? seen?.machine ?? null;
     if (machine !== null && hasIt(transfer, machine as MachineId, seen)) continue;
     add({ machine, address, hostname: seen?.hostname ?? null }, seen, refusal);
   }
   for (const seen of cluster.surveys.seen.get(job.path)?.machines ?? []) {
-    const { machine, address, hostname, addresses } = seen;
+    const { address, hostname, addresses } = seen;
+    const machine = seen.machine ?? machineAtAddress(transfer, address);
     const isMet = addresses.some(
       (each) => accepted.has(each) || rejected.has(each) || transfer.confirmed.has(each),
     );
     if (isMet || (machine !== null && hasIt(transfer, machine as MachineId, seen))) continue;
     add({ machine, address, hostname }, seen, null);
   }
-  return [...out.values()];
+  return missing;
 }
 
 /** @param seen  the server, where its machine id does not tell it from another one */
@@ -78,11 +96,4 @@ function hasIt(transfer: Transfer, machine: MachineId, seen: Surveyed | null = n
     ? seen
     : (cluster.surveys.seen.get(job.path)?.byMachine.get(machine) ?? {});
   return addresses.some((address) => confirmed.has(address) || (isCopy && doneAt.has(address)));
-}
-
-/** The machine that others know by a name that leads to this address. */
-function machineBehind({ discovered, cluster }: Transfer, address: Address): MachineId | null {
-  for (const [machine, name] of discovered)
-    if (cluster.candidates.get(name)?.includes(address) === true) return machine;
-  return null;
 }

@@ -17,6 +17,7 @@ import type { Known } from "../../storage/known-digests.ts";
 import type { ByteString } from "../../text.ts";
 import type { Surveyed, SurveyState } from "../survey.ts";
 import type { ToldName } from "../told-name.ts";
+import type { AddressBook } from "./addresses.ts";
 import type { Meter } from "./meter.ts";
 
 export type UploadMode = "append" | "append_weak" | "replace";
@@ -146,8 +147,7 @@ export type Cluster = {
   readonly looks: Map<Address, Look>;
   answeredAt: MonoMs | null;
   readonly surveys: Surveys;
-  /** By which a machine is named, from the first time on. */
-  readonly addressOf: Map<MachineId, Address>;
+  readonly book: AddressBook;
   /** Of the servers that lack an image, the one from which on they are asked next how much they have. */
   sharesFrom: number;
 };
@@ -201,6 +201,8 @@ export type Transfer = {
   readonly rejected: Map<Address, { readonly reason: string; readonly fatal: boolean }>;
   /** Servers that are known to be configured for the path, and those of them that hold all of the image. */
   readonly discovered: Map<MachineId, ToldName>;
+  /** The number of machines in `discovered` that have each name. Only `names.ts` modifies either map. */
+  readonly nameUses: Map<ToldName, number>;
   /** Servers that are downloading another image, with --append-weak: when each is asked again. */
   readonly occupied: Map<Address, MonoMs>;
   /** There are more than can be known. */

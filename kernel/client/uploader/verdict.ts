@@ -4,11 +4,12 @@ import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
 import type { EarlyRule, Progress, Why } from "../../report.ts";
 import { plainName } from "../told-name.ts";
+import { addressesOf, identifiedAt } from "./addresses.ts";
 import { mayNameOthers, maySayWhy } from "./surveys.ts";
 import { reportBehind } from "./behind.ts";
 import { isConfirmed, isLost, isSettled, isUnconfirmable } from "./confirm.ts";
 import { bytesPerSecond, remainingMs } from "./meter.ts";
-import { holdersOf, missingOf } from "./servers.ts";
+import { countAccepting, holdersOf, missingOf } from "./servers.ts";
 import { percentOf, withShares } from "./shares.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 
@@ -107,16 +108,17 @@ function refused({ rejected }: Transfer): boolean {
 
 /** Servers of the cluster that are known to be configured for the path. */
 function knownServers(transfer: Transfer): number {
-  return Math.max(transfer.discovered.size, transfer.accepted.size);
+  return Math.max(transfer.discovered.size, countAccepting(transfer));
 }
 
-/**
- * Nothing more is expected of a server: it holds the image, gave it up, or has refused it for good. A refusal names no
- * machine, so it is found by the addresses of the name under which others know the server.
- */
+/** Whether a server has the image, has aborted the download, or has rejected the upload for good. */
 function hasAnswered(transfer: Transfer, machine: MachineId): boolean {
   const { done, aborted, rejected } = transfer;
   if (done.has(machine) || aborted.has(machine)) return true;
+  if (rejected.size === 0) return false;
+  for (const [address, { fatal }] of rejected)
+    if (fatal && identifiedAt(transfer, address) === machine) return true;
+  // A rejection from an older server does not name its machine.
   const addresses = addressesOf(transfer, machine);
   return addresses.length > 0 && addresses.every((address) => rejected.get(address)?.fatal === true);
 }
@@ -130,12 +132,6 @@ function isDoneAt(transfer: Transfer, address: Address): boolean {
   for (const machine of transfer.done.keys())
     if (addressesOf(transfer, machine).includes(address)) return true;
   return false;
-}
-
-/** What the name leads to under which others know a server. */
-function addressesOf({ cluster, discovered }: Transfer, machine: MachineId): readonly Address[] {
-  const name = discovered.get(machine);
-  return (name === undefined ? null : cluster.candidates.get(name)) ?? [];
 }
 
 /** The rules of 0.6.12: all servers have the image, or after the early time enough of them. */

@@ -1,0 +1,108 @@
+/**
+ * Maps machines to addresses and back. There are three sources, in this order of precedence:
+ *
+ *   1. the connection on which a server identified itself, which may be a tunnel
+ *   2. its name from peers.txt as this client resolves it, unless other servers share that name
+ *   3. the address at which its peers list it
+ */
+import type { Address, MachineId } from "../../ids.ts";
+import { isIpAndPort, withoutNear } from "../near.ts";
+import type { ToldName } from "../told-name.ts";
+import type { HostDetails } from "../../wire/host-details.ts";
+import type { Cluster, Transfer } from "./state.ts";
+
+export type AddressBook = {
+  /** The machine that last identified itself at a dialled address. */
+  readonly machineAt: Map<Address, MachineId>;
+  /** The port on which the server behind a dialled address listens. */
+  readonly listenPort: Map<Address, number>;
+  /** The address at which peers list a machine. */
+  readonly listedAt: Map<MachineId, Address>;
+  /** The address under which a machine was first reported. It keeps that address in later reports. */
+  readonly shownAt: Map<MachineId, Address>;
+};
+
+/** The size of the largest supported cluster. */
+export const SERVERS_MAX = 10_000;
+
+export function createAddressBook(): AddressBook {
+  return { machineAt: new Map(), listenPort: new Map(), listedAt: new Map(), shownAt: new Map() };
+}
+
+export function recordDetails(cluster: Cluster, dialled: Address, details: HostDetails): void {
+  cluster.book.machineAt.set(dialled, details.machine);
+  cluster.book.listenPort.set(dialled, details.port);
+  for (const [machine, address] of details.addresses) recordListed(cluster, machine, address);
+}
+
+/** `text` is untrusted input, and the client may connect to it. */
+export function recordListed({ book, initial }: Cluster, machine: MachineId, text: string): void {
+  const [address] = isIpAndPort(text) ? withoutNear([text as Address], initial) : [];
+  if (address === undefined) return;
+  if (book.listedAt.size < SERVERS_MAX || book.listedAt.has(machine)) book.listedAt.set(machine, address);
+}
+
+/** Whether the machine's name also leads to other servers, as the name of a Kubernetes service does. */
+export function isSharedName(transfer: Transfer, machine: MachineId, name: ToldName): boolean {
+  const resolved = transfer.cluster.candidates.get(name) ?? [];
+  if (resolved.length === 0) return false;
+  if ((transfer.nameUses.get(name) ?? 0) > 1) return true;
+  return (
+    resolved.length > 1 && resolved.some((each) => (identifiedAt(transfer, each) ?? machine) !== machine)
+  );
+}
+
+/** The machine's addresses from sources 2 and 3. None is known to belong to another server. */
+export function addressesOf(transfer: Transfer, machine: MachineId): readonly Address[] {
+  const { cluster, discovered } = transfer;
+  const name = discovered.get(machine);
+  if (name !== undefined && !isSharedName(transfer, machine, name)) {
+    const resolved = cluster.candidates.get(name) ?? [];
+    if (resolved.length > 0) return resolved;
+  }
+  const listed = listedAddressOf(transfer, machine);
+  return listed === null ? [] : [listed];
+}
+
+/** The address that reports show for a machine, or null if none is known to be its own. */
+export function displayAddressOf(transfer: Transfer, machine: MachineId): Address | null {
+  const { book, candidates } = transfer.cluster;
+  const shown = book.shownAt.get(machine);
+  if (shown !== undefined) return shown;
+  const connected = [...transfer.machineAt, ...book.machineAt].find(([, each]) => each === machine)?.[0];
+  // A load balancer leads to a different server on each connection.
+  const isTaken = connected !== undefined && [...book.shownAt.values()].includes(connected);
+  const address = connected === undefined || isTaken ? namedAddressOf(transfer, machine) : connected;
+  const name = transfer.discovered.get(machine);
+  const isResolving = name !== undefined && candidates.get(name) === null;
+  if (address !== null && (address === connected || !isResolving)) book.shownAt.set(machine, address);
+  return address;
+}
+
+function namedAddressOf(transfer: Transfer, machine: MachineId): Address | null {
+  const own = addressesOf(transfer, machine);
+  const listed = listedAddressOf(transfer, machine);
+  if (listed !== null && own.includes(listed)) return listed;
+  // Several addresses of one family may belong to servers that this client has not discovered.
+  const ipv6 = own.filter((address) => address.startsWith("[")).length;
+  return ipv6 > 1 || own.length - ipv6 > 1 ? listed : (own[0] ?? null);
+}
+
+function listedAddressOf({ cluster, job }: Transfer, machine: MachineId): Address | null {
+  const surveyed = cluster.surveys.seen.get(job.path)?.byMachine.get(machine);
+  return cluster.book.listedAt.get(machine) ?? surveyed?.address ?? null;
+}
+
+/** The machine that has identified itself at an address. */
+export function identifiedAt({ machineAt, cluster }: Transfer, address: Address): MachineId | null {
+  return machineAt.get(address) ?? cluster.book.machineAt.get(address) ?? null;
+}
+
+/** The machine at an address, according to any source. */
+export function machineAtAddress(transfer: Transfer, address: Address): MachineId | null {
+  const identified = identifiedAt(transfer, address);
+  if (identified !== null) return identified;
+  for (const machine of transfer.discovered.keys())
+    if (addressesOf(transfer, machine).includes(address)) return machine;
+  return null;
+}

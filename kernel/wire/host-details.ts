@@ -1,0 +1,43 @@
+/**
+ * The optional `details` field that accompanies `hosts` in a response. `hosts` has only the names from peers.txt, which do not
+ * identify a server when several share a DNS name, and have no port, which a client behind a tunnel cannot infer.
+ */
+import type { MachineId } from "../ids.ts";
+import { fromHex } from "../text.ts";
+import type { Cbor } from "./cbor.ts";
+import { readHosts, readMachineId, readMembers, readUnsigned } from "./shape.ts";
+
+export type HostDetails = {
+  /** The responding server. */
+  readonly machine: MachineId;
+  /** The port on which it listens, and therefore the port of every name in `hosts`. */
+  readonly port: number;
+  /** `IP:PORT` of each peer that is configured for the path, on any port. Empty in `GetIndexAt`, which every server may be sent. */
+  readonly addresses: ReadonlyMap<MachineId, string>;
+};
+
+const PORT_MAX = 65_535;
+
+/** The field is advisory, so a malformed one is treated as absent. */
+export function readHostDetails(value: unknown): { readonly details?: HostDetails } {
+  const fields = readMembers(value);
+  if (fields === null) return {};
+  const machine = readMachineId(fields.get("machine_id"));
+  const port = readUnsigned(fields.get("port")) ?? 0;
+  const addresses = readHosts(fields.get("addresses"));
+  if (machine === null || addresses === null || port === 0 || port > PORT_MAX) return {};
+  return { details: { machine, port, addresses } };
+}
+
+export function cborOfHostDetails(details: HostDetails | undefined): Cbor | undefined {
+  if (details === undefined) return undefined;
+  return new Map<string, Cbor>([
+    ["machine_id", fromHex(details.machine)],
+    ["port", details.port],
+    ["addresses", cborOfHosts(details.addresses)],
+  ]);
+}
+
+export function cborOfHosts(hosts: ReadonlyMap<MachineId, string>): Cbor {
+  return new Map(Array.from(hosts, ([machine, name]) => [fromHex(machine), name]));
+}

@@ -1,0 +1,105 @@
+/** The uploader reports each server once, with its own address and port. */
+import { expect, test } from "vitest";
+import type { Address, ConnId, MachineId } from "../../kernel/ids.ts";
+import { progressOf } from "../../kernel/client/uploader/verdict.ts";
+import type { Progress } from "../../kernel/report.ts";
+import type { HostList } from "../../kernel/wire/message.ts";
+import { ADDRESSES, Bench, IMAGE, PATH } from "./bench.ts";
+
+const [FIRST, SECOND] = ADDRESSES as [Address, Address];
+const THIRD = "10.0.0.3:1" as Address;
+const id = (number: number): MachineId => String(number).padStart(32, "0") as MachineId;
+
+function hostList(sender: number, port: number, peers: readonly [number, string, string][]): HostList {
+  return {
+    hosts: new Map(peers.map(([number, name]) => [id(number), name])),
+    details: {
+      machine: id(sender),
+      port,
+      addresses: new Map(peers.map(([number, , address]) => [id(number), address])),
+    },
+  };
+}
+
+function accept(bench: Bench, address: Address, list: HostList): ConnId {
+  const asked = bench.asked.find(({ conn }) => bench.state.links.conns.get(conn)?.address === address);
+  if (asked === undefined) throw new Error(`no upload was sent to ${address}`);
+  const response = { type: "ReplaceDir", accepted: true, reason: null, ...list } as const;
+  bench.say(asked.conn, { kind: "response", id: asked.id, response });
+  return asked.conn;
+}
+
+function forwardReceipt(bench: Bench, conn: ConnId, number: number, hostname: string): void {
+  const receipt = { image: IMAGE, path: PATH, machine: id(number), hostname, forwarded: true };
+  bench.say(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
+}
+
+function progress({ state }: Bench): Progress {
+  const [transfer] = state.transfers;
+  if (transfer === undefined) throw new Error("no transfer");
+  return progressOf(state, transfer);
+}
+
+function behindOneName(): Bench {
+  const bench = new Bench(["a"]);
+  bench.names.set("pool", [FIRST, SECOND, THIRD]);
+  bench.far.add(THIRD);
+  return bench;
+}
+
+test("gives servers behind one DNS name their own addresses", () => {
+  const bench = behindOneName();
+  const list = hostList(1, 1, [
+    [2, "pool", SECOND],
+    [3, "pool", THIRD],
+  ]);
+  forwardReceipt(bench, accept(bench, FIRST, list), 2, "pool");
+  const { holders, missing } = progress(bench);
+  expect(holders).toMatchObject([{ machine: id(2), address: SECOND }]);
+  expect(missing?.map(({ machine, address }) => [machine, address])).toEqual([
+    [id(3), THIRD],
+    [id(1), FIRST],
+  ]);
+});
+
+test("does not guess an address of a shared name when an older server reports none", () => {
+  const bench = behindOneName();
+  const conn = accept(bench, FIRST, { hosts: new Map([[id(3), "pool"]]) });
+  forwardReceipt(bench, conn, 3, "pool");
+  expect(progress(bench).holders).toEqual([{ machine: id(3), address: null, hostname: "pool" }]);
+});
+
+test("uses the port on which servers listen, not the port of a tunnel", () => {
+  const bench = new Bench(["a"]);
+  bench.names.set("n3", [THIRD]);
+  const conn = accept(bench, FIRST, hostList(1, 24783, [[3, "n3", "10.0.0.3:24783"]]));
+  forwardReceipt(bench, conn, 3, "n3");
+  expect(progress(bench).holders).toMatchObject([{ address: "10.0.0.3:24783" }]);
+  expect([...bench.state.links.dialled.keys()]).not.toContain(THIRD);
+});
+
+test("shows the listed address of a server on another port", () => {
+  const bench = new Bench(["a"]);
+  const { details } = hostList(1, 1, [[3, "n3:7", "10.0.0.3:7"]]);
+  const conn = accept(bench, FIRST, { hosts: new Map(), ...(details && { details }) });
+  forwardReceipt(bench, conn, 3, "n3:7");
+  expect(progress(bench).holders).toMatchObject([{ address: "10.0.0.3:7" }]);
+});
+
+test("counts a server once when it accepts the upload at two addresses", () => {
+  const bench = new Bench(["a"]);
+  const conns = [FIRST, SECOND].map((address) => accept(bench, address, hostList(1, 1, [])));
+  expect(progress(bench).missing).toHaveLength(1);
+  for (const conn of conns) bench.receipt(conn, 1, null);
+  expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, known: 1 });
+});
+
+test("lists a frozen entry point once when only its peers know its machine id", () => {
+  const bench = new Bench(["a"]);
+  const usual = bench.around;
+  bench.around = (address, path) => (address === SECOND ? null : usual(address, path));
+  bench.names.set("n2", [SECOND]);
+  accept(bench, FIRST, { hosts: new Map([[id(2), "n2"]]) });
+  bench.wait(3_000);
+  expect(progress(bench).missing?.filter(({ address }) => address === SECOND)).toHaveLength(1);
+});
