@@ -39,7 +39,7 @@ export function metricsOf(node: NodeState): readonly Metric[] {
     gauge("ciruela_downloads", "Images that this server is fetching.", downloads.length),
     gauge(
       "ciruela_stalled_downloads",
-      "Downloads for which nothing has arrived for five minutes.",
+      "Downloads whose missing blocks no connected source has, or for which nothing has arrived for five minutes.",
       downloads.filter((download) => isStalled(node, download)).length,
     ),
     gauge("ciruela_missing_blocks", "Blocks that running downloads lack.", missing),

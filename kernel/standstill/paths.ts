@@ -5,10 +5,11 @@
  *   download runs -> nothing new for minutes -> stalled, with its cause -> an index or a block has come
  */
 import { giversOf } from "../downloads/lost-sources.ts";
+import { hasNoConnectedSource } from "../downloads/stalled.ts";
 import type { Download } from "../fetch/state.ts";
 import { countOf } from "../fetch/slots.ts";
 import type { Address, MonoMs, VPath } from "../ids.ts";
-import type { NodeState } from "../node/state.ts";
+import { type NodeState, trace } from "../node/state.ts";
 import { type DiskName, stillDisk } from "./disks.ts";
 import { faultOf } from "./lines.ts";
 import type { Fault, Lack } from "./state.ts";
@@ -34,7 +35,14 @@ export function lookAtPaths(node: NodeState, ms: number): void {
   for (const download of node.downloads.running.values()) {
     const { path, arrivals, phase } = download;
     const before = paths.get(path);
-    const lack: Lack = before ?? { arrivals, stillMs: 0, diskMs: 0, atServers: null, ranAt: node.now.mono };
+    const lack: Lack = before ?? {
+      arrivals,
+      stillMs: 0,
+      diskMs: 0,
+      atServers: null,
+      isStalled: false,
+      ranAt: node.now.mono,
+    };
     if (before === undefined) paths.set(path, lack);
     lack.diskMs = served.has(path) || !isAtDisk(download) ? 0 : lack.diskMs + ms;
     const hasCome = lack.arrivals !== arrivals && arrivals > 0; // a download that has begun again counts from 0
@@ -45,6 +53,9 @@ export function lookAtPaths(node: NodeState, ms: number): void {
       lack.atServers = image;
     lack.arrivals = arrivals;
     lack.ranAt = node.now.mono;
+    const wasStalled = lack.isStalled;
+    lack.isStalled = isStalled(node, download);
+    if (lack.isStalled && !wasStalled) trace(node, "download_stalled", { path });
   }
   served.clear();
   for (const [path, lack] of paths) {
@@ -100,9 +111,12 @@ function lineOf(node: NodeState, { path, promised: { image } }: Download, now: M
   return null;
 }
 
-/** What `/downloading/` and the metrics say. */
+/**
+ * No connected source has the missing blocks, or nothing has arrived for five minutes. `/downloading/`, gossip, the metric and the log
+ * event all report this one condition.
+ */
 export function isStalled(node: NodeState, download: Download): boolean {
-  return causeFor(node, download, node.life.clock.mono) !== null;
+  return hasNoConnectedSource(node, download) || causeFor(node, download, node.life.clock.mono) !== null;
 }
 
 /** The image there has come, or is wanted no more. */

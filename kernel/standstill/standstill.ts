@@ -7,7 +7,7 @@ import { unreachable } from "../assert.ts";
 import { contactWords } from "../contact.ts";
 import type { Space } from "../event.ts";
 import type { Address, OpId, VPath } from "../ids.ts";
-import { type NodeState, trace } from "../node/state.ts";
+import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { DATABASE, diskMoved, lookAtDisks, stillDisk } from "./disks.ts";
 import { faultOf, tryLines } from "./lines.ts";
@@ -78,8 +78,6 @@ function tell(node: NodeState, found: ReadonlyMap<About, string>): void {
   for (const [about, what] of found) {
     const before = list.get(about);
     if (before === what || (before !== undefined && before !== told.get(about))) continue;
-    if (!told.has(about) && about.startsWith(DOWNLOAD))
-      trace(node, "download_stalled", { path: about.slice(DOWNLOAD.length) });
     problem(node, about, what);
     told.set(about, what);
   }

@@ -51,6 +51,8 @@ export type Lack = {
   diskMs: number;
   /** The image that other servers had: they say so now and then. */
   atServers: ImageId | null;
+  /** Result of the previous round, so that each stall is logged once. */
+  isStalled: boolean;
   /** When a download of it ran last. */
   ranAt: MonoMs;
 };

@@ -110,7 +110,6 @@ groups:
           description: *page
 
       - alert: CiruelaDownloadStalled
-        # Each has got nothing for five minutes by then.
         expr: ciruela_stalled_downloads > 0 unless on (job, instance) instance:ciruela_hindered:bool
         for: 10m
         labels:
