@@ -4,7 +4,7 @@
  *
  * An error that `osErrorName` recognizes is a failure of the environment. It fails one operation and is never reported as a bug.
  */
-import { closeSync } from "node:fs";
+import { closeSync, rmSync } from "node:fs";
 import { constants } from "node:os";
 
 /** Error numbers that Node does not list, but that file systems, encryption and block devices return. */
@@ -62,6 +62,29 @@ export function osErrorName(error: unknown): string | null {
 export function errnoOf(error: unknown): string {
   const code = osErrorName(error) ?? (error instanceof Error && "code" in error ? error.code : null);
   return typeof code === "string" ? code : String(error);
+}
+
+/** Formats an operating-system error as `CALL PATH failed (NAME)`. Returns null for any other exception. */
+export function describeOsError(error: unknown): string | null {
+  const name = osErrorName(error);
+  if (name === null) return null;
+  const { syscall = "a system call", path } = error as NodeJS.ErrnoException;
+  return `${syscall}${path === undefined ? "" : ` ${JSON.stringify(path)}`} failed (${name})`;
+}
+
+/** Whether deleting files can cure the error: the disk is full, or a quota is exhausted. */
+export function isDiskFull(error: unknown): boolean {
+  const name = osErrorName(error);
+  return name === "ENOSPC" || name === "EDQUOT";
+}
+
+/** Removes a temporary file or directory. A failure leaves it behind, and does not replace the result of the operation. */
+export function removeQuietly(path: string): void {
+  try {
+    rmSync(path, { recursive: true, force: true });
+  } catch (error) {
+    if (osErrorName(error) === null) throw error;
+  }
 }
 
 /**

@@ -5,7 +5,7 @@
 import { writeSync, writevSync } from "node:fs";
 import { constants } from "node:os";
 import koffi from "koffi";
-import { errnoOf } from "../../os-error.ts";
+import { osErrorName } from "../../os-error.ts";
 import { ANSWER_BYTES, DATA_BYTES_MAX, putAnswer } from "./protocol.ts";
 
 export type Channel = {
@@ -19,7 +19,9 @@ export type Channel = {
 
 /** Requests after which the network has its turn. */
 const TURN = 64;
-const { EAGAIN, ENODEV } = constants.errno;
+/** An answer must be one system call, and libuv splits a list of more than IOV_MAX (1,024) buffers into several. */
+const PIECES_MAX = 512;
+const { EAGAIN, EIO, ENODEV } = constants.errno;
 const POLL_IN = 1;
 const [SOON_MS, WAIT_MS] = [1, 1_000];
 const [SET_FLAGS, READ_WRITE, NO_WAIT] = [4, 2, 0o4000];
@@ -53,6 +55,7 @@ export function openChannel(fd: number, { handle, isWaiting, gone }: Receiver): 
   }
 
   let isEnding = false;
+  let isGone = false;
   function turn(): void {
     for (let count = 0; count < TURN; count++) {
       const length = Number(read(fd, request, request.length));
@@ -61,13 +64,31 @@ export function openChannel(fd: number, { handle, isWaiting, gone }: Receiver): 
         continue;
       }
       const errno = length === 0 ? ENODEV : koffi.errno();
-      if (errno === ENODEV || (errno === EAGAIN && isEnding)) return gone();
+      if (errno === ENODEV || (errno === EAGAIN && isEnding)) {
+        gone();
+        isGone = true;
+        return;
+      }
       if (errno === EAGAIN && (count === 0 || !comesSoon())) return poll.async(entry, 1, WAIT_MS, turn);
       // The request was interrupted before it was read: the next one follows.
     }
     setImmediate(turn);
   }
   setImmediate(turn);
+
+  /** Returns whether Linux took the answer. It takes none after the request was aborted or the directory unmounted. */
+  function send(to: number, errno: number, pieces: readonly Uint8Array[]): boolean {
+    const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+    putAnswer(head, to, errno, bytes);
+    try {
+      if (bytes === 0) writeSync(fd, head);
+      else writevSync(fd, pieces.length > PIECES_MAX ? [head, Buffer.concat(pieces)] : [head, ...pieces]);
+      return true;
+    } catch (error) {
+      if (osErrorName(error) === null) throw error;
+      return false;
+    }
+  }
 
   return {
     end: () => void (isEnding = true),
@@ -77,15 +98,9 @@ export function openChannel(fd: number, { handle, isWaiting, gone }: Receiver): 
      */
     notify: (notice) => new Promise((done) => void write.async(fd, notice, notice.length, () => done())),
     answer(to, errno, pieces) {
-      const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
-      putAnswer(head, to, errno, bytes);
-      try {
-        if (bytes === 0) writeSync(fd, head);
-        else writevSync(fd, [head, ...pieces]);
-      } catch (error) {
-        // Its process was killed, or the directory is not mounted any more.
-        if (!["ENOENT", "ENODEV", "EPERM"].includes(errnoOf(error))) throw error;
-      }
+      if (isGone) return; // the descriptor is closed, and its number may belong to another file
+      // The caller stays blocked until it has an answer, so an answer that Linux rejects is replaced by an error.
+      if (!send(to, errno, pieces)) send(to, EIO, []);
     },
   };
 }

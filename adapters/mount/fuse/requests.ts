@@ -3,9 +3,11 @@ import { constants } from "node:os";
 import { type ByteString, bytesOf } from "../../../kernel/text.ts";
 import { NAME_BYTES_MAX } from "../../../kernel/index/limits.ts";
 import { ErrnoError } from "../../disk/libc.ts";
+import { errnoNumber, osErrorName } from "../../os-error.ts";
 import type { Answer, Attributes, Changes, FileSystem, Ino, Listed } from "../file-system.ts";
 import { now } from "../nanoseconds.ts";
 import type { Channel } from "./channel.ts";
+import { createInterrupts } from "./interrupts.ts";
 import {
   attributeChangeIn,
   DATA_BYTES_MAX,
@@ -53,7 +55,13 @@ export type RequestsOptions = {
 };
 
 const { errno: ERRNO } = constants;
-const NUMBER_OF = new Map(Object.entries(ERRNO));
+/**
+ * Errors of the local disk that must not be passed on. Linux takes ENOSYS to mean that an operation such as fsync is never needed,
+ * and a program takes EINTR for a signal.
+ */
+const RESERVED_ERRORS: ReadonlySet<string> = new Set(["ENOSYS", "EINTR"]);
+/** Offset of the caller's thread id in the header of a request. */
+const THREAD_AT = 32;
 /** Flags of an open directory: the system keeps its names until it has to ask again. */
 const KEEP_NAMES = 2 | 8;
 /** Answer to `open`: the system keeps what it has of the file. */
@@ -75,7 +83,7 @@ const CHANGING: ReadonlySet<number> = new Set([
 const AGAIN_MS = 1_000;
 const DOTS = [".", ".."] as const;
 
-type Pending = { readonly since: number; readonly late: "ETIMEDOUT" | "EBUSY" };
+type Pending = { readonly since: number; readonly late: "ETIMEDOUT" | "EBUSY"; readonly thread: number };
 type Deferred = { readonly request: number; readonly bytes: Buffer };
 
 export function createRequests(channel: Channel, options: RequestsOptions): Requests {
@@ -89,18 +97,23 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   let late: { readonly ino: Ino; readonly offset: number; readonly at: number } | null = null;
   let deferred: Deferred[] | null = null;
   let expiring: NodeJS.Timeout | null = null;
+  const interrupts = createInterrupts({
+    isPending: (request) => pending.has(request),
+    cancel: (request) => end(request, "EINTR"),
+  });
 
   const reply = (request: number, bytes: number): void =>
     channel.answer(request, 0, bytes === 0 ? [] : [into.subarray(0, bytes)]);
 
   function refuse(request: number, error: unknown): void {
-    const number = error instanceof ErrnoError ? NUMBER_OF.get(error.errno) : undefined;
+    const name = osErrorName(error);
+    const number = name === null || RESERVED_ERRORS.has(name) ? undefined : errnoNumber(name);
     channel.answer(request, number ?? ERRNO.EIO, []);
-    if (number === undefined) crashed(error);
+    if (name === null) crashed(error);
   }
 
-  function wait(request: number, late: Pending["late"]): void {
-    pending.set(request, { since: performance.now(), late });
+  function wait(request: number, bytes: Buffer, late: Pending["late"]): void {
+    pending.set(request, { since: performance.now(), late, thread: bytes.readUInt32LE(THREAD_AT) });
     expiring ??= setInterval(expire, 1_000).unref();
   }
 
@@ -113,14 +126,14 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   }
 
   /** What comes for it later is of no use. */
-  function end(request: number, errno: string): void {
-    if (pending.delete(request)) refuse(request, new ErrnoError(errno));
+  function end(request: number, errno: keyof typeof ERRNO): void {
+    if (pending.delete(request)) channel.answer(request, ERRNO[errno], []);
     deferred = deferred?.filter((each) => each.request !== request) ?? null;
   }
 
-  function give(request: number, answer: Answer<readonly Uint8Array[]>): void {
+  function give(request: number, bytes: Buffer, answer: Answer<readonly Uint8Array[]>): void {
     if (!(answer instanceof Promise)) return channel.answer(request, 0, answer);
-    wait(request, "ETIMEDOUT");
+    wait(request, bytes, "ETIMEDOUT");
     answer.then(
       (pieces) => {
         if (pending.delete(request)) channel.answer(request, 0, pieces);
@@ -279,7 +292,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
       if (files.changes === null) throw new ErrnoError("EROFS");
       if (deferred === null) return change(files.changes, request, operation, ino, bytes);
       deferred.push({ request, bytes: Buffer.from(bytes) });
-      return wait(request, "EBUSY");
+      return wait(request, bytes, "EBUSY");
     }
     switch (operation) {
       case OP.lookup:
@@ -295,10 +308,10 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
       case OP.readlink:
         return channel.answer(request, 0, [bytesOf(files.targetOf(ino))]);
       case OP.read:
-        return give(request, readOnce(ino, number64(bytes, at + 8), bytes.readUInt32LE(at + 16)));
+        return give(request, bytes, readOnce(ino, number64(bytes, at + 8), bytes.readUInt32LE(at + 16)));
       case OP.open:
-        if (catchUp === null) throw new ErrnoError("ENOSYS"); // for all files from then on
-        return give(request, openFile(ino, catchUp));
+        if (catchUp === null) return channel.answer(request, ERRNO.ENOSYS, []); // for all files from then on
+        return give(request, bytes, openFile(ino, catchUp));
       case OP.release:
         return reply(request, 0);
       case OP.opendir:
@@ -321,12 +334,16 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
         const length = putInit(bytes, into, 0);
         return length === null ? refuse(request, new ErrnoError("EPROTO")) : reply(request, length);
       }
-      case OP.interrupt: // its process has got a signal, and cannot end before this answer
-        return end(number64(bytes, at), "EINTR");
+      case OP.interrupt: {
+        const interrupted = number64(bytes, at);
+        const waiting = pending.get(interrupted);
+        if (waiting !== undefined) interrupts.watch(interrupted, waiting.thread);
+        return;
+      }
       case OP.destroy:
         return reply(request, 0);
       default: // of `open`, `flush` and others the system then knows that there is nothing to ask
-        throw new ErrnoError("ENOSYS");
+        return channel.answer(request, ERRNO.ENOSYS, []);
     }
   }
 

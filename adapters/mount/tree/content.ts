@@ -15,10 +15,16 @@ export function readFile(
   readLocal: ReadLocal,
 ): Answer<Bytes> {
   const end = Math.min(offset + length, size);
+  const parts = partsOf(local?.pieces ?? [], offset, end);
+  // Local bytes come first: an error of the disk must not abandon a fetch, whose rejection nobody would handle.
+  const localBytes = parts.map(({ from, to, isLocal }) =>
+    isLocal && local !== null ? readLocal(local.data, from, to) : null,
+  );
   const answers: Answer<Bytes>[] = [];
-  for (const { from, to, isLocal } of partsOf(local?.pieces ?? [], offset, end)) {
-    if (isLocal && local !== null) {
-      answers.push([readLocal(local.data, from, to)]);
+  for (const [nth, { from, to }] of parts.entries()) {
+    const bytes = localBytes[nth] ?? null;
+    if (bytes !== null) {
+      answers.push([bytes]);
       continue;
     }
     const baseEnd = Math.max(from, Math.min(to, base?.size ?? 0));

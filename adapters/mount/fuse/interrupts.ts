@@ -1,0 +1,76 @@
+/**
+ * Decides whether an interrupted request is cancelled with EINTR.
+ *
+ * Linux sends one INTERRUPT per request, for the first signal of any kind, and then blocks the caller until the request is answered,
+ * even after SIGKILL. An EINTR answer reaches the program in spite of SA_RESTART. So an interrupted request keeps running, and the
+ * pending signals of its caller are polled until it is answered or the caller has to end.
+ *
+ * Source: Linux, Documentation/filesystems/fuse.rst, "Interrupting filesystem operations"; proc_pid_status(5).
+ */
+import { readFileSync, readlinkSync } from "node:fs";
+import { constants } from "node:os";
+
+/** What the pending signals of a blocked thread ask for. `quit` is a SIGINT or SIGTERM whose handler cannot run yet. */
+export type SignalIntent = "fatal" | "quit" | "continue" | "unknown";
+
+export type Interrupts = {
+  /** Starts to poll the thread that is blocked in this request. */
+  watch(request: number, thread: number): void;
+};
+
+export type InterruptsOptions = {
+  readonly isPending: (request: number) => boolean;
+  readonly cancel: (request: number) => void;
+};
+
+const POLL_MS = 100;
+/** How long a request may delay a handler of SIGINT or SIGTERM, or a signal that we cannot identify. */
+const QUIT_GRACE_MS = 2_000;
+
+function maskOf(...names: readonly NodeJS.Signals[]): bigint {
+  return names.reduce((mask, name) => mask | (1n << BigInt(constants.signals[name] - 1)), 0n);
+}
+const QUIT = maskOf("SIGINT", "SIGTERM");
+/** Their default action does not terminate the process. */
+const NOT_FATAL = maskOf(
+  "SIGCHLD",
+  "SIGCONT",
+  "SIGURG",
+  "SIGWINCH",
+  "SIGSTOP",
+  "SIGTSTP",
+  "SIGTTIN",
+  "SIGTTOU",
+);
+
+export function createInterrupts({ isPending, cancel }: InterruptsOptions): Interrupts {
+  function poll(request: number, thread: number, quitSince: number | null): void {
+    if (!isPending(request)) return;
+    const intent = signalIntentOf(threadStatus(thread));
+    const now = performance.now();
+    const since = intent === "continue" ? null : (quitSince ?? now);
+    if (intent === "fatal" || (since !== null && now - since >= QUIT_GRACE_MS)) cancel(request);
+    else setTimeout(poll, POLL_MS, request, thread, since).unref();
+  }
+  return { watch: (request, thread) => poll(request, thread, null) };
+}
+
+/** @param status  the text of `/proc/TID/status` */
+export function signalIntentOf(status: string): SignalIntent {
+  if (!status.includes("\nSigPnd:")) return "unknown";
+  const field = (name: string): bigint =>
+    BigInt(`0x${new RegExp(`^${name}:\\s*([0-9a-f]+)$`, "m").exec(status)?.[1] ?? "0"}`);
+  const pending = (field("SigPnd") | field("ShdPnd")) & ~field("SigBlk") & ~field("SigIgn");
+  if ((pending & ~field("SigCgt") & ~NOT_FATAL) !== 0n) return "fatal";
+  return (pending & QUIT) === 0n ? "continue" : "quit";
+}
+
+/** Empty if the thread is hidden from us, or if `/proc` belongs to another PID namespace and would describe a different thread. */
+function threadStatus(thread: number): string {
+  try {
+    const isOwnNamespace = readlinkSync("/proc/self") === String(process.pid);
+    return isOwnNamespace ? readFileSync(`/proc/${thread}/status`, "latin1") : "";
+  } catch {
+    return "";
+  }
+}
