@@ -3,8 +3,8 @@
  * thousands of strangers an honest client would wait for as many turns, or find no place in the queue and try again a
  * second later. A connection that is refused here costs no object.
  */
-import { closeSync } from "node:fs";
 import { type Server, Socket } from "node:net";
+import { closeQuietly } from "../os-error.ts";
 import { plainHost } from "./address.ts";
 import type { Admission, Guest } from "./admission.ts";
 import { descriptorOf } from "./descriptor.ts";
@@ -21,6 +21,7 @@ export function admitAll(
   const ours = new WeakSet<Socket>();
   server.on("connection", (first: Socket) => {
     if (ours.has(first)) return;
+    ignoreErrors(first);
     const guest = admission.enter(plainHost(first.remoteAddress ?? ""));
     if (guest === null) first.destroy();
     else take(first, guest);
@@ -35,10 +36,14 @@ export function admitAll(
       if (next === null) return;
       const guest = admission.enter(plainHost(next.host));
       if (guest === null) {
-        closeSync(next.fd);
+        closeQuietly(next.fd);
         continue;
       }
-      const socket = new Socket({ fd: next.fd, readable: true, writable: true, allowHalfOpen: true });
+      const socket = socketOf(next.fd);
+      if (socket === null) {
+        guest.leave();
+        continue;
+      }
       socket.setNoDelay(true);
       ours.add(socket);
       take(socket, guest);
@@ -50,5 +55,20 @@ export function admitAll(
     socket.once("close", () => guest.leave());
     guest.idle(() => socket.destroy());
     welcome(socket, guest);
+  }
+}
+
+/** An `error` event without a listener ends the process. This one stays for the life of the socket, whichever protocol takes it over. */
+function ignoreErrors(socket: Socket): Socket {
+  return socket.on("error", () => {}); // `close` follows
+}
+
+/** Returns null, and closes the descriptor, if Node cannot adopt it. */
+function socketOf(fd: number): Socket | null {
+  try {
+    return ignoreErrors(new Socket({ fd, readable: true, writable: true, allowHalfOpen: true }));
+  } catch {
+    closeQuietly(fd);
+    return null;
   }
 }

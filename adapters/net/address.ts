@@ -32,7 +32,7 @@ const LINK_LOCAL = /^fe[89ab]/; // RFC 4291, section 2.5.6: only there a zone ma
 /** An IP address of any written form, in the one form that sockets give it. */
 export function normalHost(host: string): string {
   if (!isIPv6(host)) return host;
-  const { address } = new SystemAddress({ address: host, family: "ipv6" });
+  const { address } = new SystemAddress({ address: host.replace(/%.*/, ""), family: "ipv6" });
   return LINK_LOCAL.test(address) ? address + host.replace(/^[^%]*/, "") : plainHost(address);
 }
 
@@ -57,6 +57,11 @@ export function networkOf(host: string): string {
   const trailing = tail === undefined || tail === "" ? [] : tail.split(":");
   const zeros = Array.from({ length: Math.max(0, 8 - leading.length - trailing.length) }, () => "0");
   return `${[...leading, ...zeros, ...trailing].slice(0, 4).join(":")}::/64`;
+}
+
+/** Whether a connection or datagram can go to this port. DNS records and other servers may name any number. */
+export function isUsablePort(port: number): boolean {
+  return Number.isInteger(port) && port >= 1 && port <= 65_535;
 }
 
 export function splitAddress(address: Address): SocketAddress {

@@ -7,7 +7,7 @@ import { lookup } from "node:dns/promises";
 import { readFileSync, statSync } from "node:fs";
 import { isIP } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
-import { isOddAddress, normalHost, normalName, writtenAddress } from "./address.ts";
+import { isOddAddress, isUsablePort, normalHost, normalName, writtenAddress } from "./address.ts";
 import type { Names } from "../port.ts";
 import { createNameServers } from "./resolver.ts";
 
@@ -47,18 +47,18 @@ export function createNames(options: NamesOptions): SystemNames {
     return [...four, ...six];
   }
 
-  /** `_service._protocol.domain`: each of its servers by the port that its record has. */
-  async function findService(service: string): Promise<readonly Address[]> {
+  /** Resolves `_service._protocol.domain`. A record with port 0, which RFC 2782 allows, gets the default port. */
+  async function findService(service: string, defaultPort: number): Promise<readonly Address[]> {
     const records = await asking(() => nameServers.ask((resolver) => resolver.resolveSrv(service)));
     // A target of "." means that there is no such service (RFC 2782); its name comes as an empty one.
-    const targets = (records ?? []).filter(({ name }) => name !== "" && name !== ".");
+    const targets = (records ?? []).filter(({ name }) => name !== "" && name !== "." && !isOddAddress(name));
     const found = await Promise.all(
       targets.slice(0, SERVICE_TARGETS_MAX).map(async ({ name, port }) => {
         const addresses = isIP(name) === 0 ? await find(name) : [name];
-        return addresses.map((each) => writtenAddress(each, port));
+        return addresses.map((each) => writtenAddress(each, isUsablePort(port) ? port : defaultPort));
       }),
     );
-    return [...new Set(found.flat())].toSorted();
+    return [...new Set(found.flat())].toSorted().slice(0, ADDRESSES_MAX);
   }
 
   async function find(host: string): Promise<readonly string[]> {
@@ -80,7 +80,7 @@ export function createNames(options: NamesOptions): SystemNames {
       ];
       if (isIP(host) !== 0) return done(addresses([host]));
       if (host === "" || isOddAddress(host)) return done([]); // older servers tell any line of their peers.txt
-      if (host.startsWith("_")) return void findService(host).then(done);
+      if (host.startsWith("_")) return void findService(host, port).then(done);
       void find(host).then((found) => done(addresses(found)));
     },
   };

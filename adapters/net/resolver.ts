@@ -4,6 +4,7 @@
  */
 import { Resolver } from "node:dns/promises";
 import { statSync } from "node:fs";
+import { osErrorName } from "../os-error.ts";
 
 const SERVER_MS = 2_000; // a question to one name server
 const SERVER_TRIES = 2;
@@ -34,12 +35,12 @@ export function createNameServers(others?: () => readonly string[], file = SERVE
 
   return {
     async ask(question) {
-      const asked = current();
+      let asked: Resolver | null = null;
       try {
+        asked = current();
         return await question(asked);
       } catch (error) {
-        const code = error instanceof Error && "code" in error ? error.code : null;
-        if (!ANSWERS.has(code) && resolver === asked) resolver = null;
+        if (!ANSWERS.has(osErrorName(error)) && resolver === asked) resolver = null;
         return [];
       }
     },

@@ -67,7 +67,6 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
   const isVersion6 = isIPv6(options.host);
   const socket: Socket = createSocket({
     type: isVersion6 ? "udp6" : "udp4",
-    recvBufferSize: RECEIVE_BUFFER_BYTES,
     ipv6Only: isVersion6 && options.isVersion6Alone === true,
   });
   let refused = 0;
@@ -84,6 +83,11 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
   socket.on("error", () => {
     refused += 1;
   });
+  try {
+    socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
+  } catch {
+    // The default size loses more datagrams in a burst, and gossip repeats them.
+  }
   const own = socket.address();
   return {
     address: formatAddress(own.address, own.port),
@@ -91,9 +95,14 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
     send(to, bytes) {
       const { host, port } = splitAddress(to);
       // A socket of IPv6 that listens everywhere reaches IPv4 under a name of its own.
-      socket.send(bytes, port, isVersion6 && isIPv4(host) ? `::ffff:${host}` : host, (error) => {
-        if (error !== null) refused += 1;
-      });
+      const target = isVersion6 && isIPv4(host) ? `::ffff:${host}` : host;
+      try {
+        socket.send(bytes, port, target, (error) => {
+          if (error !== null) refused += 1;
+        });
+      } catch {
+        refused += 1; // Node throws for a port such as 0, which can also be the source port of a datagram
+      }
     },
     close() {
       strangers?.close();

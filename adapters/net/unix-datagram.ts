@@ -1,6 +1,6 @@
 /** Sends datagrams to a socket that has a path, for which Node has no function. */
-import { closeSync } from "node:fs";
 import koffi from "koffi";
+import { closeQuietly } from "../os-error.ts";
 
 const AF_UNIX = 1;
 const SOCK_DGRAM_CLOEXEC = 0o2000002;
@@ -26,7 +26,7 @@ export function sendToPath(path: string, text: string): boolean {
   if (fd < 0) return false;
   const data = Buffer.from(text);
   const sent = Number(sendtoC(fd, data, data.length, MSG_DONTWAIT | MSG_NOSIGNAL, address, address.length));
-  closeSync(fd);
+  closeQuietly(fd);
   return sent === data.length;
 }
 
