@@ -7,6 +7,7 @@ import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { cachedDataVersionTag } from "node:v8";
 import * as zlib from "node:zlib";
+import { closeQuietly, removeQuietly } from "./os-error.ts";
 
 const OFF = "CIRUELA_NO_CODE_CACHE";
 const SUM_BYTES = 4;
@@ -75,7 +76,7 @@ function hex(number: number): string {
 
 function placesOf(program: string, user: number, environment: Environment): readonly Place[] {
   const dist = dirname(dirname(program));
-  const beside = { folder: join(dist, "cache"), owner: fs.statSync(dist).uid, above: dist, mode: 0o755 };
+  const beside = { folder: join(dist, "cache"), owner: ownerOf(dist), above: dist, mode: 0o755 };
   const { CACHE_DIRECTORY: service, XDG_CACHE_HOME: caches, HOME: home } = environment;
   const own = (above: string, ...names: readonly string[]): Place => ({
     folder: join(above, ...names, "code"),
@@ -86,6 +87,15 @@ function placesOf(program: string, user: number, environment: Environment): read
   if (service) return [beside, own(service)]; // of systemd
   if (caches?.startsWith("/")) return [beside, own(caches, "ciruela")]; // XDG ignores a relative path
   return home ? [beside, own(home, ".cache", "ciruela")] : [beside];
+}
+
+/** Returns -1, which matches no user, if the directory cannot be examined. */
+function ownerOf(directory: string): number {
+  try {
+    return fs.statSync(directory).uid;
+  } catch {
+    return -1;
+  }
 }
 
 function isOwned(found: fs.Stats, owner: number): boolean {
@@ -101,7 +111,7 @@ function readOwned({ folder, owner }: Place, name: string): Buffer | null {
   } catch {
     return null; // it is not there, or not for this user
   } finally {
-    if (fd !== null) fs.closeSync(fd);
+    if (fd !== null) closeQuietly(fd);
   }
 }
 
@@ -128,6 +138,6 @@ function writeWhole(folder: string, name: string, parts: readonly Buffer[]): voi
     const old = times.toSorted(([, a], [, b]) => b - a).slice(FILES_MAX);
     for (const [each] of old) fs.rmSync(join(folder, each), { force: true });
   } catch {
-    fs.rmSync(young, { force: true }); // the next start tries again
+    removeQuietly(young); // the next start tries again
   }
 }

@@ -1,5 +1,6 @@
 /** Lines to a descriptor, in order: written at once, and kept up to a bound while the reader does not keep up. */
 import { writeSync } from "node:fs";
+import { osErrorName } from "./os-error.ts";
 
 const BACKLOG_BYTES_MAX = 1024 * 1024;
 const AGAIN_MS = 50;
@@ -24,9 +25,10 @@ export function createLineSink(fd: number): LineSink {
       try {
         rest = rest.subarray(writeSync(fd, rest));
       } catch (error) {
-        const code = error instanceof Error && "code" in error ? error.code : null;
+        const code = osErrorName(error);
         if (code === "EAGAIN") return rest;
-        gone = true; // EPIPE, ENOSPC, ...: a log that cannot be written must not end the server
+        // A log that cannot be written must not end the server. After an error of the disk, the next line tries again.
+        if (code === "EPIPE" || code === "EBADF") gone = true;
         return Buffer.alloc(0);
       }
     }

@@ -62,11 +62,11 @@ export function createProcessStats(sampleMs = SAMPLE_MS): ProcessStats {
         timestamp: Date.now(),
         duration: Math.round(ms),
         start_time: startTime,
-        system_uptime: Math.round(uptime() * 1000),
+        system_uptime: uptimeMs(),
         global_cpu_usage: percent((last.systemMs - before.systemMs) * 100, ms),
         process_cpu_usage: round(ownPercent),
         gross_cpu_usage: round(ownPercent / cores),
-        memory_rss: memory.get("VmRSS") ?? process.memoryUsage.rss(),
+        memory_rss: memory.get("VmRSS") ?? 0,
         memory_virtual: memory.get("VmSize") ?? 0,
         memory_swap: memory.get("VmSwap") ?? 0,
         memory_rss_peak: memory.get("VmHWM") ?? 0,
@@ -96,6 +96,14 @@ export function createProcessStats(sampleMs = SAMPLE_MS): ProcessStats {
     },
     close: () => clearInterval(timer),
   };
+}
+
+function uptimeMs(): number {
+  try {
+    return Math.round(uptime() * 1000);
+  } catch {
+    return 0;
+  }
 }
 
 function sample(): Sample {

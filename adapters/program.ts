@@ -35,7 +35,7 @@ export async function startProgram(words: readonly string[], options: ProgramOpt
     error = thrown;
   }
   const code = errnoOf(error);
-  const cause = causeOf(code, program, options.cwd ?? process.cwd(), options.env?.["PATH"]);
+  const cause = causeOf(code, program, options.cwd ?? ".", options.env?.["PATH"]);
   return refused(code, `cannot be started (${code}): ${cause}`);
 }
 

@@ -2,6 +2,7 @@
 import { getEventListeners } from "node:events";
 import { isatty } from "node:tty";
 import { type Refused, refused } from "../../kernel/result.ts";
+import { describeOsError } from "../os-error.ts";
 import { readVersion } from "../version.ts";
 import { commandIn, loadCommand } from "./command-list.ts";
 import type { Run } from "./command.ts";
@@ -82,7 +83,8 @@ async function perform(typed: Typed): Promise<number> {
   });
   const crashed = (error: unknown): number => {
     const [code, message] = causeOf(error);
-    return voice.fail(code, message, exits[code]);
+    if (code !== "local_disk") return voice.fail(code, message, exits[code]);
+    return voice.fail(code, message, exits === EXIT_OF ? exits.source : SYSEXIT.local);
   };
   const crash = (error: unknown): never => process.exit(ended(voice, crashed(error)));
   process.once("uncaughtException", crash);
@@ -98,8 +100,14 @@ async function perform(typed: Typed): Promise<number> {
   return manner.hasResult ? ended(voice, interrupted ?? status) : status;
 }
 
-/** Why the keys of the user do not sign; any other error is a bug, which is told with its place in the code, on one line. */
-function causeOf(error: unknown): readonly [code: "keys" | "bug", message: string] {
+/** Classifies an exception that ended a command. Anything but an error of the keys or of the operating system is a bug. */
+function causeOf(error: unknown): readonly [code: "keys" | "local_disk" | "bug", message: string] {
+  const failure = describeOsError(error);
+  if (failure !== null)
+    return [
+      "local_disk",
+      `${failure}: check the disks and limits of this machine, then run the command again`,
+    ];
   if (error instanceof Error && error.name === KEYS_WRONG) return ["keys", error.message];
   if (error instanceof Error && error.name === AGENT_REFUSED)
     return ["keys", `the ssh-agent did not sign (${error.message}): check its keys with \`ssh-add -l\``];

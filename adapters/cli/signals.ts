@@ -1,7 +1,8 @@
 /** Signals that end the client, and with which status. */
-import { closeSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { isatty } from "node:tty";
+import { closeQuietly } from "../os-error.ts";
 import { EXIT } from "./exit.ts";
 
 const STATUS_OF = { SIGHUP: EXIT.hungUp, SIGINT: EXIT.interrupted, SIGTERM: EXIT.terminated } as const;
@@ -15,7 +16,7 @@ export function onSignal(end: (signal: string, status: number) => void): void {
   // An exit of Node sets back the terminals that it began with, and crashes when one has gone and is still open.
   const terminals = STDIO.filter(isatty);
   process.once("exit", () => {
-    for (const fd of terminals) if (!isatty(fd)) closeSync(fd);
+    for (const fd of terminals) if (!isatty(fd)) closeQuietly(fd);
   });
 }
 

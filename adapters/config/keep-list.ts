@@ -68,7 +68,13 @@ export function keepListProblems(directories: readonly DirectoryConfig[]): reado
 function imagesBelow(root: string): Images {
   const placeOf = (path: VPath): string => join(root, ...suffixOf(path));
   return {
-    has: (path) => statSync(placeOf(path), { throwIfNoEntry: false })?.isDirectory() === true,
+    has(path) {
+      try {
+        return statSync(placeOf(path), { throwIfNoEntry: false })?.isDirectory() === true;
+      } catch {
+        return false;
+      }
+    },
     in(base) {
       try {
         return readdirSync(placeOf(base)).map((name) => `${base}/${name}` as VPath);

@@ -5,13 +5,14 @@ import { featuresWithout } from "../../kernel/features/feature.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { printProblem, type Problem, wholeFile } from "../config/problem.ts";
 import { EXIT_CONFIG, parseServerOptions, type ServerOptions } from "../config/server-options.ts";
-import { errnoOf } from "../os-error.ts";
+import { describeOsError, errnoOf } from "../os-error.ts";
 import { readVersion } from "../version.ts";
 import { clockOf, readOffset } from "./clock-file.ts";
 import { connectionsFor, filesMax } from "./open-files.ts";
 import { keepSignals } from "./signals.ts";
 
 const EXIT_OK = 0;
+const EXIT_IO = 74;
 const STDOUT = 1;
 const STDERR = 2;
 const SOON_MS = 10_000; // between collections of indexes with --aggressive-index-gc: as often as auto-clean looks for old images
@@ -174,4 +175,14 @@ function print(fd: number, text: string): void {
   }
 }
 
-void main(process.argv.slice(2)).then((status) => process.exit(status));
+/** Reports an operating-system error that prevents the start. Any other exception is a bug. */
+function failStart(error: unknown): number {
+  const failure = describeOsError(error);
+  if (failure === null) throw error;
+  print(STDERR, `cannot start: ${failure}: check the disks and limits of this machine\n`);
+  return EXIT_IO;
+}
+
+void main(process.argv.slice(2))
+  .catch(failStart)
+  .then((status) => process.exit(status));

@@ -11,7 +11,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
-  writeSync,
+  writeFileSync,
 } from "node:fs";
 import { appendFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -49,7 +49,7 @@ export function storeOwn(db: string, name: string, text: string | null): void {
   rmSync(text === null ? file : fresh, { force: true });
   if (text !== null) {
     opened(fresh, CREATE, (fd) => {
-      writeSync(fd, text);
+      writeFileSync(fd, text); // unlike `writeSync`, it continues after a short write
       fsyncSync(fd);
     });
     renameSync(fresh, file);

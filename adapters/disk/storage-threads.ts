@@ -21,6 +21,7 @@ import type { DiskResult } from "../../kernel/storage/request.ts";
 import { compiledUrl } from "../compiled.ts";
 import { keepYoungSmall } from "../engine.ts";
 import { createGarbage } from "../garbage.ts";
+import { errnoOf } from "../os-error.ts";
 import { bytesOf, createLentIndexes } from "./lent-indexes.ts";
 import type { Storage } from "../port.ts";
 import { createSharedRoom, type Slot } from "./shared-room.ts";
@@ -40,6 +41,7 @@ const SHARED_BYTES = 4 * 1024 * 1024; // what may be on its way for one image, t
 const YOUNG_MIB = 4; // Node's 48 cost 25 MiB a thread resident, and are no faster: blocks are not objects
 const SLOW_WEIGHT = 8; // a thread with a slow program gets its blocks last
 const START_MS_MAX = 5_000; // a stop waits so long for a thread that is starting
+const START_RETRY_MS = 10_000; // after a further thread could not be started
 const NO_BYTES = new Uint8Array();
 
 export type StorageThreads = Storage & {
@@ -72,7 +74,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
   const indexes = createLentIndexes();
   const garbage = createGarbage();
   const watched = new SharedArrayBuffer(WATCHES_BYTES);
-  let opened = false;
+  let startAllowedAt = 0;
   let closing = false;
   let ticking = false;
   let count = 0;
@@ -80,9 +82,8 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
   const workers: Worker[] = [];
   const threads: Thread[] = [await startThread()];
   let starting: Promise<unknown> = Promise.resolve();
-  opened = true;
 
-  function startThread(): Promise<Thread> {
+  async function startThread(): Promise<Thread> {
     const at = workers.length;
     const worker = new Worker(script, {
       name: `storage-${at}`,
@@ -98,15 +99,18 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
     workers.push(worker);
     const thread: Thread = { worker, quick: 0, slow: 0, outbox: [] };
     return new Promise((resolve, reject) => {
+      let isReady = false;
       let failed = false;
       const fail = (error: Error) => {
         if (closing || failed) return; // the exit that follows an error does not say why
         failed = true;
-        if (opened) died(error);
-        else reject(error);
+        if (isReady) return died(error);
+        workers.splice(workers.indexOf(worker), 1);
+        reject(error);
       };
       worker.once("message", keepYoungSmall);
       worker.on("message", (results: FromThread) => {
+        isReady = true;
         resolve(thread);
         for (const { op, result, parsed } of results) {
           if (result === null) {
@@ -177,7 +181,12 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
 
   function startOneMore(): void {
     if (workers.length > threads.length || workers.length === options.threads) return; // one is on its way, or all are there
-    starting = startThread().then((thread) => threads.push(thread));
+    if (performance.now() < startAllowedAt) return;
+    starting = startThread().then(
+      (thread) => threads.push(thread),
+      // The first thread has loaded the same code, so the cause is a shortage or a disk error. The running threads do the work.
+      () => (startAllowedAt = performance.now() + START_RETRY_MS),
+    );
   }
 
   function choose(slow: boolean, read: boolean): Thread {
@@ -214,6 +223,11 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       await Promise.all(workers.map((worker) => worker.terminate()));
     },
   };
+}
+
+/** Whether the operating system refused a thread or its descriptors. */
+export function isThreadRefused(error: unknown): boolean {
+  return errnoOf(error) === "ERR_WORKER_INIT_FAILED";
 }
 
 function flush(thread: Thread): void {

@@ -6,7 +6,8 @@
  * Source: ssh(1), ENVIRONMENT.
  */
 import { spawnSync, type SpawnSyncReturns } from "node:child_process";
-import { closeSync, openSync } from "node:fs";
+import { openSync } from "node:fs";
+import { closeQuietly } from "../os-error.ts";
 import { escaped } from "../printable.ts";
 
 const SLOW_ROUNDS = 48; // a second or two; ssh-keygen makes 16 or 24
@@ -50,7 +51,7 @@ export function askPassphrase(
     });
     return outputOf(shell);
   } finally {
-    closeSync(terminal);
+    closeQuietly(terminal);
   }
 }
 

@@ -2,9 +2,10 @@
  * A mount outlives its command: a second process with the same words mounts, speaks to the user until it has, and goes on alone. The first
  * one ends when the directory is there, with the status of the second if that fails.
  */
-import { closeSync, openSync, writeSync } from "node:fs";
+import { openSync, writeSync } from "node:fs";
 import koffi from "koffi";
 import { accepted, type Result } from "../../kernel/result.ts";
+import { closeQuietly } from "../os-error.ts";
 import { startProgram } from "../program.ts";
 
 const READY = "MOUNT_READY";
@@ -38,14 +39,23 @@ export async function runInBackground(): Promise<Result<number, string>> {
 
 /** The directory is there: leaves the terminal, and writes what is still to be said to a file. */
 export function goOnAlone(log: string): void {
-  const file = openSync(log, "a", 0o600);
-  const nothing = openSync("/dev/null", "r");
+  const nothing = openSync("/dev/null", "r+");
+  const file = openLog(log);
   writeSync(READY_FD, "ready");
-  closeSync(READY_FD);
+  closeQuietly(READY_FD);
   dup2(nothing, 0);
-  for (const fd of [1, 2]) dup2(file, fd);
-  closeSync(nothing);
-  closeSync(file);
+  for (const fd of [1, 2]) dup2(file ?? nothing, fd);
+  closeQuietly(nothing);
+  if (file !== null) closeQuietly(file);
   setsid();
   process.chdir("/"); // no other file system is kept busy
+}
+
+/** Returns null if the disk refuses the log. The mount works without one. */
+function openLog(log: string): number | null {
+  try {
+    return openSync(log, "a", 0o600);
+  } catch {
+    return null;
+  }
 }

@@ -2,7 +2,6 @@
  * Uploads the changes of a mounted directory as one conditional replace of the version that is there. Only blocks that have changed
  * are read and sent.
  */
-import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { blocksOf } from "../../kernel/index/builder.ts";
 import { BLOCKS_MAX, ENTRIES_MAX } from "../../kernel/index/limits.ts";
@@ -17,7 +16,7 @@ import { printable, quoted, textOfPath } from "../cli/output/text.ts";
 import type { Voice } from "../cli/output/voice.ts";
 import { ErrnoError } from "../disk/libc.ts";
 import type { SigningKey } from "../keys/private.ts";
-import { errnoOf } from "../os-error.ts";
+import { describeOsError, errnoOf, osErrorName, removeQuietly } from "../os-error.ts";
 import { changedTree } from "./changed-tree.ts";
 import { isSameTree, withVersion } from "./client-blocks.ts";
 import type { Draft } from "./draft.ts";
@@ -93,7 +92,7 @@ export async function commitChanges(
       return troubleOf(error, options, mounted, voice);
     }
   };
-  return leaveAfter(attempt, () => rmSync(completed, { force: true }));
+  return leaveAfter(attempt, () => removeQuietly(completed));
 }
 
 function fitsInIndex({ entries }: Draft, blockBytes: number): boolean {
@@ -131,7 +130,7 @@ function troubleOf(
         : "the part of a changed file that is not on this machine cannot be read from the servers";
     return failed(voice, code, `${printable(path)}: ${code}: ${what}; ${kept}`, EXIT_OF_READING[code]);
   }
-  if (!(error instanceof Error) || !("code" in error)) throw error;
+  if (osErrorName(error) === null) throw error;
   const errno = errnoOf(error);
   if (isOfWriting(error))
     return failed(
@@ -140,7 +139,12 @@ function troubleOf(
       `${quoted(changes)} cannot be written (${errno}): free space there; ${kept}`,
       SYSEXIT.local,
     );
-  return failed(voice, "source", `${quoted(changes)} cannot be read (${errno}): ${kept}`, SYSEXIT.local);
+  return failed(
+    voice,
+    "source",
+    `${quoted(changes)} cannot be used (${describeOsError(error)}): check that disk; ${kept}`,
+    SYSEXIT.local,
+  );
 }
 
 /** Names the mounted directory instead of the folder of changes, and what is private in it. */

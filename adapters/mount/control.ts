@@ -2,11 +2,12 @@
  * How a later command speaks with the process of a mount: one line of JSON each way, over a socket in the folder of the mount. A command that
  * ends without a word takes back what it has begun.
  */
-import { closeSync, openSync, rmSync } from "node:fs";
+import { openSync, rmSync } from "node:fs";
 import { connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { ImageId } from "../../kernel/ids.ts";
+import { closeQuietly, removeQuietly } from "../os-error.ts";
 
 export type Demand =
   /** Changes wait until the connection ends, or one of the others follows. */
@@ -45,16 +46,25 @@ function withSocketName<T>(folder: string, use: (name: string, close: () => void
   const fd = openSync(folder, "r");
   let isOpen = true;
   return use(`/proc/self/fd/${fd}/${CONTROL}`, () => {
-    if (isOpen) closeSync(fd);
+    if (isOpen) closeQuietly(fd);
     isOpen = false; // a connection may fail after it was made
   });
 }
 
-/** The reader of lines repeats the errors of its socket, whose `close` follows. */
-function onLine(socket: Socket, take: (line: string) => void): void {
+/** A peer that is killed in the middle of a line leaves invalid JSON. Errors of the socket are followed by its `close`. */
+function onMessage(socket: Socket, take: (message: unknown) => void): void {
   createInterface(socket)
     .on("error", () => {})
-    .on("line", take);
+    .on("line", (line) => {
+      let message: unknown;
+      try {
+        message = JSON.parse(line);
+      } catch {
+        socket.destroy();
+        return;
+      }
+      take(message);
+    });
 }
 
 /**
@@ -98,8 +108,8 @@ export function openControl(
       dropped();
       closeIfFree();
     });
-    onLine(socket, (line) => {
-      void reply(socket, JSON.parse(line) as Demand).then((said) => {
+    onMessage(socket, (message) => {
+      void reply(socket, message as Demand).then((said) => {
         socket.write(`${JSON.stringify(said)}\n`);
         closeIfFree();
       });
@@ -107,13 +117,13 @@ export function openControl(
   });
   return withSocketName(folder, (name, close) => {
     return new Promise((done, fail) => {
-      server.once("error", fail);
+      server.on("error", fail); // a later error belongs to one accept
       server.listen(name, () => {
         close();
         done({
           close() {
             server.close();
-            rmSync(join(folder, CONTROL), { force: true });
+            removeQuietly(join(folder, CONTROL));
             return new Promise((isFree) => {
               closed = isFree;
               closeIfFree();
@@ -145,7 +155,7 @@ export function talkTo(folder: string): Promise<Talk | null> {
     });
     socket.once("connect", () => {
       opened.close();
-      onLine(socket, (line) => waiting.shift()?.(JSON.parse(line) as Reply));
+      onMessage(socket, (message) => waiting.shift()?.(message as Reply));
       done({
         closed: new Promise((ended) => socket.once("close", () => ended())),
         ask: (demand) =>

@@ -16,6 +16,7 @@ import {
 import { homedir } from "node:os";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
+import { removeQuietly } from "../os-error.ts";
 import { CONTROL } from "./control.ts";
 import { type FolderLock, openLock } from "./lock.ts";
 import { openSent, type SentNotes } from "./sent.ts";
@@ -198,14 +199,13 @@ function folderAt(path: string): MountFolder {
 
 /** A process that waits for the lock makes the folder anew as soon as the lock has gone: it must not find a part of the old one. */
 function removeAtOnce(path: string): void {
-  const all = { recursive: true, force: true };
-  rmSync(`${path}${GONE}`, all); // of a process that was killed here
+  removeQuietly(`${path}${GONE}`); // of a process that was killed here
   try {
     renameSync(path, `${path}${GONE}`);
   } catch {
-    return rmSync(path, all); // some file systems need room for a new name
+    return rmSync(path, { recursive: true, force: true }); // some file systems need room for a new name
   }
-  rmSync(`${path}${GONE}`, all);
+  removeQuietly(`${path}${GONE}`);
 }
 
 function imageOfJournal(changes: string): ImageId | null {

@@ -2,10 +2,10 @@
  * One process owns the folder of a mount: that of the mount, or a command that finds none. A command that uploads for a mount joins its
  * lock, so the folder gets no other owner before both have ended, also if one of them is killed.
  */
-import { closeSync, fstatSync, mkdirSync, openSync, statSync } from "node:fs";
+import { fstatSync, mkdirSync, openSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { ErrnoError, flockExclusive, flockShared } from "../disk/libc.ts";
-import { errnoOf } from "../os-error.ts";
+import { flockExclusive, flockShared } from "../disk/libc.ts";
+import { closeQuietly, osErrorName } from "../os-error.ts";
 
 export type FolderLock = {
   /** False while another process has the mount, or uploads its changes. It lasts as long as this process. */
@@ -25,11 +25,11 @@ export function openLock(folder: string): FolderLock {
     },
     joinLock() {
       const file = locked(path, [flockShared]);
-      return file === null ? null : () => closeSync(file);
+      return file === null ? null : () => closeQuietly(file);
     },
     isLocked() {
       const file = locked(path, [flockExclusive]);
-      if (file !== null) closeSync(file);
+      if (file !== null) closeQuietly(file);
       return file === null;
     },
   };
@@ -43,8 +43,12 @@ function locked(path: string, steps: readonly ((file: number) => void)[]): numbe
     for (const step of steps) step(file);
     if (statSync(path).ino === fstatSync(file).ino) return file;
   } catch (error) {
-    if (!(error instanceof ErrnoError) && errnoOf(error) !== "ENOENT") throw error;
+    const name = osErrorName(error);
+    if (name !== "EAGAIN" && name !== "ENOENT") {
+      if (file !== null) closeQuietly(file);
+      throw error;
+    }
   }
-  if (file !== null) closeSync(file);
+  if (file !== null) closeQuietly(file);
   return null;
 }

@@ -2,6 +2,7 @@
 import { statfsSync } from "node:fs";
 import type { ImageId } from "../../kernel/ids.ts";
 import { type Result, accepted } from "../../kernel/result.ts";
+import { describeOsError } from "../os-error.ts";
 import { type Control, type Demand, openControl, type Reply } from "./control.ts";
 import type { FileSystem } from "./file-system.ts";
 import { attach } from "./fuse/attach.ts";
@@ -137,7 +138,7 @@ export async function mountTree(
     folder,
     (demand, isAwaited) =>
       answer(demand, isAwaited).catch((error: unknown) => ({
-        trouble: error instanceof Error ? error.message : String(error),
+        trouble: describeOsError(error) ?? (error instanceof Error ? error.message : String(error)),
       })),
     release,
   );

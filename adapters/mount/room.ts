@@ -3,10 +3,11 @@
  * file of zeros keeps it while programs fill the disk, and an upload empties that file first. So a full disk refuses a program's next
  * bytes, and never the upload of those that it has.
  */
-import { closeSync, constants, fstatSync, ftruncateSync, openSync, truncateSync } from "node:fs";
+import { constants, fstatSync, ftruncateSync, openSync, truncateSync } from "node:fs";
 import { join } from "node:path";
+import { closeQuietly } from "../os-error.ts";
 import type { Changes, FileSystem } from "./file-system.ts";
-import { syscall, writeAll } from "./tree/syscall.ts";
+import { shrinkQuietly, syscall, writeAll } from "./tree/syscall.ts";
 
 export type Room = {
   /** Throws `ENOSPC` where the disk has not so much. */
@@ -40,7 +41,7 @@ export function openRoom(folder: string, indexBytes: number): Room {
       for (let at = kept; at < wanted; at += STEP_BYTES) writeAll(file, at, new Uint8Array(STEP_BYTES));
       kept = wanted;
     } catch (error) {
-      ftruncateSync(file, kept);
+      shrinkQuietly(file, kept);
       throw error;
     }
   }
@@ -64,7 +65,7 @@ export function openRoom(folder: string, indexBytes: number): Room {
       }
     },
     renew,
-    close: () => closeSync(file),
+    close: () => closeQuietly(file),
   };
 }
 

@@ -7,6 +7,7 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync
 import { join } from "node:path";
 import type { ImageId } from "../../kernel/ids.ts";
 import { indexOfText, type Printed } from "../cli/steps/local-index.ts";
+import { osErrorName } from "../os-error.ts";
 import { syncFolder } from "./tree/journal.ts";
 
 export type Sent = Printed & {
@@ -130,8 +131,9 @@ function numbersIn(folder: string): readonly number[] {
   try {
     const names = readdirSync(folder).filter((name) => name.endsWith(".json"));
     return names.map((name) => Number.parseInt(name, 10)).toSorted((a, b) => b - a);
-  } catch {
-    return []; // nothing was sent
+  } catch (error) {
+    if (osErrorName(error) === "ENOENT") return []; // nothing was sent
+    throw error;
   }
 }
 
@@ -140,7 +142,8 @@ function noteIn(path: string): Note | null {
   try {
     const note = JSON.parse(readFileSync(path, "utf8")) as Note;
     return note.format === 1 ? note : null;
-  } catch {
-    return null;
+  } catch (error) {
+    if (error instanceof SyntaxError || osErrorName(error) === "ENOENT") return null;
+    throw error;
   }
 }

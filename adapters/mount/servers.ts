@@ -1,5 +1,4 @@
 /** What a commit of changes asks of the servers of a cluster. */
-import { rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { releasesAt } from "../../kernel/client/releases.ts";
 import { isOnHalf, replacedAt, wasOnHalf } from "../../kernel/client/settle.ts";
@@ -25,6 +24,7 @@ import type { Voice } from "../cli/output/voice.ts";
 import type { ClusterOptions } from "../cli/words/options.ts";
 import { ErrnoError } from "../disk/libc.ts";
 import type { SigningKey } from "../keys/private.ts";
+import { removeQuietly } from "../os-error.ts";
 import type { Storage } from "../port.ts";
 import { localBlocks, withBlocksIn } from "./client-blocks.ts";
 
@@ -129,7 +129,7 @@ export function serversOf(
             storage: (disk) => withPrinted(storage(disk), tree, printed),
             shown,
           }),
-        () => rmSync(given, { force: true }),
+        () => removeQuietly(given),
       );
     },
   };

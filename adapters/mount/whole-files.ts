@@ -2,6 +2,7 @@
  * Of a file that a program has changed, the other blocks are fetched as well: the servers may have them no more when another upload has
  * replaced the file, and the user could not read the own text then.
  */
+import { osErrorName } from "../os-error.ts";
 import type { Changes, FileSystem, Ino } from "./file-system.ts";
 
 /** Larger files are fetched when they are read: to append to one of them stays cheap. */
@@ -18,8 +19,14 @@ export function keepingWhole(files: FileSystem): FileSystem {
     whole.add(file);
     const { size } = files.attributesOf(file);
     if (size > BYTES_MAX) return;
-    const bytes = files.read(file, 0, size);
-    if (bytes instanceof Promise) bytes.catch(() => whole.delete(file)); // again with the next change
+    const retryLater = (): void => void whole.delete(file); // with the next change
+    try {
+      const bytes = files.read(file, 0, size);
+      if (bytes instanceof Promise) bytes.catch(retryLater);
+    } catch (error) {
+      if (osErrorName(error) === null) throw error;
+      retryLater(); // the write itself has succeeded
+    }
   }
 
   const keeping: Changes = {

@@ -16,6 +16,7 @@ import {
   writevSync,
 } from "node:fs";
 import { join } from "node:path";
+import { removeQuietly } from "../os-error.ts";
 import { END, headOf, partOf, type About } from "./format.ts";
 
 const KEPT = 3;
@@ -45,7 +46,7 @@ export function writeRecording(folder: string, about: About, parts: readonly Uin
     }
     renameSync(young, file);
   } catch (error) {
-    rmSync(young, { force: true });
+    removeQuietly(young);
     throw error;
   }
   removeOld(folder);

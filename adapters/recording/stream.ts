@@ -1,6 +1,6 @@
 /** A recording that goes into a file as it is made, for as long as the disk takes it. */
-import { closeSync, openSync, readSync, statSync, write, writeSync } from "node:fs";
-import { errnoOf } from "../os-error.ts";
+import { openSync, readSync, statSync, write, writeSync } from "node:fs";
+import { closeQuietly, errnoOf } from "../os-error.ts";
 import { FILE_MODE } from "./files.ts";
 import { type About, END, headOf, partOf } from "./format.ts";
 import type { Sink } from "./recorder.ts";
@@ -40,7 +40,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
   function close(): void {
     isOpen = false;
     waiting = [];
-    if (!isBusy) closeSync(fd);
+    if (!isBusy) closeQuietly(fd);
   }
 
   function fail(why: string): void {
@@ -55,7 +55,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
     isBusy = true;
     write(fd, bytes, 0, bytes.length, at, (error, written) => {
       isBusy = false;
-      if (!isOpen) return closeSync(fd);
+      if (!isOpen) return closeQuietly(fd);
       if (error !== null) return fail(`it cannot be written (${errnoOf(error)})`);
       at += written;
       if (written === bytes.length) waiting.shift();
@@ -101,7 +101,7 @@ function troubleOf(file: string): string | null {
   try {
     readSync(fd, begin, 0, begin.length, 0);
   } finally {
-    closeSync(fd);
+    closeQuietly(fd);
   }
   return begin.toString("latin1") === FIRST
     ? null

@@ -9,7 +9,7 @@
  * in any form that a command line or ssh's known_hosts has, or without a port, which means every port. Any line of a host may fit.
  */
 import { randomBytes } from "node:crypto";
-import { chmodSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { KeyId } from "../../kernel/security.ts";
 import { linesOf } from "../../kernel/text.ts";
@@ -17,7 +17,7 @@ import { type Problem, shown } from "../config/problem.ts";
 import { foreignEncoding, readTextFile } from "../config/text-file.ts";
 import { isIPv6, isOddAddress, normalHost, normalName } from "../net/address.ts";
 import { splitName } from "../net/names.ts";
-import { errnoOf } from "../os-error.ts";
+import { errnoOf, removeQuietly } from "../os-error.ts";
 
 export type KnownClusters = {
   /** Null without a home directory. */
@@ -212,7 +212,7 @@ function write(file: string, lines: readonly string[]): string | null {
     renameSync(aside, file);
     return null;
   } catch (error) {
-    rmSync(aside, { force: true });
+    removeQuietly(aside);
     return errnoOf(error);
   }
 }

@@ -4,7 +4,6 @@
  *
  *   read -> changed -> staged -> uploading <-> watching the servers -> made | superseded (-> read, with --redo)
  */
-import { rmSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import { Option } from "commander";
 import { unreachable } from "../../../kernel/assert.ts";
@@ -19,7 +18,7 @@ import type { RootName } from "../../../kernel/storage/call.ts";
 import { byteString, byteStringOfText } from "../../../kernel/text.ts";
 import { streamOf } from "../../byte-stream.ts";
 import type { SigningKey } from "../../keys/private.ts";
-import { errnoOf } from "../../os-error.ts";
+import { errnoOf, removeQuietly } from "../../os-error.ts";
 import { command, type Decided } from "../command.ts";
 import { STATUSES, SYSEXIT } from "../exit.ts";
 import { signing } from "../opening.ts";
@@ -206,7 +205,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
       );
       return null;
     };
-    const status = await leaveAfter(attempt, () => rmSync(folder, { recursive: true, force: true }));
+    const status = await leaveAfter(attempt, () => removeQuietly(folder));
     if (status !== null) return status;
   }
 }

@@ -66,8 +66,11 @@ async function take(local: string, staged: string): Promise<Changed | null> {
 /** Names the user's file instead of the temporary folder, and takes its mode for the warning. */
 function ofFile(report: Report, local: string): Report {
   if (report.type !== "scanned") return report;
-  const stats = statSync(local, { throwIfNoEntry: false });
-  if (stats === undefined || !isClosed(stats)) return report;
+  try {
+    if (!isClosed(statSync(local))) return report;
+  } catch {
+    return report; // its content is already copied
+  }
   return { ...report, source: local, closed: [local], closedCount: 1 };
 }
 

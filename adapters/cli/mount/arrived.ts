@@ -22,6 +22,7 @@ export async function noteArrival(
   base: ImageId,
   gone: AbortSignal,
 ): Promise<void> {
+  if (!sent.isOpen(base)) return;
   const { ask } = createVersionQuestion(path, options);
   for (const until = performance.now() + WATCH_MS; performance.now() < until; ) {
     if (gone.aborted || !sent.isOpen(base)) return;

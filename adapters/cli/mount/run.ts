@@ -4,7 +4,7 @@ import type { SigningKey } from "../../keys/private.ts";
 import { isBackground } from "../../mount/background.ts";
 import { talkTo } from "../../mount/control.ts";
 import { folderOf, type MountFolder, type MountRecord, placeOf } from "../../mount/folder.ts";
-import { errnoOf } from "../../os-error.ts";
+import { errnoOf, isDiskFull } from "../../os-error.ts";
 import { SYSEXIT } from "../exit.ts";
 import type { Run } from "../command.ts";
 import { openToRead, signingKeys } from "../opening.ts";
@@ -78,7 +78,7 @@ export function failNotMounted(voice: Voice, written: string): number {
 
 export function failState(voice: Voice, { path }: MountFolder, error: unknown): number {
   const errno = errnoOf(error);
-  const todo = "free space there, or set XDG_STATE_HOME to another folder";
+  const todo = `${isDiskFull(error) ? "free space there" : "check that disk"}, or set XDG_STATE_HOME to another folder`;
   return voice.fail("local_disk", `${quoted(path)} cannot be written (${errno}): ${todo}`, SYSEXIT.local);
 }
 

@@ -9,8 +9,9 @@ import { type Discarded, mountTree } from "../../mount/mounted.ts";
 import { keepingRoom, openRoom, type Room, takeRoom } from "../../mount/room.ts";
 import { keepingWhole } from "../../mount/whole-files.ts";
 import type { Outdated } from "../../mount/tree/move-on.ts";
-import { createTree } from "../../mount/tree/tree.ts";
+import { createTree, type Tree } from "../../mount/tree/tree.ts";
 import type { Version } from "../../mount/version.ts";
+import { osErrorName } from "../../os-error.ts";
 import { SYSEXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import { originSentence } from "../output/origin.ts";
@@ -36,18 +37,17 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
   };
   const noteOf = (next: Version): (() => void) => noteWith(next, signedOf(next, command));
   const noteOwn = (next: Version): (() => void) => noteWith(next, { signedMs: next.origin.timestamp });
+  const times = await versions.times.of(version);
   let room: Room | null = null;
+  let tree: Tree;
   try {
     noteWith(version, signed)();
     if (isWritable) room = openRoom(folder.path, version.text.length);
+    tree = createTree({ version, times, changes: isWritable ? folder.changes : null });
   } catch (error) {
+    if (osErrorName(error) === null) throw error;
     return failState(voice, folder, error);
   }
-  const tree = createTree({
-    version,
-    times: await versions.times.of(version),
-    changes: isWritable ? folder.changes : null,
-  });
   const renewRoom = (): void => {
     try {
       room?.renew(version.text.length);
@@ -86,7 +86,9 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
   const watchSent = (): void => {
     const { image } = version.index;
     const asking = { port: command.port, entryPoints: command.clusters[0]?.entryPoints ?? [] };
-    if (folder.sent.isOpen(image)) void noteArrival(path, asking, folder.sent, image, ended.signal);
+    noteArrival(path, asking, folder.sent, image, ended.signal).catch((error: unknown) => {
+      if (osErrorName(error) === null) throw error; // otherwise the next commit asks the servers
+    });
   };
   let follower: Follower | null = null;
   const mounted = await mountTree({

@@ -192,7 +192,11 @@ export function createVersionQuestion(
 function isOwn(address: Address): boolean {
   const { host } = splitAddress(address);
   if (isIPv4(host) && host.startsWith("127.")) return true; // RFC 1122, section 3.2.1.3
-  return Object.values(networkInterfaces())
-    .flat()
-    .some((each) => each !== undefined && normalHost(each.address) === host);
+  try {
+    return Object.values(networkInterfaces())
+      .flat()
+      .some((each) => each !== undefined && normalHost(each.address) === host);
+  } catch {
+    return false; // a sandbox may forbid netlink sockets
+  }
 }

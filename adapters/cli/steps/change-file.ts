@@ -4,7 +4,7 @@
  *
  *   read -> edited | copied -> unchanged | uploaded | superseded (-> read, with --redo)
  */
-import { chmodSync, mkdirSync, rmSync, statSync } from "node:fs";
+import { chmodSync, mkdirSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { refused } from "../../../kernel/result.ts";
@@ -14,7 +14,7 @@ import type { RootName } from "../../../kernel/storage/call.ts";
 import { type ByteString, textOfByteString } from "../../../kernel/text.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import type { SigningKey } from "../../keys/private.ts";
-import { errnoOf } from "../../os-error.ts";
+import { errnoOf, removeQuietly } from "../../os-error.ts";
 import { EXIT, EXIT_OF } from "../exit.ts";
 import { allOf, fileOf } from "../words/arguments.ts";
 import { agreesTo, refusalOf } from "./build-on.ts";
@@ -119,7 +119,7 @@ export async function changeFile(
   };
   const changed = await leaveAfter(attempt, (exited) => {
     const message = isDone ? null : (way.kept?.(work) ?? null);
-    if (message === null) rmSync(folder, { recursive: true, force: true });
+    if (message === null) removeQuietly(folder);
     // After a signal the last line of JSON is printed already.
     else if (!exited || !command.json)
       voice.note(message, jsonObject("error", { reason: "text_kept", message }));

@@ -68,7 +68,7 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
   /** Gives long requests to any free thread. */
   function deal(): void {
     if (helpers > 0 && !opening && long.length >= WAITING_MIN && performance.now() - began > ALONE_MS)
-      void open();
+      open().catch(() => {}); // if no thread can be started, this one digests everything
     while (long.length > 0) {
       const threadIsFree = elsewhere !== null && longElsewhere < helpers * AHEAD;
       if (longHere && !threadIsFree) return;

@@ -1,8 +1,9 @@
 /** Writes blocks into a segment that this process alone appends to, off its thread and in large parts. */
 import { randomBytes } from "node:crypto";
-import { closeSync, openSync, write, writeSync, writev, writevSync } from "node:fs";
+import { openSync, write, writeSync, writev, writevSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { closeQuietly, removeQuietly } from "../../os-error.ts";
 import { RECORD_BYTES } from "./segments.ts";
 import { HASH_BYTES } from "./table.ts";
 
@@ -46,11 +47,17 @@ export function createCacheWriter({ folder, segmentBytes, makeRoom }: WriterOpti
     makeRoom();
     const file = join(folder, randomBytes(8).toString("hex"));
     const data = openSync(`${file}.data`, "wx", 0o600);
-    return { data, list: openSync(`${file}.list`, "wx", 0o600), dataBytes: 0, listBytes: 0 };
+    try {
+      return { data, list: openSync(`${file}.list`, "wx", 0o600), dataBytes: 0, listBytes: 0 };
+    } catch (error) {
+      closeQuietly(data);
+      removeQuietly(`${file}.data`);
+      throw error;
+    }
   }
 
   function end(): void {
-    if (segment !== null) for (const fd of [segment.data, segment.list]) closeSync(fd);
+    if (segment !== null) for (const fd of [segment.data, segment.list]) closeQuietly(fd);
     segment = null;
   }
 

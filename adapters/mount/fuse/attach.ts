@@ -3,13 +3,13 @@
  * passes the open `/dev/fuse` over a socket.
  */
 import { type ChildProcess, spawnSync } from "node:child_process";
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync, statSync } from "node:fs";
+import { existsSync, mkdirSync, openSync, readdirSync, statSync } from "node:fs";
 import { constants } from "node:os";
 import { delimiter, dirname, join } from "node:path";
 import type { Writable } from "node:stream";
 import koffi from "koffi";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import { errnoName, errnoOf } from "../../os-error.ts";
+import { closeQuietly, errnoName, errnoOf } from "../../os-error.ts";
 import { startProgram } from "../../program.ts";
 import { adviceOnHelper, adviceWithoutHelper, CONTAINER, thisMachine } from "./advice.ts";
 
@@ -69,10 +69,10 @@ export async function attach(
   if (isRoot && device.ok) {
     const errno = mountDevice(device.value, options);
     if (errno === 0) return accepted(await guarded(device.value, options.directory, true));
-    closeSync(device.value);
+    closeQuietly(device.value);
     if (errno !== EPERM && errno !== EACCES)
       return refused("local_disk", `the system refuses the mount (${errnoName(errno)})`);
-  } else if (device.ok) closeSync(device.value);
+  } else if (device.ok) closeQuietly(device.value);
   return attachAsUser(options);
 }
 
@@ -159,10 +159,10 @@ async function attachAsUser({
     stdio: ["ignore", "ignore", "pipe", its],
     env: { ...process.env, _FUSE_COMMFD: "3" },
   });
-  closeSync(its);
+  closeQuietly(its);
   const said = started.ok ? await endOf(started.value) : started.detail;
   const fd = said === "" ? receiveDescriptor(own) : null;
-  closeSync(own);
+  closeQuietly(own);
   if (fd !== null) return accepted(await guarded(fd, directory, false));
   if (!started.ok && !isInstalled(HELPER)) return refused("local_disk", adviceWithoutHelper(thisMachine()));
   const what = `${HELPER} ${started.ok ? "refuses the mount: " : ""}${said.trim()}`;
@@ -231,7 +231,7 @@ async function guarded(fd: number, directory: string, isRoot: boolean): Promise<
       isThere = false;
       process.off("exit", detach);
       input?.end("done\n");
-      closeSync(fd);
+      closeQuietly(fd);
     },
   };
 }

@@ -7,6 +7,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { syncFileSystem } from "../../disk/sync-file-system.ts";
 import { ErrnoError } from "../../disk/libc.ts";
+import { closeQuietly, osErrorName } from "../../os-error.ts";
 import { syncFolder } from "./journal.ts";
 import { syscall, writeAll } from "./syscall.ts";
 
@@ -76,7 +77,7 @@ export function openDataFiles(changes: string): DataFiles {
 
   function shut(data: number): void {
     const file = open.get(data);
-    if (file !== undefined) fs.closeSync(file);
+    if (file !== undefined) closeQuietly(file);
     open.delete(data);
   }
 
@@ -129,13 +130,13 @@ export function openDataFiles(changes: string): DataFiles {
     },
     cut(data, size) {
       const file = fileOf(data);
-      if (fs.fstatSync(file).size > size) syscall(() => fs.ftruncateSync(file, size));
+      if (syscall(() => fs.fstatSync(file)).size > size) syscall(() => fs.ftruncateSync(file, size));
     },
     sync(content) {
       if (typeof content === "number") syncContent(new Set([content]));
       syncContent(content === "all" ? unsynced : replacing);
       replacing.clear();
-      if (hasNew) syncFolder(folder);
+      if (hasNew) syscall(() => syncFolder(folder));
       hasNew = false;
     },
     replaces(data) {
@@ -156,11 +157,15 @@ export function openDataFiles(changes: string): DataFiles {
       return had;
     },
     keepOnly(needed) {
-      for (const data of numbersIn(folder)) if (!needed.has(data)) remove(data);
+      try {
+        for (const data of numbersIn(folder)) if (!needed.has(data)) remove(data);
+      } catch (error) {
+        if (osErrorName(error) === null) throw error; // otherwise the next start removes them
+      }
       [dropped, droppedBytes] = [new Set(), 0];
     },
     close() {
-      for (const file of open.values()) fs.closeSync(file);
+      for (const file of open.values()) closeQuietly(file);
       open.clear();
     },
   };
@@ -171,14 +176,14 @@ function numbersIn(folder: string): readonly number[] {
 }
 
 function hasSyncedAll(folder: string): boolean {
-  const opened = fs.openSync(folder, "r");
+  const opened = syscall(() => fs.openSync(folder, "r"));
   try {
-    syncFileSystem(opened);
+    syscall(() => syncFileSystem(opened));
     return true;
   } catch (error) {
     if (error instanceof ErrnoError && error.errno === "ENOTSUP") return false;
     throw error;
   } finally {
-    fs.closeSync(opened);
+    closeQuietly(opened);
   }
 }

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { assert } from "../../../kernel/assert.ts";
 import type { ImageId } from "../../../kernel/ids.ts";
 import { ErrnoError } from "../../disk/libc.ts";
+import { closeQuietly, isDiskFull, osErrorName, removeQuietly } from "../../os-error.ts";
 import {
   type Change,
   headLine,
@@ -15,14 +16,16 @@ import {
   type ReadLines,
   type WriteChange,
 } from "./journal-lines.ts";
-import { syscall, writeAll } from "./syscall.ts";
+import { shrinkQuietly, syscall, writeAll } from "./syscall.ts";
 
 export type Journal = {
   /** @param frees  it may use the last room of a full disk */
   append(change: Change, frees?: boolean): void;
   /** Whether to write it anew would save much. */
   readonly isLong: boolean;
-  /** In place of all that it has. It survives a power cut. */
+  /** False while a power cut could bring back the journal from before the last rewrite, which needs its data files. */
+  readonly isRenameDurable: boolean;
+  /** Atomically replaces the journal. If this throws, the old journal is still in use. */
   rewrite(image: ImageId, changes: Iterable<Change>): void;
   sync(): void;
   close(): void;
@@ -36,8 +39,13 @@ const REWRITE_TIMES = 4; // longer than what it says
 
 /** Null: there are none. Reads beside a process that writes. */
 export function readJournal(folder: string): ReadLines | null {
-  const path = join(folder, NAME);
-  return fs.existsSync(path) ? readLines(fs.readFileSync(path)) : null;
+  try {
+    return readLines(fs.readFileSync(join(folder, NAME)));
+  } catch (error) {
+    // An unreadable journal must not count as a missing one: its changes would be deleted.
+    if (osErrorName(error) === "ENOENT") return null;
+    throw error;
+  }
 }
 
 /** Changes belong to the version that they were made in; where there are none, any will do. */
@@ -57,6 +65,7 @@ export function openJournal(folder: string, bytes: number): Journal {
   let rewrittenBytes = end;
   /** A sync has failed: what it should have saved may be lost, and the system tells that only once. */
   let isLost = false;
+  let isRenameDurable = true;
   /** The last line, if a write that goes on can replace it. */
   let last: { readonly start: number; readonly change: WriteChange } | null = null;
 
@@ -66,7 +75,7 @@ export function openJournal(folder: string, bytes: number): Journal {
     try {
       writeAll(file, room, zeros);
     } catch (error) {
-      fs.ftruncateSync(file, room); // what a full disk took of them is of use to others
+      shrinkQuietly(file, room);
       throw error;
     }
     room += zeros.length;
@@ -92,13 +101,23 @@ export function openJournal(folder: string, bytes: number): Journal {
       syscall(() => fs.fsyncSync(fresh));
       syscall(() => fs.renameSync(next, path));
     } catch (error) {
-      fs.closeSync(fresh);
-      fs.rmSync(next, { force: true });
+      closeQuietly(fresh);
+      removeQuietly(next);
       throw error;
     }
-    fs.closeSync(file);
+    closeQuietly(file);
     [file, end] = [fresh, written];
-    syncFolder(folder);
+    isRenameDurable = false;
+    try {
+      syncRename();
+    } catch (error) {
+      if (osErrorName(error) === null) throw error; // otherwise the next `sync` tries again, and reports it
+    }
+  }
+
+  function syncRename(): void {
+    if (!isRenameDurable) syscall(() => syncFolder(folder));
+    isRenameDurable = true;
   }
 
   return {
@@ -119,12 +138,15 @@ export function openJournal(folder: string, bytes: number): Journal {
     get isLong() {
       return end > Math.max(REWRITE_BYTES_MIN, REWRITE_TIMES * rewrittenBytes);
     },
+    get isRenameDurable() {
+      return isRenameDurable;
+    },
     rewrite(image, changes) {
       rewrittenBytes = end; // where it fails, it is tried again after some time
       try {
         replace(image, changes);
       } catch (error) {
-        if (!(error instanceof ErrnoError) || error.errno !== "ENOSPC") throw error;
+        if (!isDiskFull(error)) throw error;
         syscall(() => fs.ftruncateSync(file, end));
         room = end;
         replace(image, changes);
@@ -136,12 +158,13 @@ export function openJournal(folder: string, bytes: number): Journal {
     },
     sync() {
       if (isLost) throw new ErrnoError("EIO");
+      syncRename();
       isLost = true;
       syscall(() => fs.fdatasyncSync(file));
       isLost = false;
       last = null; // what a power cut has to leave is not written again
     },
-    close: () => fs.closeSync(file),
+    close: () => closeQuietly(file),
   };
 }
 
@@ -176,10 +199,10 @@ function writeLines(file: number, image: ImageId, changes: Iterable<Change>): nu
 
 /** Names that were made, renamed or removed in it survive a power cut. */
 export function syncFolder(folder: string): void {
-  const opened = syscall(() => fs.openSync(folder, "r"));
+  const opened = fs.openSync(folder, "r");
   try {
-    syscall(() => fs.fsyncSync(opened));
+    fs.fsyncSync(opened);
   } finally {
-    fs.closeSync(opened);
+    closeQuietly(opened);
   }
 }

@@ -1,7 +1,8 @@
 /** The folder of a tree's changes: its journal, and the data files that this needs. */
 import * as fs from "node:fs";
 import type { ImageId } from "../../../kernel/ids.ts";
-import { ErrnoError, flockExclusive } from "../../disk/libc.ts";
+import { flockExclusive } from "../../disk/libc.ts";
+import { closeQuietly, isDiskFull, osErrorName } from "../../os-error.ts";
 import { type DataFiles, openDataFiles } from "./data-files.ts";
 import { changesOver, openJournal, readJournal } from "./journal.ts";
 import type { Change } from "./journal-lines.ts";
@@ -32,16 +33,20 @@ export type Store = {
   close(): void;
 };
 
-/** Makes the changes that it has in the tree. Throws `EAGAIN` or `EWOULDBLOCK` while another process has it open. */
+/** Makes the changes that it has in the tree. Throws `EAGAIN` while another process has it open. */
 export function openStore(folder: string, nodes: Nodes): Store {
   syscall(() => fs.mkdirSync(folder, { recursive: true, mode: 0o700 }));
   const lock = syscall(() => fs.openSync(folder, "r"));
   try {
     flockExclusive(lock);
+    return openLocked(folder, nodes, lock);
   } catch (error) {
-    fs.closeSync(lock);
+    closeQuietly(lock);
     throw error;
   }
+}
+
+function openLocked(folder: string, nodes: Nodes, lock: number): Store {
   const before = readJournal(folder);
   const data = openDataFiles(folder);
   const journal = openJournal(folder, before?.bytes ?? 0);
@@ -57,6 +62,7 @@ export function openStore(folder: string, nodes: Nodes): Store {
   }
 
   function clean(): void {
+    if (!journal.isRenameDurable) return;
     const needed = new Set<number>();
     for (const node of nodes.all.values())
       if (node.kind === "file" && node.local !== null) needed.add(node.local.data);
@@ -71,17 +77,17 @@ export function openStore(folder: string, nodes: Nodes): Store {
       if (journal.isLong) journal.rewrite(nodes.shown.index.image, changesOf(nodes));
       else journal.sync();
     } catch (error) {
-      if (error instanceof ErrnoError) return false; // the change itself is made; the next sync fails, too
+      if (osErrorName(error) !== null) return false; // the change itself is made; the next sync fails, too
       throw error;
     }
-    return data.sweep();
+    return journal.isRenameDurable && data.sweep();
   }
 
   function withRoom<T>(run: () => T): T {
     try {
       return run();
     } catch (error) {
-      if (!(error instanceof ErrnoError) || error.errno !== "ENOSPC" || !tidy(true)) throw error;
+      if (!isDiskFull(error) || !tidy(true)) throw error;
       return run();
     }
   }
@@ -101,7 +107,7 @@ export function openStore(folder: string, nodes: Nodes): Store {
     close() {
       data.close();
       journal.close();
-      fs.closeSync(lock);
+      closeQuietly(lock);
     },
   };
 }

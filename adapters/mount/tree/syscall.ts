@@ -1,5 +1,5 @@
 /** Runs calls of `node:fs` and converts their operating-system errors to `ErrnoError`. */
-import { writeSync } from "node:fs";
+import { ftruncateSync, writeSync } from "node:fs";
 import { ErrnoError } from "../../disk/libc.ts";
 import { osErrorName } from "../../os-error.ts";
 
@@ -9,6 +9,15 @@ export function syscall<T>(run: () => T): T {
   } catch (error) {
     const name = osErrorName(error);
     throw name === null ? error : new ErrnoError(name);
+  }
+}
+
+/** Gives back the space that a failed write has taken. The error of that write is the one to report. */
+export function shrinkQuietly(file: number, size: number): void {
+  try {
+    ftruncateSync(file, size);
+  } catch (error) {
+    if (osErrorName(error) === null) throw error;
   }
 }
 
