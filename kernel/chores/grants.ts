@@ -1,32 +1,32 @@
 /**
- * Which downloads get room. A prepared stage shows what its image needs beyond the files that are here, and the reserve has to stay
- * free after that and after all other downloads of the disk.
+ * Space accounting: a download writes file data only into space that is reserved for it, and reservations leave the disk's reserve free.
  *
- *   prepared -> fits: granted
- *      ^   `-> does not: replaced versions go, and the next look at the disk is awaited -> still does not: given up
+ *   prepare with an advance -> the rest fits: reserved -> fetch and commit
+ *      ^                   `-> does not fit: delete replaced versions, wait for the next measurement -> still does not: `no_space`
  *
- * A version that is smaller than the one that it replaces may use the reserve: that is how a full disk is freed.
+ * The need of a stage is known only after its files are linked. To spare the common case a second pass, a preparation gets an
+ * advance, and copies blocks at once if its whole need fits into that. Otherwise it is repeated after the reservation.
+ *
+ * A repair, and a version that is smaller than the one that it replaces, may use half of the free space, even of the reserve. That
+ * is how a full disk is freed.
  */
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import { avoidFor } from "../downloads/avoided.ts";
 import type { Space } from "../event.ts";
-import { countOf } from "../fetch/slots.ts";
-import type { Download } from "../fetch/state.ts";
+import type { DiskPurpose, Download } from "../fetch/state.ts";
 import { makeRoom } from "../history/history.ts";
 import type { MonoMs } from "../ids.ts";
-import type { PackedIndex } from "../index/packed.ts";
 import type { NodeState } from "../node/state.ts";
 import { endSeen, tellSeen } from "../problems/sightings.ts";
 import type { RootName } from "../storage/call.ts";
-import { isStored } from "../storage/prepared.ts";
-import type { DiskRequest, DiskValue } from "../storage/request.ts";
+import type { DiskRequest, DiskResult, DiskValue } from "../storage/request.ts";
+import { missingBytes, remainingBytes, stageBytesMax } from "../storage/stage-size.ts";
 import { reserveOf } from "./space.ts";
+import type { Reservation } from "./state.ts";
 
 type Stage = Extract<DiskValue, { kind: "stage" }>;
 
-/** A file takes whole pages. */
-const PAGE_BYTES = 4_096;
 /** A look says nothing of what was deleted just before it. */
 const DELETING_MS = 1_000;
 /** By then the image is taken from other servers again anyway. */
@@ -40,15 +40,13 @@ export function grantsAnew(node: NodeState, places: readonly Space[]): void {
   room.lookedAt = node.now.mono;
   room.granted.clear();
   for (const stage of room.awaited.keys()) if (!running.has(stage)) room.awaited.delete(stage);
-  for (const [stage, blockBytes] of room.grants) {
+  for (const [stage, reservation] of room.reservations) {
     const download = running.get(stage);
-    if (download === undefined) room.grants.delete(stage);
-    else if (download.slots !== null)
-      take(
-        node,
-        download.directory.root,
-        blockBytes * (download.slots.count - countOf(download.slots, "stored")),
-      );
+    if (download === undefined) room.reservations.delete(stage);
+    else {
+      deductWritten(reservation, download);
+      take(node, download.directory.root, bytesOf(reservation));
+    }
   }
   for (const [path, { version, root, bytes, at }] of room.unfit) {
     const fits = bytes <= roomIn(node, root).spare;
@@ -60,41 +58,84 @@ export function grantsAnew(node: NodeState, places: readonly Space[]): void {
   }
 }
 
-/** A stage copies blocks of changed files while it is prepared: no more than it could be granted. */
+/** Adds to a disk request the space that it may use for copies. */
 export function withRoom(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
-  if (request.kind !== "prepare_stage" || isExempt(node, download)) return request;
-  const { awaited, lookedAt } = node.chores.room;
-  const { after = lookedAt, copied = 0 } = awaited.get(download.promised.stage) ?? {};
-  const { spare, utmost } = roomIn(node, download.directory.root, lookedAt < after ? 0 : copied);
-  return utmost === Infinity ? request : { ...request, copyBytesMax: Math.max(spare, utmost) - copied };
+  const { reservations } = node.chores.room;
+  const { index, promised, directory } = download;
+  if (request.kind === "ready_stage" || request.kind === "commit") {
+    const reservation = reservations.get(promised.stage);
+    return reservation === undefined ? request : { ...request, copyBytesMax: reservation.copyBytes };
+  }
+  if (request.kind !== "prepare_stage" || index === null) return request;
+  const { spare } = roomIn(node, directory.root);
+  if (spare === Infinity) return request;
+  const reservation = reservations.get(promised.stage) ?? { blockBytes: 0, copyBytes: 0, advanceBytes: 0 };
+  reservations.set(promised.stage, reservation);
+  // The other half remains for uploads that arrive during the preparation.
+  const advance = Math.max(0, Math.min(stageBytesMax(index) - bytesOf(reservation), Math.floor(spare / 2)));
+  reservation.advanceBytes += advance;
+  take(node, directory.root, advance);
+  return { ...request, copyBytesMax: bytesOf(reservation) };
 }
 
-/** Whether a download may fill its stage. `never`: a problem says why. */
+/** Accounts for any disk result of a download other than a prepared stage. */
+export function updateReservation(
+  node: NodeState,
+  download: Download,
+  purpose: DiskPurpose,
+  result: DiskResult,
+): void {
+  const reservation = node.chores.room.reservations.get(download.promised.stage);
+  if (reservation === undefined) return;
+  // After a failure the download forgets which blocks it has stored.
+  if (!result.ok) deductWritten(reservation, download);
+  // A failed preparation may have used its advance, so that stays in `granted` until the next measurement.
+  if (purpose.kind === "prepare") reservation.advanceBytes = 0;
+  if (purpose.kind === "ready" && result.ok) reservation.copyBytes = 0;
+}
+
+function deductWritten(reservation: Reservation, { index, slots, stored, early }: Download): void {
+  if (index === null || slots === null || early !== null) return;
+  reservation.blockBytes = Math.min(reservation.blockBytes, missingBytes(index, stored));
+}
+
+function bytesOf({ blockBytes, copyBytes, advanceBytes }: Reservation): number {
+  return blockBytes + copyBytes + advanceBytes;
+}
+
+/** Reserves the space that a prepared stage still needs. `never`: a problem states the reason. */
 export function grant(node: NodeState, download: Download, stage: Stage): "now" | "later" | "never" {
   const { index, path, promised, directory } = download;
   const { root } = directory;
   const { room, fullRoots } = node.chores;
-  if (index === null || isExempt(node, download)) return "now";
-  const awaited = room.awaited.get(promised.stage);
-  const copied = (awaited?.copied ?? 0) + stage.reusedBytes;
-  const later = (after = (node.now.mono + DELETING_MS) as MonoMs): "later" => {
-    room.awaited.set(promised.stage, { after, copied });
-    return "later";
-  };
-  if (awaited !== undefined && room.lookedAt < awaited.after)
-    return stage.reusedBytes > 0 ? later() : later(awaited.after);
-  const { spare, utmost, most } = roomIn(node, root, awaited?.copied);
-  const lack = lackOf(index, stage);
-  const bytes = lack.bytes + copied;
-  const isSmaller = index.totalBytes < (stage.replacedBytes ?? 0);
-  if (bytes <= spare || (isSmaller && bytes <= utmost)) {
+  const before = room.reservations.get(promised.stage);
+  const held = before === undefined ? 0 : bytesOf(before);
+  if (index === null) return "now"; // it is prepared again when its index is back in memory
+  room.reservations.delete(promised.stage);
+  take(node, root, -held);
+  const remaining = remainingBytes(index, stage);
+  const bytes = remaining + stage.reusedBytes;
+  const { spare, utmost, most } = roomIn(node, root);
+  const isUrgent = isRepair(node, download) || index.totalBytes < (stage.replacedBytes ?? 0);
+  // Directories alone do not keep a version from a full disk.
+  const mayUseReserve = isUrgent || bytes === (stage.directoryBytes ?? 0);
+  take(node, root, stage.reusedBytes);
+  if (bytes <= Math.max(held, spare) || (mayUseReserve && bytes <= utmost)) {
     if (room.places.size === 0) return "now";
-    room.grants.set(promised.stage, Math.ceil(lack.bytes / Math.max(1, lack.blocks)));
-    take(node, root, lack.bytes + stage.reusedBytes);
+    const copyBytes = stage.pendingCopies?.diskBytes ?? 0;
+    room.reservations.set(promised.stage, { blockBytes: remaining - copyBytes, copyBytes, advanceBytes: 0 });
+    room.awaited.delete(promised.stage);
+    take(node, root, remaining);
     return "now";
   }
+  const awaited = room.awaited.get(promised.stage);
+  if (awaited !== undefined && room.lookedAt < awaited) return "later";
   const isSure = awaited !== undefined || fullRoots.has(root) || fullRoots.has(null);
-  if (bytes <= most && (makeRoom(node, root) || !isSure)) return later();
+  if (bytes <= spare + advancesOn(node, root)) return "later";
+  if (bytes <= most && (makeRoom(node, root) || !isSure)) {
+    room.awaited.set(promised.stage, (node.now.mono + DELETING_MS) as MonoMs);
+    return "later";
+  }
   room.unfit.set(path, {
     version: { image: promised.image, timestamp: promised.timestamp },
     root,
@@ -108,22 +149,17 @@ export function grant(node: NodeState, download: Download, stage: Stage): "now" 
   return "never";
 }
 
-/** The reserve is there for downloads that have begun, and for repairs. */
-function isExempt({ catalog, chores }: NodeState, { path, promised }: Download): boolean {
-  const isRepair =
-    getEntry(catalog, path).committed?.image === promised.image && !rareAt(catalog.rare, path).isMissing;
-  return isRepair || chores.room.grants.has(promised.stage);
+function isRepair({ catalog }: NodeState, { path, promised }: Download): boolean {
+  return getEntry(catalog, path).committed?.image === promised.image && !rareAt(catalog.rare, path).isMissing;
 }
 
-/** Blocks that are still to be written, and at most how much of the disk they take. */
-function lackOf(
-  index: PackedIndex,
-  { stored, linkedBytes, reusedBytes }: Stage,
-): { readonly blocks: number; readonly bytes: number } {
-  let blocks = 0;
-  for (let block = 0; block < index.blockCount; block++) if (!isStored(stored, block)) blocks += 1;
-  const rest = index.totalBytes - linkedBytes - reusedBytes + Math.min(blocks, index.entryCount) * PAGE_BYTES;
-  return { blocks, bytes: Math.min(blocks * index.blockBytes, rest) };
+/** Space that running preparations hold on this disk, and may return soon. */
+function advancesOn({ chores: { room }, downloads }: NodeState, root: RootName): number {
+  let bytes = 0;
+  for (const { promised, directory } of downloads.running.values())
+    if (diskOf(room.places, directory.root) === diskOf(room.places, root))
+      bytes += room.reservations.get(promised.stage)?.advanceBytes ?? 0;
+  return bytes;
 }
 
 /** In bytes; without bounds before the first look, and where a file system says nothing of its size. */
@@ -136,12 +172,11 @@ type Room = {
   readonly most: number;
 };
 
-/** @param ownBytes  what the last look has seen of the stage in question */
-function roomIn({ chores: { room, fullRoots } }: NodeState, root: RootName, ownBytes = 0): Room {
+function roomIn({ chores: { room, fullRoots } }: NodeState, root: RootName): Room {
   const { totalBytes = 0, freeBytes = 0 } = room.places.get(root) ?? {};
   const isKnown = totalBytes > 0;
   const free = isKnown
-    ? Math.max(0, freeBytes + ownBytes - (room.granted.get(diskOf(room.places, root)) ?? 0))
+    ? Math.max(0, freeBytes - (room.granted.get(diskOf(room.places, root)) ?? 0))
     : Infinity;
   const reserve = reserveOf(totalBytes);
   return {

@@ -109,17 +109,27 @@ export type ChoresWaiting =
   | { readonly kind: "drop_index"; readonly image: ImageId }
   | { readonly kind: "save" };
 
-/** Room for downloads: `grants.ts`. */
+/** Space that is set aside for one stage, in bytes. */
+export type Reservation = {
+  /** For missing blocks and directories. */
+  blockBytes: number;
+  /** For links that the commit replaces with copies. */
+  copyBytes: number;
+  /** For the copies of a preparation that is running. Returned when it ends. */
+  advanceBytes: number;
+};
+
+/** Space accounting for downloads: `grants.ts`. */
 type Grants = {
   /** What the last look at the disks has found. */
   places: ReadonlyMap<Space["root"], Space>;
   lookedAt: MonoMs;
-  /** By disk the bytes that downloads may write, and that the last look has not seen. */
+  /** By disk: bytes that were written since the last measurement, or that are reserved for downloads. */
   readonly granted: Map<string, number>;
-  /** By stage the bytes that were granted for each missing block. */
-  readonly grants: Map<string, number>;
-  /** Stages that wait for a look after a time, and the bytes that were copied into each. */
-  readonly awaited: Map<string, { readonly after: MonoMs; readonly copied: number }>;
+  /** By stage. */
+  readonly reservations: Map<string, Reservation>;
+  /** Stages that did not fit, and wait for a measurement after this time. */
+  readonly awaited: Map<string, MonoMs>;
   /** Versions that were given up, and the bytes that they need. */
   readonly unfit: Map<
     VPath,
@@ -146,7 +156,7 @@ export function createChores(now: Now, { indexCollectMs, indexCollectBytes }: Li
       places: new Map(),
       lookedAt: now.mono,
       granted: new Map(),
-      grants: new Map(),
+      reservations: new Map(),
       awaited: new Map(),
       unfit: new Map(),
     },

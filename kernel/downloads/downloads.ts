@@ -30,6 +30,7 @@ import {
   type FetchView,
   progressMask,
 } from "../fetch/state.ts";
+import { awaitsStage, countStage, prepareAgain } from "../fetch/plan.ts";
 import { keepWritten } from "../fetch/recent.ts";
 import { hasRoom, shareBudget } from "../fetch/index-budget.ts";
 import type { Holder } from "../fetch/slots.ts";
@@ -58,7 +59,7 @@ import { beginBytes, endBytes } from "../rpc/pace.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { BUSY, type Notification, type Request, type Response } from "../wire/message.ts";
 import { type GossipMessage, MASK_INDEX, MASK_WHOLE } from "../wire/packet.ts";
-import { grant, withRoom } from "../chores/grants.ts";
+import { grant, updateReservation, withRoom } from "../chores/grants.ts";
 import { heirAnswered, withSpare } from "../chores/spares.ts";
 import { countMoved } from "../chores/transfer.ts";
 import { happened } from "../node/facts.ts";
@@ -72,8 +73,13 @@ export const SWEEP_MS = 250;
 
 const REUSE_IMAGES_MAX = 37; // 0.6.12's
 
-/** Codes for a missing index and for a peer's wrong bytes. The operator is told of all other codes. */
-const NOT_OF_THE_DISK: readonly string[] = ["index_missing", "index_invalid", "block_hash_mismatch"];
+/** Failures that a download recovers from without the operator. All other codes are reported as problems. */
+const NOT_OF_THE_DISK: readonly string[] = [
+  "index_missing",
+  "index_invalid",
+  "block_hash_mismatch",
+  "copy_unreserved",
+];
 
 const NO_ROOM = { ok: false, code: "no_space", detail: "the reserve would not stay free" } as const;
 
@@ -303,8 +309,13 @@ export function diskAnswered(
   result: DiskResult,
 ): void {
   heirAnswered(node, download, result);
-  const granted = result.ok && result.value.kind === "stage" ? grant(node, download, result.value) : "now";
+  const stage = result.ok && result.value.kind === "stage" ? result.value : null;
+  if (stage === null) updateReservation(node, download, purpose, result);
+  const granted = stage === null ? "now" : grant(node, download, stage);
   if (granted === "never") return fetchOuts(node, [{ kind: "aborted", download, reason: NO_ROOM.code }]);
+  const hasDeferred = stage?.hasDeferredCopies === true && awaitsStage(download);
+  if (stage !== null && (granted === "later" || hasDeferred)) fetchOuts(node, [countStage(download, stage)]);
+  if (granted === "now" && hasDeferred) return fetchOuts(node, prepareAgain(download, fetchView(node)));
   if (granted === "now") tellOperator(node, download, purpose, result);
   const outs = diskDone(download, purpose, granted === "later" ? NO_ROOM : result, fetchView(node));
   // After a failed commit either of two images may be at the path.

@@ -22,10 +22,10 @@ export function withKept(node: NodeState, path: VPath, request: DiskRequest): Di
   const all = keptAt(node.history, path);
   const kept = all.find(({ version }) => version.image === request.image)?.stage;
   if (kept === undefined) return request;
-  if (request.kind === "prepare_stage")
-    return { ...request, kept, ...(isLarge(node, path) ? { isKeptTrusted: true } : {}) };
   const old = node.chores.oldTrees.filter((each) => each.path === path);
   const hidden = [...[...all, ...old].map(({ stage }) => stage), ...sparesAt(node, path)];
+  if (request.kind === "prepare_stage")
+    return { ...request, kept, hidden, ...(isLarge(node, path) ? { isKeptTrusted: true } : {}) };
   return { ...request, comeback: { kept, hidden } };
 }
 

@@ -25,6 +25,7 @@ import { sideBySide } from "./many-files.ts";
 import { imageFolders, imageName, partsOfPath, stageName } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { Block, DiskRequest, Place } from "./request.ts";
+import { namesOf } from "./words.ts";
 
 const HASH_BYTES = 32;
 
@@ -177,7 +178,7 @@ export function* writeAll(
   yield* setTimes(file, MARK_SECONDS * 1_000);
 }
 
-/** A file that is there has to be ours alone. */
+/** Refuses an existing file that has other hard links: a write would modify it under those names too. */
 export function* openOrCreate(dir: Handle, name: FileName, likelyNew: boolean): StorageProgram<Handle> {
   if (likelyNew) {
     const made = yield* unless("exists", createFile(dir, name));
@@ -188,8 +189,8 @@ export function* openOrCreate(dir: Handle, name: FileName, likelyNew: boolean): 
     return (yield* unless("exists", createFile(dir, name))) ?? (yield* openForWrite(dir, name));
   try {
     const { kind, links } = yield* stat(there);
-    if (kind !== "file" || links !== 1)
-      throw new FsFailure("not_permitted", "open_for_write", "not ours alone");
+    if (kind !== "file") throw new FsFailure("is_special", "open_for_write", "not a regular file");
+    if (links !== 1) refuse("stage_linked", `${namesOf([`/${name}` as ByteString])} has ${links} links`);
   } catch (failure) {
     yield* close(there);
     throw failure;

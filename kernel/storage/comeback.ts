@@ -5,14 +5,13 @@
  *   the same file as in the present version   keeps its time
  *   a file with links in hidden trees alone    gets a later time: no reader finds it under another name
  *   a file that another image has              copied, as in any other upload (`file-times.ts`)
+ *   a file that cannot be linked               copied and verified block by block (`reuse.ts`), as after `chmod -R` or `chown -R`
  */
 import type { PackedIndex } from "../index/packed.ts";
-import { pathOf, sizeOf } from "../index/view.ts";
+import { pathOf } from "../index/view.ts";
 import type { FileName, FileStat, Handle, StorageProgram } from "./call.ts";
 import { orElse, statName, usingPath } from "./calls.ts";
-import { linkAlike } from "./link-alike.ts";
 import { partsOfPath, stageName } from "./names.ts";
-import { isWhole, type Prepared } from "./prepared.ts";
 import type { Comeback } from "./request.ts";
 
 /** In the folder `base`: the kept tree of the image, and all trees of its path that have no name for readers. */
@@ -24,27 +23,6 @@ export type Hidden = {
 
 export function hiddenOf(base: Handle, name: string, { kept, hidden }: Comeback): Hidden {
   return { base, kept: stageName(name, kept), trees: hidden.map((stage) => stageName(name, stage)) };
-}
-
-/** The tree of a kept version, and whether the sizes and modes of its files are enough. */
-export type KeptSource = { readonly tree: FileName; readonly isTrusted: boolean };
-
-/** Links what the kept tree has. True when that is all. */
-export function* linkKept(
-  base: Handle,
-  stage: Handle,
-  { tree, isTrusted }: KeptSource,
-  index: PackedIndex,
-  prepared: Prepared,
-): StorageProgram<boolean> {
-  const trees = { index, source: index, prepared, isTrusted };
-  yield* orElse(
-    undefined,
-    usingPath(base, [tree], (from) => linkAlike(from, stage, trees)),
-  );
-  for (let at = 0; at < index.entryCount; at++)
-    if (sizeOf(index, at) > 0 && !isWhole(index, prepared.stored, at)) return false;
-  return true;
 }
 
 /** Whether all other names of a file of the stage are in hidden trees. */

@@ -15,13 +15,15 @@
 import { type FileName, type FileStat, FsFailure, type Handle, type StorageProgram } from "./call.ts";
 import {
   checkpoint,
+  close,
   createFile,
   openDirectory,
+  orElse,
   read,
+  rename,
   statName,
   unless,
   unlink,
-  using,
   write,
 } from "./calls.ts";
 import { refuse } from "./refusal.ts";
@@ -50,13 +52,20 @@ export type FileTimes = {
   linkedMs: number;
 };
 
+export type TimeBounds = Pick<FileTimes, "seen" | "bound">;
+
+/** A commit at this time or later has the same `seen`, and at least this `bound`. */
+export function timeBoundsOf(wallMs: number, seen: number): TimeBounds {
+  return { seen, bound: Math.max(1, Math.floor(wallMs / 1_000) + AHEAD_SECONDS_MAX) };
+}
+
 /**
  * @param signedMs  when the image was signed, in milliseconds since 1970
  * @param wallMs  what the clock shows
  * Refuses: `clock_behind`, for some seconds.
  */
 export function timesOf(signedMs: number, wallMs: number, seen: number): FileTimes {
-  const near = Math.max(1, Math.floor(wallMs / 1_000) + AHEAD_SECONDS_MAX);
+  const near = timeBoundsOf(wallMs, seen).bound;
   const later = Math.max(Math.min(Math.floor(signedMs / 1_000), near), seen + 1);
   const ahead = later - near;
   if (ahead > 0 && ahead <= WAIT_SECONDS_MAX)
@@ -98,10 +107,15 @@ function msOf({ signedMs }: FileTimes, seconds: number): number {
 }
 
 /** Whether a file that other images have, too, may stay a link to theirs. */
-export function takeShared(times: FileTimes, file: FileStat, before: FileStat | null): boolean {
+export function canStayLinked(times: TimeBounds, file: FileStat, before: FileStat | null): boolean {
   const isSame = file.identity === before?.identity;
   const isLater = file.modified > Math.max(times.seen, before?.modified ?? 0);
-  if (!isSame && !(isLater && file.modified <= times.bound)) return false;
+  return isSame || (isLater && file.modified <= times.bound);
+}
+
+/** As `canStayLinked`, and records the time of a file that stays linked. */
+export function takeShared(times: FileTimes, file: FileStat, before: FileStat | null): boolean {
+  if (!canStayLinked(times, file, before)) return false;
   if (noted(times, file.modified) === file.modified)
     times.linkedMs = Math.max(times.linkedMs, Math.floor(file.modifiedMs));
   return true;
@@ -113,10 +127,29 @@ function noted(times: FileTimes, wanted: number): number {
   return seconds;
 }
 
-/** Puts a copy in the place of a link. After a failure the stage is incomplete, and a commit finds that. */
+/** Atomically replaces a link with a copy of the file. After a failure the link is still there. */
 export function* copyAlone(file: Handle, size: number, dir: Handle, name: FileName): StorageProgram<void> {
-  yield* unlink(dir, name);
-  yield* using(createFile(dir, name), (copy) => copyBytes(file, size, copy));
+  const { temporary, copy } = yield* createTemporary(dir);
+  try {
+    try {
+      yield* copyBytes(file, size, copy);
+    } finally {
+      yield* close(copy);
+    }
+    yield* rename(dir, temporary, dir, name, "replace");
+  } catch (failure) {
+    yield* orElse(undefined, unlink(dir, temporary));
+    throw failure;
+  }
+}
+
+/** An image may contain any name, so this takes the first one that is free. */
+function* createTemporary(dir: Handle): StorageProgram<{ temporary: FileName; copy: Handle }> {
+  for (let attempt = 0; ; attempt++) {
+    const temporary = `.tmp.copy.${attempt}` as FileName;
+    const copy = yield* unless("exists", createFile(dir, temporary));
+    if (copy !== null) return { temporary, copy };
+  }
 }
 
 function* copyBytes(from: Handle, size: number, to: Handle): StorageProgram<void> {

@@ -9,6 +9,7 @@ import type { FileName, Handle, StorageProgram } from "./call.ts";
 import { apart, checkpoint, openFile, orElse, using, usingPath } from "./calls.ts";
 import { entryName, type Folder, foldersIn, isSettled, topOf } from "./layout.ts";
 import { isLinkable, linkAt } from "./link-file.ts";
+import { LINKED_NOW } from "./pending-copies.ts";
 import { isWhole, type Prepared, setAbsent, setLinked } from "./prepared.ts";
 
 /** Files between two places where others may run. */
@@ -20,6 +21,8 @@ type Trees = {
   readonly prepared: Prepared;
   /** Files of the source are not read: it is a large kept version, which is read again soon after it has come back. */
   readonly isTrusted?: boolean;
+  /** Receives the linked entries, if the commit may have to copy them (`pending-copies.ts`). */
+  readonly copyCandidates: Uint8Array | null;
 };
 
 /** `from`: the tree of the source. What cannot be linked stays as it was. */
@@ -76,10 +79,11 @@ function* linkSame(
   file: Handle,
   to: Handle,
   name: FileName,
-  { index, prepared, isTrusted }: Trees,
+  { index, prepared, isTrusted, copyCandidates }: Trees,
   entry: number,
 ): StorageProgram<void> {
   if (!(yield* isLinkable(file, index, entry, isTrusted))) return;
   yield* linkAt(file, to, name, () => setAbsent(index, entry, prepared.stored));
   setLinked(index, entry, prepared);
+  if (copyCandidates !== null) copyCandidates[entry] = LINKED_NOW;
 }

@@ -2,7 +2,7 @@
 import type { PackedIndex } from "../index/packed.ts";
 import { hashesOf, sizeOf } from "../index/view.ts";
 import { equalBytes } from "../text.ts";
-import type { FileName, Handle, StorageProgram } from "./call.ts";
+import type { FileName, FileStat, Handle, StorageProgram } from "./call.ts";
 import { link, stat, unless, unlink } from "./calls.ts";
 import { digestFile } from "./digest-range.ts";
 import { modeOf } from "./layout.ts";
@@ -11,7 +11,8 @@ import { modeOf } from "./layout.ts";
 const LINKS_MAX = 60_000;
 
 /**
- * Reads an open file; no link is made of one that changes meanwhile.
+ * Verifies an open file against its index entry. A new or removed hard link changes only the ctime, but so does a write that
+ * restores the mtime. A file whose ctime alone changes during the read is therefore read a second time.
  * @param isTrusted  its size and mode are enough
  */
 export function* isLinkable(
@@ -27,7 +28,14 @@ export function* isLinkable(
   const digests = yield* digestFile(file, before.size, index.blockBytes, index.hashName);
   if (!equalBytes(digests, hashesOf(index, entry))) return false;
   const after = yield* stat(file);
-  return after.changed === before.changed && after.size === before.size;
+  if (after.changed === before.changed) return after.size === before.size;
+  if (!isSameExceptCtime(before, after)) return false;
+  const again = yield* digestFile(file, before.size, index.blockBytes, index.hashName);
+  return equalBytes(again, digests) && isSameExceptCtime(before, yield* stat(file));
+}
+
+function isSameExceptCtime(a: FileStat, b: FileStat): boolean {
+  return a.size === b.size && a.modifiedMs === b.modifiedMs && a.mode === b.mode && a.own === b.own;
 }
 
 /**

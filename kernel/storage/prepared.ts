@@ -14,6 +14,9 @@ export type Prepared = {
   reusedBytes: number;
   replacedBytes?: number;
   inherited?: Inherited;
+  pendingCopies?: { bytes: number; blocks: number; diskBytes: number };
+  directoryBytes?: number;
+  hasDeferredCopies?: true;
 };
 
 export function isStored(stored: Uint8Array, block: number): boolean {

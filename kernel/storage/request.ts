@@ -92,11 +92,15 @@ type Members = {
     kept?: string;
     /** That version is large: its files are not read before. */
     isKeptTrusted?: true;
+    /** With `kept`: as in `Comeback`. */
+    hidden?: Comeback["hidden"];
+    /** As in `commit`, whose copies the preparation predicts. */
+    wall?: UnixMs;
     /** Of a large image: the version that it replaces, and a tree whose unchanged parts are moved into a new stage. */
     heritage?: Heritage;
     /** Files that lack so many bytes are named if an older version is here: `find_moved` may help. */
     movedBytesMin?: number;
-    /** No more is copied from the sources: the disk has no room for it. */
+    /** Reserved space. Blocks are copied from other trees only if everything that the stage still needs fits into it. */
     copyBytesMax?: number;
     /** Some server of the cluster may be one that ends at a file whose path is not UTF-8: such an image is refused. */
     textOnly?: true;
@@ -139,7 +143,7 @@ type Members = {
   /** When up to `TIMES_ENTRIES` entries of a committed image were changed, from this one on: `TIME_BYTES` each. */
   list_times: { place: Place; image: ImageId; from: number };
   /** U8 to U10 alone: a check looks at the complete tree, before `commit` gives that its name. */
-  ready_stage: Staged & { wall: UnixMs; comeback?: Comeback; inherited?: Inherited };
+  ready_stage: Staged & { wall: UnixMs; comeback?: Comeback; inherited?: Inherited; copyBytesMax?: number };
   /** U8 to U14: completes, verifies, syncs, publishes, and turns the promise into the state. */
   commit: Staged & {
     mode: Mode;
@@ -150,6 +154,8 @@ type Members = {
     comeback?: Comeback;
     /** Of a large image: what its preparation has answered, or empty lists. The answer then has a descent. */
     inherited?: Inherited;
+    /** Space that is reserved for replacing links with copies. */
+    copyBytesMax?: number;
     /** After `ready_stage`, and nothing has been written since. */
     isReady?: true;
     /** Written before the image can be seen. */
@@ -298,6 +304,12 @@ export type DiskValue =
       readonly replacedBytes?: number;
       /** For the commit of a new stage with a `heritage`. */
       readonly inherited?: Inherited;
+      /** Links that the commit will replace with copies. They are neither in `linkedBytes` nor in `reusedBytes`. */
+      readonly pendingCopies?: Amount & { readonly diskBytes: number };
+      /** Space for the directories that the stage did not have before this preparation. */
+      readonly directoryBytes?: number;
+      /** Other trees may have some of the missing blocks, but `copyBytesMax` was too low to copy them. */
+      readonly hasDeferredCopies?: true;
     };
 
 /** The first of each: files of the image that are not as its index says, and names that it does not have. */
@@ -374,6 +386,7 @@ export type StorageCode =
   | "already_exists" // a foreign tree stands where an append wants to go
   | "block_hash_mismatch"
   | "clock_behind" // files of the version before are dated ahead of the clock: later ones have to wait for it
+  | "copy_unreserved" // a link has to be replaced with a copy for which no space is reserved
   | "images_of_other_levels" // they are kept, and would be written into, or taken away with what is replaced or removed
   | "index_conflict" // the file system of the destination takes two names of the image for one
   | "index_invalid" // detail has the code of the index parser
@@ -385,6 +398,7 @@ export type StorageCode =
   | "state_changed" // an image that was to be removed has been signed again, or is about to be replaced
   | "removal_begun" // the tree is out of sight, and what comes after that has failed
   | "stage_incomplete" // the re-read before publishing found a difference
+  | "stage_linked" // another program has made a hard link to an incomplete file
   | "stage_unsynced" // a sync of it failed, and it could not be deleted: another sync would promise what is lost
   | "source_changed" // a file of the uploader's tree is not what it was when it was listed, or digested
   | "exchange_unsupported" // the file system of a configured directory cannot swap two names

@@ -4,7 +4,8 @@
  *   link     whole files, here or under another name
  *   copy     single blocks of files that changed, also if they were renamed and begin as before
  *
- * A source that is not exactly what its index says is left alone, and the file is fetched.
+ * All links come first, because only then is it known how much space the copies need. A file that cannot be linked (mode, owner,
+ * link count, another file system) is copied too. Each copied block is verified; a block that no source has intact is fetched.
  */
 import { type ImageId, type VPath, nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -27,6 +28,7 @@ import { knownIndex } from "./index-file.ts";
 import { linkAlike } from "./link-alike.ts";
 import { isLinkable, linkAt } from "./link-file.ts";
 import { imageName, partsOfPath } from "./names.ts";
+import { LINKED_NOW } from "./pending-copies.ts";
 import { isStored, isWhole, type Prepared, setAbsent, setLinked, setStored } from "./prepared.ts";
 import { StorageRefusal } from "./refusal.ts";
 
@@ -59,26 +61,48 @@ export function* loadSources(
   return found;
 }
 
-export function* reuse(
-  base: Handle,
-  stage: Handle,
-  index: PackedIndex,
-  sources: readonly ReusedImage[],
-  prepared: Prepared,
-  copyBytesMax: number,
+/** A stage that is being filled from other trees of its base directory. */
+export type ReuseTarget = {
+  readonly base: Handle;
+  readonly stage: Handle;
+  /** Name of the tree that the stage replaces. */
+  readonly current: FileName;
+  readonly index: PackedIndex;
+  readonly prepared: Prepared;
+  /** See `Prediction` in `pending-copies.ts`. */
+  readonly copyCandidates: Uint8Array;
+};
+
+/**
+ * Links the files that a source has at the same path.
+ * @param isTrusted  files are not read
+ */
+export function* linkSamePaths(
+  { base, stage, current, index, prepared, copyCandidates }: ReuseTarget,
+  source: ReusedImage,
+  isTrusted = false,
 ): StorageProgram<void> {
-  for (const source of sources) {
-    const alike = usingPath(base, [source.name], (from) =>
-      linkAlike(from, stage, { index, source: source.index, prepared }),
-    );
-    yield* orElse(undefined, alike);
-  }
+  const candidates = source.name === current ? null : copyCandidates;
+  const trees = { index, source: source.index, prepared, isTrusted, copyCandidates: candidates };
+  const alike = usingPath(base, [source.name], (from) => linkAlike(from, stage, trees));
+  yield* orElse(undefined, alike);
+}
+
+/** An incomplete file of the stage, and the files that may have some of its blocks, best first. */
+export type BlockCopy = { readonly entry: number; readonly candidates: readonly Candidate[] };
+
+/** Links incomplete files from any path of the sources. Returns the block copies that may fill the others. */
+export function* linkByContent(
+  { base, stage, index, prepared, copyCandidates }: ReuseTarget,
+  sources: readonly ReusedImage[],
+): StorageProgram<readonly BlockCopy[]> {
   const wanted: number[] = [];
   for (let at = 0; at < index.entryCount; at++) {
     if (sizeOf(index, at) > 0 && !isWhole(index, prepared.stored, at)) wanted.push(at);
   }
   const byContent = filesByContent(index, wanted, sources);
   const byBeginning = filesByBeginning(index, wanted, sources);
+  const copies: BlockCopy[] = [];
   for (const [count, entry] of wanted.entries()) {
     if (count % FILES_AT_ONCE === 0) yield* checkpoint();
     const path = pathOf(index, entry);
@@ -93,13 +117,30 @@ export function* reuse(
     const linkable = whole.filter((each) => kindOf(each.source.index, each.entry) === kindOf(index, entry));
     if (yield* linkFirst(base, stage, index, entry, linkable, prepared.stored)) {
       setLinked(index, entry, prepared);
+      copyCandidates[entry] = LINKED_NOW;
       continue;
     }
-    if (prepared.reusedBytes + sizeOf(index, entry) > copyBytesMax) continue;
-    yield* copyBlocks(base, stage, index, entry, [...samePath, ...whole], prepared);
-    const renamed = byBeginning.get(firstHash(index, entry));
-    if (renamed !== undefined && !isWhole(index, prepared.stored, entry))
-      yield* copyBlocks(base, stage, index, entry, renamed, prepared);
+    const candidates = [...samePath, ...whole, ...(byBeginning.get(firstHash(index, entry)) ?? [])].filter(
+      (each) => sharesBlocks(index, entry, each),
+    );
+    if (candidates.length > 0) copies.push({ entry, candidates });
+  }
+  return copies;
+}
+
+/** Exact for two files of one block, which are the most common; otherwise assumes that they do. */
+function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }: Candidate): boolean {
+  const areSmall = Math.max(sizeOf(index, entry), sizeOf(source.index, from)) <= index.blockBytes;
+  return !areSmall || sameContent(index, entry, source.index, from);
+}
+
+export function* copyFromSources(
+  { base, stage, index, prepared }: ReuseTarget,
+  copies: readonly BlockCopy[],
+): StorageProgram<void> {
+  for (const [count, { entry, candidates }] of copies.entries()) {
+    if (count % FILES_AT_ONCE === FILES_AT_ONCE - 1) yield* checkpoint();
+    yield* copyBlocks(base, stage, index, entry, candidates, prepared);
   }
 }
 
@@ -213,6 +254,7 @@ function* copyBlocks(
   prepared: Prepared,
 ): StorageProgram<void> {
   for (const { source, entry: from } of candidates) {
+    if (isWhole(index, prepared.stored, entry)) return;
     const matches = matchingBlocks(index, entry, source.index, from, prepared.stored);
     if (matches.length === 0) continue;
     const file = yield* orElse(null, openCandidate(base, source, from));

@@ -55,6 +55,10 @@ export const DISK_WORDS = {
     "the files on the disk differ from what the server has written",
     "check that no other program writes there, and that the disk is sound",
   ],
+  stage_linked: [
+    "another program, such as a snapshot with cp -al, has made a hard link to an incomplete file",
+    "exclude .tmp.* from snapshots",
+  ],
   stage_unsynced: ["the disk did not confirm the written files", DISK_MAY_FAIL],
   io: ["the disk has failed", DISK_MAY_FAIL],
 } as const satisfies Readonly<Record<string, Words>>;

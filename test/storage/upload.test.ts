@@ -113,7 +113,12 @@ describe.each(worlds)("$world", ({ make }) => {
     });
     expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown(second));
     expect(counted.blocks).toBe(3); // of d1/f1, and two of big
-    expect(counted.stage).toMatchObject({ linkedBlocks: 100, reusedBlocks: 9, reusedBytes: 9 * BLOCK });
+    expect(counted.stage).toMatchObject({
+      linkedBlocks: 99,
+      pendingCopies: { blocks: 1 },
+      reusedBlocks: 9,
+      reusedBytes: 9 * BLOCK,
+    });
     const now = world.identities(world.roots.images);
     expect(inode(now, "group/app/d1/f8")).toBe(inode(linked, "group/app/d1/f8"));
     // A link would have the time of before: it is a copy.

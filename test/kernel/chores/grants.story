@@ -46,11 +46,11 @@ server 9MiB; fetch b B@0; free 9MiB; fetch c C@0; rests
 define whole: server 3MiB; watch prepare_stage=copyBytesMax commit; upload b B@0; done put_promise; index 256; done prepare_stage $*
 whole linkedBytes=8MiB
 ----
-  disk prepare_stage /site/b B copyBytesMax=1572864
+  disk prepare_stage /site/b B copyBytesMax=524288
   disk commit /site/b B
 whole reusedBytes=8MiB
 ----
-  disk prepare_stage /site/b B copyBytesMax=1572864
+  disk prepare_stage /site/b B copyBytesMax=524288
 
 # below the reserve a version is replaced by an empty or a small one
 define replace: server 1.5MiB; watch commit GetBlock receipts; upload a B@0; done put_promise; index $*
@@ -67,14 +67,57 @@ replace 16; empty replacedBytes=0.25MiB // it is larger than the one before
 ----
   to c1: AbortedImage /site/a B no_space
 
-# a download that has begun goes on below the reserve, also after an error of the disk
-server 9MiB; upload b B@0; done put_promise; index 32; done prepare_stage; fail commit stage_incomplete
-free 1MiB; wait 1s; watch GetBlock; index 32; empty
+# a download keeps its reservation below the reserve, also after a disk error
+server 9MiB; upload b B@0; done put_promise; index 32; empty; done GetBlock; fail write_block io
+free 1MiB; wait 1s; watch GetBlock receipts; index 32; empty
 ----
   to c1: GetBlock (16 times)
 
-# copies that a stage has made before it waits count as its own
-server 5MiB; upload b B@0; done put_promise; index 128; done prepare_stage reusedBytes=4MiB
-wait 1s; free 1MiB; index 128; done prepare_stage; page /status/ problems.what
+# a resumed stage that needs more than its reservation does not get the reserve
+server 9MiB; upload b B@0; done put_promise; index 32; done prepare_stage; fail commit stage_incomplete
+free 1MiB; wait 1s; watch GetBlock receipts; index 32; empty
 ----
-  /status/ problems.what=["less than 2 MiB are free, so that uploads are refused unless they free room: make room" "the image needs 4 MiB, and 3 MiB are free beyond the reserve (no_space): make room; the server then fetches the image, if another server has it"]
+  to c1: AbortedImage /site/b B no_space
+
+# a download that waits after a disk error keeps its reservation across a measurement
+server 9MiB; upload b B@0; done put_promise; index 128; empty; done GetBlock; fail write_block io; free 9MiB
+watch GetBlock; upload c C@0; done put_promise; done load_index blocks=128; empty
+----
+  nothing
+
+# the copies of a commit are reserved, or the upload is refused
+define renamed: server $*; watch commit=copyBytesMax receipts; upload b B@0; done put_promise; index 256; done prepare_stage pendingBytes=8MiB
+renamed 10MiB; done commit; page /status/ transfer.linked.bytes transfer.reused.bytes
+----
+  disk commit /site/b B copyBytesMax=8388608
+  to c1: ReceivedImage /site/b B
+  /status/ transfer.linked.bytes=0 transfer.reused.bytes=8388608
+renamed 9MiB; wait 1s; free 9MiB; index 256; done prepare_stage pendingBytes=8MiB
+----
+  to c1: AbortedImage /site/b B no_space
+
+# a commit that needs an unreserved copy prepares the stage again, and reports no problem
+server 9MiB; upload b B@0; done put_promise; index 32; done prepare_stage; watch problems commit=copyBytesMax
+fail commit copy_unreserved; wait 1s; index 32; done prepare_stage pendingBytes=1MiB
+----
+  disk commit /site/b B copyBytesMax=1048576
+
+# simultaneous preparations do not get the same space
+server 10MiB; watch prepare_stage=copyBytesMax; upload b B@0; done put_promise; index 256; upload c C@0; done put_promise; index 256
+----
+  disk prepare_stage /site/b B copyBytesMax=4194304
+  disk prepare_stage /site/c C copyBytesMax=2097152
+
+# deferred copies are made as soon as their space is reserved
+server 10MiB; watch prepare_stage=copyBytesMax GetBlock commit; upload b B@0; done put_promise; index 192; empty hasDeferredCopies=true
+----
+  disk prepare_stage /site/b B copyBytesMax=4194304
+  disk prepare_stage /site/b B copyBytesMax=6299648
+done prepare_stage reusedBytes=6MiB
+----
+  disk commit /site/b B
+
+# directories need space too
+server 9MiB; upload b B@0; done put_promise; index 192; watch GetBlock; empty directoryBytes=2MiB
+----
+  nothing

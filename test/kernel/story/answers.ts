@@ -80,6 +80,7 @@ export function success(scene: Scene, question: Said, options: Fields, found: re
 const CODES: Record<Extract<DiskResult, { ok: false }>["code"], unknown> = {
   ...DISK_WORDS,
   block_hash_mismatch: null,
+  copy_unreserved: null,
   exchange_unsupported: null,
   exists: null,
   index_invalid: null,
@@ -191,8 +192,16 @@ function diskValue(
     }
     case "prepare_stage": {
       const blocks = scene.blocks.get(image) ?? 1;
-      const { missing, ...bytes } = filled(
-        { missing: [] as number[] | "all", linkedBytes: 0, reusedBytes: 0, replacedBytes: undefined },
+      const { missing, pendingBytes, ...bytes } = filled(
+        {
+          missing: [] as number[] | "all",
+          linkedBytes: 0,
+          reusedBytes: 0,
+          pendingBytes: 0,
+          replacedBytes: undefined,
+          directoryBytes: undefined,
+          hasDeferredCopies: undefined,
+        },
         options,
       );
       const inherited =
@@ -200,6 +209,9 @@ function diskValue(
       return {
         ...stageLacking(blocks, missing === "all" ? [...Array(blocks).keys()] : missing),
         ...bytes,
+        ...(pendingBytes === 0
+          ? {}
+          : { pendingCopies: { bytes: pendingBytes, blocks, diskBytes: pendingBytes } }),
         inherited,
       };
     }

@@ -41,7 +41,7 @@ const MEMBERS = {
   read_block: ["stage"],
   read_blocks: ["offsets"],
   ready_stage: ["inherited"],
-  commit: ["isReady", "mark", "inherited", "comeback"],
+  commit: ["isReady", "mark", "inherited", "comeback", "copyBytesMax"],
   find_written: ["stage", "since"],
   list_changes: [],
   trim_spare: [],

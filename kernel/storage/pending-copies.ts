@@ -1,0 +1,90 @@
+/**
+ * Predicts which hard links of a stage its commit will replace with copies, so that their space can be reserved first.
+ *
+ * A file that is new at its path needs a later modification time (`file-times.ts`), and a file that another image shares must
+ * not be modified. So `ready-stage.ts` copies a renamed file, for example. This module must apply the same rule. If the prediction
+ * is too low, the commit fails with `copy_unreserved` and the stage is prepared again.
+ *
+ * Links to the same path of the current version always stay links, so an ordinary update does not examine any file here.
+ */
+import type { PackedIndex } from "../index/packed.ts";
+import { firstBlockOf } from "../index/view.ts";
+import type { Handle, StorageProgram } from "./call.ts";
+import { apart, checkpoint, close, openDirectory, statName, using } from "./calls.ts";
+import { type Hidden, isHiddenFile } from "./comeback.ts";
+import { canStayLinked, fileBefore, folderBefore, type TimeBounds } from "./file-times.ts";
+import { entryName, type Folder, foldersIn, topOf } from "./layout.ts";
+import type { Prepared } from "./prepared.ts";
+import { allocatedBytes } from "./stage-size.ts";
+
+/** Files between two checkpoints. */
+const FILES_AT_ONCE = 64;
+
+/** Linked by this preparation, and counted in `linkedBytes`. */
+export const LINKED_NOW = 1;
+/** Found in a resumed stage. */
+export const LINKED_EARLIER = 2;
+
+export type Prediction = {
+  readonly index: PackedIndex;
+  /** By entry: `LINKED_NOW` or `LINKED_EARLIER` for a link that may have to be copied, otherwise 0. */
+  readonly candidates: Uint8Array;
+  readonly times: TimeBounds;
+  /** Not null for a rollback. */
+  readonly hidden: Hidden | null;
+  readonly prepared: Prepared;
+};
+
+/**
+ * Adds the predicted copies to `prepared.pendingCopies`, and removes them from its link counters.
+ * @param current  the tree that the stage replaces
+ */
+export function predictCopies(
+  stage: Handle,
+  current: Handle | null,
+  prediction: Prediction,
+): StorageProgram<void> {
+  return predictIn(stage, current, topOf(prediction.index), prediction);
+}
+
+export function hasCandidates(candidates: Uint8Array): boolean {
+  return candidates.includes(LINKED_NOW) || candidates.includes(LINKED_EARLIER);
+}
+
+function* predictIn(
+  dir: Handle,
+  current: Handle | null,
+  folder: Folder,
+  prediction: Prediction,
+): StorageProgram<void> {
+  const { index, candidates, times, hidden } = prediction;
+  for (let entry = folder.first; entry < folder.end; entry++) {
+    if (candidates[entry] === 0) continue;
+    if (entry % FILES_AT_ONCE === 0) yield* checkpoint();
+    const name = entryName(index, entry);
+    const file = yield* statName(dir, name);
+    if (file.links === 1 || canStayLinked(times, file, yield* fileBefore(current, name))) continue;
+    if (hidden === null || !(yield* isHiddenFile(hidden, index, entry, file)))
+      addCopy(prediction, entry, file.size);
+  }
+  for (const inner of foldersIn(folder)) {
+    if (!hasCandidates(candidates.subarray(inner.first, inner.endBelow))) continue;
+    const old = yield* folderBefore(current, inner.name);
+    try {
+      yield* using(openDirectory(dir, inner.name), (own) => apart(predictIn(own, old, inner, prediction)));
+    } finally {
+      if (old !== null) yield* close(old);
+    }
+  }
+}
+
+function addCopy({ index, candidates, prepared }: Prediction, entry: number, bytes: number): void {
+  const blocks = firstBlockOf(index, entry + 1) - firstBlockOf(index, entry);
+  const pending = (prepared.pendingCopies ??= { bytes: 0, blocks: 0, diskBytes: 0 });
+  pending.bytes += bytes;
+  pending.blocks += blocks;
+  pending.diskBytes += allocatedBytes(bytes);
+  if (candidates[entry] !== LINKED_NOW) return;
+  prepared.linkedBytes -= bytes;
+  prepared.linkedBlocks -= blocks;
+}

@@ -1,0 +1,39 @@
+/** Disk space that a stage still needs. The disk program and the space accounting (`chores/grants.ts`) must agree, so both use this module. */
+import type { PackedIndex } from "../index/packed.ts";
+import { firstBlockOf, sizeOf } from "../index/view.ts";
+import { isStored, type Prepared } from "./prepared.ts";
+
+/** Allocation unit of the common file systems. A directory takes at least one. */
+export const PAGE_BYTES = 4_096;
+
+export function allocatedBytes(size: number): number {
+  return Math.ceil(size / PAGE_BYTES) * PAGE_BYTES;
+}
+
+/** Upper bound for a stage that shares nothing with other images. */
+export function stageBytesMax(index: PackedIndex): number {
+  return index.totalBytes + index.entryCount * PAGE_BYTES;
+}
+
+/** Space for the blocks that are not set in `stored`. */
+export function missingBytes(index: PackedIndex, stored: Uint8Array): number {
+  let bytes = 0;
+  for (let entry = 0, block = 0; entry < index.entryCount; entry++) {
+    const first = block;
+    let own = 0;
+    for (const end = firstBlockOf(index, entry + 1); block < end; block++)
+      if (!isStored(stored, block))
+        own += Math.min(index.blockBytes, sizeOf(index, entry) - (block - first) * index.blockBytes);
+    bytes += allocatedBytes(own);
+  }
+  return bytes;
+}
+
+/** Space for everything that follows the preparation: missing blocks, directories, and the copies that the commit makes. */
+export function remainingBytes(
+  index: PackedIndex,
+  stage: Pick<Prepared, "stored" | "directoryBytes" | "pendingCopies">,
+): number {
+  const { stored, directoryBytes = 0, pendingCopies } = stage;
+  return missingBytes(index, stored) + directoryBytes + (pendingCopies?.diskBytes ?? 0);
+}

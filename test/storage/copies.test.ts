@@ -1,0 +1,214 @@
+/** Files that a stage copies instead of linking: the preparation announces them, and nothing is copied without reserved space. */
+import { describe, expect, test } from "vitest";
+import type { VPath } from "../../kernel/ids.ts";
+import * as calls from "../../kernel/storage/calls.ts";
+import type { DiskRequest } from "../../kernel/storage/request.ts";
+import { missingBytes, PAGE_BYTES } from "../../kernel/storage/stage-size.ts";
+import {
+  below,
+  codeOf,
+  done,
+  failing,
+  fileName,
+  freshWorld,
+  type Garden,
+  grown,
+  inFolder,
+  PATH,
+  placeAt,
+  prepareOf,
+  put,
+  run,
+  type Sealed,
+  sealedOf,
+  stateOf,
+  WALL,
+  watched,
+  type World,
+  worlds,
+  writeOf,
+} from "./world.ts";
+
+const OTHER = "/key/group/other" as VPath;
+const FIRST = { "old/a": "12345", same: "same" };
+const RENAMED = { "new/a": "12345", same: "same" };
+const ONE_COPY = { bytes: 5, blocks: 1, diskBytes: PAGE_BYTES };
+
+describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
+  const world = freshWorld(make);
+  const sourceOf = ({ index }: Sealed, path = PATH) => ({ path, image: index.image });
+  const tree = (name: string) => below(world.tree(world.roots.images), `group/${name}`);
+
+  /** Accepts a replacement in stage `s3`, and returns its two requests. */
+  function begin(garden: Garden, sources: readonly ReturnType<typeof sourceOf>[]) {
+    const sealed = sealedOf(world, garden);
+    const { image } = sealed.index;
+    const staged = { place: placeAt(world), image, stage: "s3" };
+    done(world, "done", { kind: "put_promise", ...staged, mode: "replace", state: stateOf(image, 9_000) });
+    done(world, "index", { kind: "store_index", image, text: sealed.text });
+    const prepare = { ...prepareOf(staged.place, image, "s3"), sources, wall: WALL };
+    const commit: DiskRequest<"commit"> = {
+      kind: "commit",
+      ...staged,
+      mode: "replace",
+      again: false,
+      wall: WALL,
+    };
+    return { sealed, prepare, commit };
+  }
+
+  /** Acts on a file below `group`, as another program would. */
+  function withFile(path: string, use: Parameters<typeof calls.using<void>>[1]): void {
+    const slash = path.lastIndexOf("/");
+    inFolder(world, world.roots.images, `group/${path.slice(0, slash)}`, (dir) =>
+      calls.using(calls.openFile(dir, fileName(path.slice(slash + 1))), use),
+    );
+  }
+
+  function snapshot(path: string): void {
+    inFolder(world, world.roots.images, "", function* (top) {
+      withFile(path, (file) => calls.link(file, top, fileName("snapshot")));
+      yield* calls.checkpoint();
+    });
+  }
+
+  test("reports a renamed file as a pending copy, also when the stage is resumed", () => {
+    const { prepare, commit } = begin(RENAMED, [sourceOf(put(world, FIRST))]);
+    const first = done(world, "stage", prepare);
+    expect(first).toMatchObject({
+      linkedBytes: 4,
+      linkedBlocks: 1,
+      pendingCopies: ONE_COPY,
+      directoryBytes: PAGE_BYTES,
+    });
+    const resumed = done(world, "stage", prepare);
+    expect(resumed).toMatchObject({ linkedBytes: 0, pendingCopies: ONE_COPY });
+    expect(resumed.directoryBytes).toBeUndefined();
+    expect(codeOf(run(world, { ...commit, copyBytesMax: PAGE_BYTES - 1 }))).toBe("copy_unreserved");
+    done(world, "done", { ...commit, copyBytesMax: PAGE_BYTES });
+    expect(tree("app")).toEqual(grown(RENAMED));
+  });
+
+  test.each([
+    { age: "older", timestamp: 1_000, pendingCopies: ONE_COPY },
+    { age: "newer", timestamp: 8_000, pendingCopies: undefined },
+  ])("predicts what the commit does with a file of an $age image", ({ timestamp, pendingCopies }) => {
+    const other = put(world, { a: "12345" }, { place: placeAt(world, OTHER), timestamp });
+    put(world, { a: "current" }, { timestamp: 5_000 });
+    const { prepare, commit } = begin({ a: "12345" }, [sourceOf(other, OTHER)]);
+    expect(done(world, "stage", prepare).pendingCopies).toEqual(pendingCopies);
+    expect(run(world, { ...commit, copyBytesMax: 0 }).ok).toBe(pendingCopies === undefined);
+  });
+
+  test.each(["create_file", "write", "rename"])("keeps the link when %s fails during its copy", (kind) => {
+    const garden = { ...RENAMED, "new/.tmp.copy.0": "" };
+    const { prepare, commit } = begin(garden, [sourceOf(put(world, FIRST))]);
+    done(world, "stage", prepare);
+    const full = failing(
+      world,
+      (call) => call.call === kind && !("name" in call && call.name === ".tmp.copy.0"),
+      "no_space",
+    );
+    expect(codeOf(run(full, commit))).toBe("no_space");
+    done(world, "done", { ...commit, again: true });
+    expect(tree("app")).toEqual(grown(garden));
+  });
+
+  describe("a rollback", () => {
+    const KEPT = { "sub/a": "12345", b: "same" };
+
+    function beginRollback() {
+      const first = put(world, KEPT);
+      const second = put(world, { b: "same" }, { stage: "s2", mode: "replace", sources: [sourceOf(first)] });
+      const { sealed, prepare, commit } = begin(KEPT, [sourceOf(second)]);
+      const comeback = { kept: "s2", hidden: ["s2"] };
+      return {
+        sealed,
+        prepare: { ...prepare, ...comeback },
+        commit: { ...commit, comeback, copyBytesMax: 0 },
+      };
+    }
+
+    test("needs no copy of files that only the retained tree has", () => {
+      const { prepare, commit } = beginRollback();
+      expect(done(world, "stage", prepare).pendingCopies).toBeUndefined();
+      done(world, "done", commit);
+    });
+
+    test("reports a pending copy of a retained file that has another link", () => {
+      const { prepare } = beginRollback();
+      snapshot(".tmp.app.s2/sub/a");
+      expect(done(world, "stage", prepare)).toMatchObject({ linkedBytes: 4, pendingCopies: ONE_COPY });
+    });
+
+    test("copies a retained file whose mode has changed, once there is space for it", () => {
+      const { prepare, commit } = beginRollback();
+      withFile(".tmp.app.s2/sub/a", (file) => calls.setMode(file, 0o664));
+      expect(done(world, "stage", { ...prepare, copyBytesMax: 0 })).toMatchObject({
+        reusedBytes: 0,
+        hasDeferredCopies: true,
+      });
+      expect(done(world, "stage", { ...prepare, copyBytesMax: PAGE_BYTES }).reusedBytes).toBe(5);
+      done(world, "done", commit);
+      expect(tree("app")).toEqual(grown(KEPT));
+    });
+
+    test.each(["not_permitted", "other_device", "too_many_links"] as const)(
+      "copies when link fails with %s",
+      (code) => {
+        const { prepare, commit } = beginRollback();
+        const noLinks = failing(world, ({ call }) => call === "link", code);
+        expect(done(noLinks, "stage", prepare)).toMatchObject({ linkedBytes: 0, reusedBytes: 9 });
+        done(noLinks, "done", commit);
+        expect(tree("app")).toEqual(grown(KEPT));
+      },
+    );
+
+    test("does not copy a retained file whose content has changed", () => {
+      const { sealed, prepare } = beginRollback();
+      inFolder(world, world.roots.images, "group/.tmp.app.s2/sub", (dir) =>
+        calls.using(calls.openForWrite(dir, fileName("a")), (file) => calls.write(file, 0, Uint8Array.of(0))),
+      );
+      expect(missingBytes(sealed.index, done(world, "stage", prepare).stored)).toBe(PAGE_BYTES);
+    });
+  });
+
+  /** Runs `act` right after the first file has been digested. */
+  function afterFirstDigest(act: () => void): World {
+    let calledSince = -1;
+    return watched(world, ({ call }) => {
+      if (calledSince >= 0 || call === "digest_blocks") calledSince += 1;
+      if (calledSince === 1) act();
+    });
+  }
+
+  test("links a file that gets another hard link while it is read", () => {
+    const { prepare } = begin({ a: "12345", b: "new" }, [sourceOf(put(world, { a: "12345" }))]);
+    const racing = afterFirstDigest(() => snapshot("app/a"));
+    // The ctime of a real file system may be too coarse to change within this test.
+    let stats = 0;
+    const perform: World["fs"]["perform"] = (call) => {
+      const value = racing.fs.perform(call);
+      return call.call === "stat"
+        ? ({ ...(value as object), changed: String(stats++) } as typeof value)
+        : value;
+    };
+    expect(done({ ...world, fs: { perform } }, "stage", prepare)).toMatchObject({
+      linkedBytes: 5,
+      reusedBytes: 0,
+    });
+  });
+
+  test("names the hard link that keeps a block from being written", () => {
+    const { sealed, prepare } = begin({ a: "12345" }, []);
+    done(world, "stage", prepare);
+    const write = writeOf(
+      { place: prepare.place, stage: "s3", sealed },
+      0,
+      new TextEncoder().encode("12345"),
+    );
+    done(world, "done", write);
+    snapshot(".tmp.app.s3/a");
+    expect(run(world, write)).toEqual({ ok: false, code: "stage_linked", detail: "a has 2 links" });
+  });
+});
