@@ -6,7 +6,7 @@
 import type { Effect } from "../kernel/effect.ts";
 import type { Event } from "../kernel/event.ts";
 import { assert, unreachable } from "../kernel/assert.ts";
-import type { Address, ConnId, Digest, OpId, UnixMs } from "../kernel/ids.ts";
+import type { Address, ConnId, Digest, OpId } from "../kernel/ids.ts";
 import type { DiskResult } from "../kernel/storage/request.ts";
 import type { Machine, Ports } from "./port.ts";
 
@@ -53,8 +53,9 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
   function resolved(op: OpId): (addresses: readonly Address[]) => void {
     return (addresses) => feed({ kind: "resolved", op, addresses });
   }
-  function got(op: OpId): (body: Uint8Array | null, date?: UnixMs) => void {
-    return (body, date) => feed({ kind: "http_got", op, body, ...(date === undefined ? {} : { date }) });
+  function got(op: OpId): Parameters<Ports["pages"]["get"]>[2] {
+    return (body, date, info) =>
+      feed({ kind: "http_got", op, body, ...info, ...(date === undefined ? {} : { date }) });
   }
   function signed(op: OpId, timestamp: number): (signatures: readonly (readonly Uint8Array[])[]) => void {
     return (signatures) => feed({ kind: "signed", op, timestamp, signatures });
@@ -84,7 +85,13 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
       case "resolve":
         return ports.names.resolve(effect.name, resolved(effect.op), effect.port);
       case "http_get":
-        return ports.pages.get(effect.address, effect.path, got(effect.op), effect.tls);
+        return ports.pages.get(
+          effect.address,
+          effect.path,
+          got(effect.op),
+          effect.tls,
+          effect.extendedTimeout,
+        );
       case "run_hook": {
         const { kind: _, op, ...run } = effect;
         assert(ports.hooks !== undefined, "only a server has hooks");

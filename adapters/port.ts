@@ -7,6 +7,7 @@ import type { HookEnd } from "../kernel/hook-report.ts";
 import type { TraceFields } from "../kernel/log-events.ts";
 import type { Event } from "../kernel/event.ts";
 import type { Address, ConnId, Digest, MonoMs, Now, OpId, UnixMs } from "../kernel/ids.ts";
+import type { ResponseInfo } from "../kernel/relay.ts";
 import type { Report } from "../kernel/report.ts";
 import type { KeyedMode } from "../kernel/security.ts";
 import type { DiskRequest, DiskResult } from "../kernel/storage/request.ts";
@@ -56,8 +57,9 @@ export type Pages = {
   get(
     address: Address,
     path: string,
-    done: (body: Uint8Array | null, date?: UnixMs) => void,
+    done: (body: Uint8Array | null, date?: UnixMs, info?: ResponseInfo) => void,
     tls?: boolean,
+    extendedTimeout?: boolean,
   ): void;
 };
 

@@ -42,6 +42,8 @@ export type Effect =
       readonly address: Address;
       readonly path: string;
       readonly tls?: true;
+      /** Waits twice as long as usual for the response. */
+      readonly extendedTimeout?: true;
     }
   /** Runs a command of the operator; answered by `hook_done`. */
   | ({ readonly kind: "run_hook"; readonly op: OpId } & HookRun)

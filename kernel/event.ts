@@ -3,6 +3,7 @@ import type { DirectoryConfig, KeyRing, ServerSettings } from "./config.ts";
 import type { Address, ConnId, Digest, OpId, UnixMs } from "./ids.ts";
 import type { KeepFile, ListPlace } from "./keep-list.ts";
 import type { HookEnd } from "./hook-report.ts";
+import type { ResponseInfo } from "./relay.ts";
 import type { FsCode, RootName } from "./storage/call.ts";
 import type { DiskResult } from "./storage/request.ts";
 import type { Proof, Seal, Security } from "./security.ts";
@@ -47,13 +48,13 @@ export type Event =
   /** Answers `resolve`; empty when the name does not resolve. */
   | { readonly kind: "resolved"; readonly op: OpId; readonly addresses: readonly Address[] }
   /** Answers `http_get`; null when there was no answer of status 200. */
-  | {
+  | (ResponseInfo & {
       readonly kind: "http_got";
       readonly op: OpId;
       readonly body: Uint8Array | null;
       /** What the clock of the server showed, in whole seconds (`Date`); absent when its answer did not say. */
       readonly date?: UnixMs;
-    }
+    })
   | { readonly kind: "hook_done"; readonly op: OpId; readonly end: HookEnd }
   | { readonly kind: "keys_changed"; readonly keys: KeyRing }
   /** The cluster keys or the mode of this server are others from now on. */

@@ -23,12 +23,15 @@ import { readablePage } from "./trust/elsewhere.ts";
 import { narrowedPage } from "./trust/narrowed.ts";
 import { securityPage } from "./trust/page.ts";
 import { HISTORY, NEWEST, pathsAsked, percentDecode } from "./page.ts";
+import { CONFIRMATION } from "./relay.ts";
+import { confirmationPage } from "./serving/confirmation.ts";
 import { compareText, toBase64 } from "./text.ts";
 import type { Version } from "./catalog/version.ts";
 
 export { type Health, healthWords } from "./health.ts";
 export { type HistoryPage, type HistoryRow, signedBytes } from "./history/page.ts";
 export { type Metric, metricsOf, printMetrics } from "./metrics.ts";
+export { planRelay, type RelayPlan } from "./peers/relay-plan.ts";
 export { questionFor } from "./trust/elsewhere.ts";
 export { narrowedPage };
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json };
@@ -41,6 +44,7 @@ export function statusPage(node: NodeState, target: string): Json | null {
 function wholePage(node: NodeState, path: string): Json | null {
   if (path.startsWith("/list-dir/")) return listDir(node, path.slice("/list-dir".length));
   if (path.startsWith(HISTORY)) return historyPage(node, path.slice(HISTORY.length - 1));
+  if (path.startsWith(CONFIRMATION)) return confirmationPage(node, path.slice(CONFIRMATION.length - 1));
   if (path.split("?", 1)[0] === NEWEST) return newest(node, pathsAsked(path));
   return PAGES.get(path)?.(node) ?? MONITORING.get(path)?.(node) ?? readablePage(node, path);
 }

@@ -8,7 +8,7 @@ import { createNode, mayOpen, pageFor, speaksTls, step, wakeAt } from "../../ker
 import { lastHeard, overviewOf, pathsAfter } from "../../kernel/overview.ts";
 import { osErrorName } from "../os-error.ts";
 import { withVersionKeys } from "./version-keys.ts";
-import { healthOf, healthWords, metricsOf, questionFor, statusPage } from "../../kernel/status.ts";
+import { healthOf, healthWords, metricsOf, planRelay, questionFor, statusPage } from "../../kernel/status.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { now } from "../clock.ts";
 import { createLineSink } from "../line-sink.ts";
@@ -138,6 +138,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
         pageFor: (proof, target, elsewhere) => pageFor(node, proof, target, elsewhere),
       },
       questionFor: (proof, target) => questionFor(node, proof, target),
+      statusRelay: { machine: config.machine, plan: (userKeys, url) => planRelay(node, userKeys, url) },
       speaksTls: (address) => speaksTls(node, address),
       files: settings.files,
       log,

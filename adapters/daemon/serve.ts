@@ -9,12 +9,12 @@
  */
 import type { Event } from "../../kernel/event.ts";
 import type { Features } from "../../kernel/features/feature.ts";
-import type { Address } from "../../kernel/ids.ts";
+import type { Address, MachineId } from "../../kernel/ids.ts";
 import type { FieldsOf } from "../../kernel/log-events.ts";
 import type { PeerNews } from "../../kernel/peer-list.ts";
 import type { Proof } from "../../kernel/security.ts";
 import { type Health, type Metric, narrowedPage } from "../../kernel/status.ts";
-import { splitAddress } from "../net/address.ts";
+import { formatAddress, splitAddress } from "../net/address.ts";
 import { createClock } from "../clock.ts";
 import { createDigester } from "../digester.ts";
 import { createDriver } from "../driver.ts";
@@ -36,6 +36,7 @@ import { createPeoplePages, withPeoplePages, type PeoplePagesOptions } from "../
 import { createLongPages, LONG_PAGE_BYTES_MAX } from "../page/long-pages.ts";
 import { createReadElsewhere, type ReadElsewhere } from "../page/read-elsewhere.ts";
 import { createRelay, PAGE_BYTES_MAX, type RelayOptions } from "../page/relay.ts";
+import { createStatusRelay, type StatusRelayOptions } from "../page/status-relay.ts";
 import { keepCertificate } from "../trust/kept-certificate.ts";
 import { createKeyring, type Keyring } from "../trust/keyring.ts";
 import { createPeerDialler } from "../trust/peer-dialler.ts";
@@ -90,6 +91,8 @@ export type ServeOptions = {
   readonly access?: Pick<AccessOptions, "mayOpen" | "pageFor">;
   /** What other servers have to tell before a user gets a page; null: nothing. */
   readonly questionFor?: (proof: Proof, target: string) => Parameters<ReadElsewhere>[0] | null;
+  /** Absent: the server relays no status pages for clients. */
+  readonly statusRelay?: Pick<StatusRelayOptions, "plan"> & { readonly machine: MachineId };
   /** Whether the server at an address is known to speak TLS. */
   readonly speaksTls?: (address: Address) => boolean;
   readonly log: Log;
@@ -291,6 +294,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
         upgrade: (request, socket, head, heard, proof) => links.upgrade(request, socket, head, heard, proof),
         access: { keyring, verifier, readElsewhere, ...options.access },
         certificate,
+        ...(options.statusRelay === undefined ? {} : { relay: relayForClients(options.statusRelay) }),
       });
       if (state === "ending" || isStopping) {
         await opened.close();
@@ -306,6 +310,18 @@ export async function serve(options: ServeOptions): Promise<Server> {
       log.trace("start_failed", { code: "listen", detail });
       await close({ kind: "failed", code: "listen", detail });
     }
+  }
+
+  function relayForClients({ machine: id, plan }: NonNullable<ServeOptions["statusRelay"]>) {
+    const limits = { localHost: host, bytesMax: LONG_PAGE_BYTES_MAX };
+    const forward = createStatusRelay({
+      plan,
+      anonymous: createPages(limits),
+      // Always TLS: a delegated request must not fall back to plain if the key is removed meanwhile.
+      authenticated: createPages({ ...limits, dialler: { ...dialler, wantsTls: () => true } }),
+      ownAddress: () => http?.address ?? formatAddress(host, options.port),
+    });
+    return { machine: id, forward };
   }
 
   function pageWithStats(path: string): unknown {

@@ -6,7 +6,9 @@
  */
 import type { IncomingMessage } from "node:http";
 import { TLSSocket } from "node:tls";
+import { isRelayRequest, parseDelegatedRequest } from "../../kernel/relay.ts";
 import type { Proof } from "../../kernel/security.ts";
+import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { Verifier } from "../port.ts";
 import type { Keyring } from "../trust/keyring.ts";
 import { CLUSTERS_HEADER } from "../trust/dialler.ts";
@@ -37,6 +39,8 @@ export type Refusal = {
 export type Granted = {
   readonly target: string;
   readonly headers: Readonly<Record<string, string>>;
+  /** Set for a relay request over TLS: the user keys that the requester has proved. */
+  readonly userKeys?: readonly PublicKey[];
 };
 
 export type Access = {
@@ -86,6 +90,27 @@ export function createAccess(options: AccessOptions): Access {
 
   const isKnown = (proof: Proof): boolean => (mayOpen ?? isServer)(proof);
 
+  function grant(proof: Proof, target: string, done: (answer: Refusal | Granted) => void): void {
+    readElsewhere(proof, target, (elsewhere) => {
+      const shown = pageFor === undefined ? target : pageFor(proof, target, elsewhere);
+      done(shown === null ? NOT_READABLE : { target: shown, headers: headersFor(proof, keyring) });
+    });
+  }
+
+  /** Only user keys are passed on. A page token or a cluster key that is valid here may not be valid at the target. */
+  function grantRelay(
+    request: IncomingMessage,
+    target: string,
+    done: (answer: Refusal | Granted) => void,
+  ): void {
+    if (!(request.socket instanceof TLSSocket)) return done(isClosed() ? NEEDS_TLS : { target, headers: {} });
+    proofOf(request, (proof) => {
+      if (isClosed() && (proof === null || !isKnown(proof))) return done(NEEDS_PROOF);
+      const headers = isClosed() ? headersFor(proof, keyring) : {};
+      done({ target, headers, userKeys: proof?.by === "user" ? proof.keys : [] });
+    });
+  }
+
   return {
     isClosed,
     link(request, done) {
@@ -96,8 +121,10 @@ export function createAccess(options: AccessOptions): Access {
       });
     },
     page(request, target, done) {
+      if (isRelayRequest(target)) return grantRelay(request, target, done);
+      const delegated = parseDelegatedRequest(target);
       const granted: Granted = { target, headers: {} };
-      if (!isClosed()) return done(granted);
+      if (!isClosed()) return done({ ...granted, target: delegated?.page ?? target });
       if (!(request.socket instanceof TLSSocket)) return done(NEEDS_TLS);
       const token = tokenIn(request.headers.authorization);
       const kind = token === null ? null : kindOfToken(keyring.now(), token);
@@ -109,10 +136,11 @@ export function createAccess(options: AccessOptions): Access {
         if (proof === null || !isKnown(proof)) return done(NEEDS_PROOF);
         if (proof.by === "cluster")
           watch(request.socket, ({ keys }) => keys.some(({ id }) => id === proof.key));
-        readElsewhere(proof, target, (elsewhere) => {
-          const shown = pageFor === undefined ? target : pageFor(proof, target, elsewhere);
-          done(shown === null ? NOT_READABLE : { target: shown, headers: headersFor(proof, keyring) });
-        });
+        // Only a server of the cluster may speak for a user.
+        if (delegated === null || proof.by !== "cluster") return grant(proof, target, done);
+        const user: Proof = { by: "user", keys: delegated.keys };
+        if (isKnown(user)) grant(user, delegated.page, done);
+        else done(NEEDS_PROOF);
       });
     },
   };

@@ -7,9 +7,11 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { TLSSocket } from "node:tls";
 import type { AddressInfo, Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import type { Address } from "../../kernel/ids.ts";
+import type { Address, MachineId } from "../../kernel/ids.ts";
+import { isRelayRequest, MACHINE_HEADER } from "../../kernel/relay.ts";
+import type { StatusRelay } from "../page/status-relay.ts";
 import { admitAll } from "./accept.ts";
-import { type AccessOptions, createAccess, type Refusal } from "./access.ts";
+import { type AccessOptions, createAccess, type Granted, type Refusal } from "./access.ts";
 import { formatAddress, plainHost } from "./address.ts";
 import { createAdmission, type Guest } from "./admission.ts";
 import { descriptorOf } from "./descriptor.ts";
@@ -73,6 +75,8 @@ export type HttpOptions = {
     heard: () => void,
     proof: Proof | null,
   ) => void;
+  /** Serves `/relay/`. Clients recognize a relay by the machine id in its responses, so the two go together. */
+  readonly relay?: { readonly machine: MachineId; readonly forward: StatusRelay };
   /** Without it all is in plain, and open. */
   readonly access?: AccessOptions;
   /** Without it the certificate of the cluster key is another one after each start. */
@@ -109,7 +113,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
       access.page(request, url, (granted) => {
         if ("status" in granted) return refuse(response, granted);
         for (const [name, value] of Object.entries(granted.headers)) response.setHeader(name, value);
-        answer(options, desks, request, response, { url: granted.target, host });
+        answer(options, desks, request, response, { url: granted.target, host }, granted);
       });
     },
   );
@@ -252,6 +256,7 @@ function answer(
   request: IncomingMessage,
   response: ServerResponse,
   { url, host }: Target,
+  { userKeys }: Granted,
 ): void {
   const { method } = request;
   response.setHeader("Server", `ciruela/${options.version}`);
@@ -268,6 +273,10 @@ function answer(
   }
   // Not at a desk: a probe that waited for long pages of others would have the server restarted.
   if (health !== null) return endHealth(response, health);
+  if (options.relay !== undefined) {
+    response.setHeader(MACHINE_HEADER, options.relay.machine);
+    if (isRelayRequest(url)) return relay(options.relay.forward, userKeys, url, response);
+  }
   if (url === "/") {
     // A cache in front would give JSON to a browser (RFC 9110, section 12.5.5).
     response.setHeader("Vary", "Accept");
@@ -284,6 +293,26 @@ function answer(
     response.writeHead(200);
     response.write(page.bytes); // without a length: chunked, as the original answers
     response.end();
+  });
+}
+
+function relay(
+  forward: StatusRelay,
+  userKeys: Granted["userKeys"],
+  url: string,
+  response: ServerResponse,
+): void {
+  if (response.destroyed) return; // the client left while its proof was verified
+  const release = forward(userKeys ?? null, url, ({ status, body }) => {
+    if (status !== 200) return end(response, status, body);
+    response.writeHead(200, { "Content-Type": "application/json", "X-Content-Type-Options": "nosniff" });
+    response.end(body);
+  });
+  // A client that reads slowly must not hold the relay's buffer for long.
+  const cut = setTimeout(() => response.destroy(), STALLED_MS).unref();
+  response.once("close", () => {
+    clearTimeout(cut);
+    release();
   });
 }
 

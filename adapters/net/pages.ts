@@ -2,8 +2,10 @@
 import { Agent, type ClientRequestArgs, request as ask } from "node:http";
 import type { Duplex } from "node:stream";
 import { BASES_PAGE_BYTES_MAX } from "../../kernel/page.ts";
-import type { Address, UnixMs } from "../../kernel/ids.ts";
+import { type Address, parseMachineId, type UnixMs } from "../../kernel/ids.ts";
+import { MACHINE_HEADER, type ResponseInfo } from "../../kernel/relay.ts";
 import { splitAddress, writtenAddress } from "./address.ts";
+import { startTimeout } from "./timeout.ts";
 import type { Pages } from "../port.ts";
 import { isUnanswered } from "../trust/connect-tls.ts";
 import { type Dialler, hearKeys, isToRepeat } from "../trust/dialler.ts";
@@ -88,19 +90,21 @@ export function createPages(options: PagesOptions): Pages {
     address: Address,
     path: string,
     agent: SessionAgent | null,
+    timeoutMs: number,
     done: Parameters<Pages["get"]>[2],
   ): void {
     const { host, port } = splitAddress(address);
     let answered = false;
     let size = 0;
-    let timer: NodeJS.Timeout | undefined;
+    let cancelTimeout = (): void => {};
+    let info: ResponseInfo = {};
     const answer = (body: Uint8Array | null, date?: UnixMs, again: SessionAgent | "no" | null = "no") => {
       if (answered) return;
       answered = true;
-      clearTimeout(timer);
+      cancelTimeout();
       buffered -= size;
-      if (again !== "no") get(address, path, again, done);
-      else done(body, date);
+      if (again !== "no") get(address, path, again, timeoutMs, done);
+      else done(body, date, info);
       if ((agent === null && !keepAlive) || body === null) request.destroy();
     };
     const request = ask({
@@ -118,7 +122,12 @@ export function createPages(options: PagesOptions): Pages {
         return answer(null, undefined, secure);
       if (agent !== null) hearKeys(dialler, address, response);
       if (agent !== null && statusCode === 403) options.forbidden?.(address, path);
-      if (statusCode !== 200) return answer(null);
+      const machine = parseMachineId(String(response.headers[MACHINE_HEADER]));
+      const complete = (body: Uint8Array | null, date?: UnixMs): void => {
+        info = { status: statusCode ?? 0, ...(machine === null ? {} : { machine }) };
+        answer(body, date);
+      };
+      if (statusCode !== 200) return complete(null);
       response.on("data", (part: Buffer) => {
         if (answered) return;
         size += part.length;
@@ -127,19 +136,20 @@ export function createPages(options: PagesOptions): Pages {
         else parts.push(part);
       });
       const date = dateOf(response.headers.date);
-      response.on("end", () => answer(new Uint8Array(Buffer.concat(parts)), date));
+      response.on("end", () => complete(new Uint8Array(Buffer.concat(parts)), date));
       response.on("error", () => answer(null));
     });
     // Of the whole exchange; a timeout of the socket would start again with each byte.
     const late = (): void => {
       if (!answered) options.silent?.();
+      info = { timedOut: true };
       answer(null);
     };
     const begin = (): void => {
-      timer = setTimeout(() => {
+      cancelTimeout = startTimeout(timeoutMs, () => {
         if (size < SHORT_PAGE_BYTES) late();
-        else timer = setTimeout(late, LONG_PAGE_MS - PAGE_MS);
-      }, pageMs);
+        else cancelTimeout = startTimeout(LONG_PAGE_MS - PAGE_MS, late);
+      });
       request.end();
     };
     // The server may close a connection that stays for the next page just when that is asked for.
@@ -160,12 +170,13 @@ export function createPages(options: PagesOptions): Pages {
   }
 
   return {
-    get(address, path, done, tls = false) {
+    get(address, path, done, tls = false, extendedTimeout = false) {
       if (!PLAIN_PATH.test(path)) {
         setImmediate(done, null);
         return;
       }
-      get(address, path, dialler?.wantsTls(address, tls) === true ? secure : null, done);
+      const agent = dialler?.wantsTls(address, tls) === true ? secure : null;
+      get(address, path, agent, extendedTimeout ? 2 * pageMs : pageMs, done);
     },
   };
 }

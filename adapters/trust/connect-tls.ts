@@ -8,6 +8,7 @@ import { connect as secure, type SecureVersion, type TLSSocket } from "node:tls"
 import type { Address } from "../../kernel/ids.ts";
 import type { KeyId } from "../../kernel/security.ts";
 import { splitAddress } from "../net/address.ts";
+import { startTimeout } from "../net/timeout.ts";
 import { fingerprintOf } from "./cluster-key.ts";
 
 /** Of connection and handshake together: two retransmissions of a lost SYN. */
@@ -55,11 +56,11 @@ export function connectTls({ address, localAddress, serverName }: ConnectOptions
     ...(serverName === undefined ? {} : { servername: serverName }),
   });
   return new Promise((opened, failed) => {
-    const deadline = setTimeout(() => {
+    const cancelTimeout = startTimeout(HANDSHAKE_MS, () => {
       socket.destroy(
         new Error(`${address} made no TLS session within ${HANDSHAKE_MS} ms`, { cause: NO_ANSWER }),
       );
-    }, HANDSHAKE_MS);
+    });
     const closed = (): void =>
       failed(
         new Error(`${address} ended the connection before there was a TLS session`, { cause: NO_SESSION }),
@@ -67,13 +68,13 @@ export function connectTls({ address, localAddress, serverName }: ConnectOptions
     socket.once("error", failed);
     socket.once("close", closed);
     socket.once("secureConnect", () => {
-      clearTimeout(deadline);
+      cancelTimeout();
       socket.off("close", closed);
       socket.off("error", failed);
       socket.on("error", () => socket.destroy()); // until its user listens
       opened({ socket, server: keyOf(socket) });
     });
-    socket.once("close", () => clearTimeout(deadline));
+    socket.once("close", cancelTimeout);
   });
 }
 

@@ -9,6 +9,7 @@ import { type ConnId, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { narrowedTarget } from "./narrowed.ts";
 import { HISTORY, percentDecode } from "../page.ts";
+import { CONFIRMATION } from "../relay.ts";
 import { proofOf } from "../rpc/links.ts";
 import type { Proof } from "../security.ts";
 import type { PublicKey } from "../signature/public-key.ts";
@@ -67,7 +68,7 @@ export function pageFor(
   const paths = [named, percentDecode(named)].flatMap((text) => parseVPath(text) ?? []);
   return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
 }
-const PAGES_OF_PATHS = ["/list-dir/", HISTORY];
+const PAGES_OF_PATHS = ["/list-dir/", HISTORY, CONFIRMATION];
 const WITHOUT_NAMES = ["/", "/peers/", "/livez", "/readyz"];
 /** Whole for a user that may read all directories of this server: they name no others. */
 const OF_OPERATOR = ["/status/", "/metrics"];

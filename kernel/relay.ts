@@ -1,0 +1,165 @@
+/**
+ * The HTTP protocol for relayed status pages, shared by clients and servers.
+ *
+ *   client -> relay    /relay/?to=ADDRESS&machine=ID&page=PAGE&page=PAGE
+ *   relay  -> target   PAGE                            in plain, without credentials, if the client used plain HTTP
+ *                      /as-user/?key=HEX&page=PAGE     over TLS, with the cluster key, if the client used TLS
+ *
+ * The relay never decides what a user may see. The target applies its own rules to the keys that the user has proved to the relay.
+ * Only the pages in `isRelayable` can be requested. Neither route is among them, so requests cannot be chained.
+ */
+import { type Address, type MachineId, parseMachineId, parseVPath, type UnixMs, type VPath } from "./ids.ts";
+import { HISTORY, isPage, type Page, percentDecode, textIn } from "./page.ts";
+import type { PublicKey } from "./signature/public-key.ts";
+
+/** Response header with the machine id of the responder. Every server that sends it also relays. */
+export const MACHINE_HEADER = "ciruela-machine";
+
+const RELAY = "/relay/?";
+const AS_USER = "/as-user/?";
+/** The page on which a server names the image that it would confirm at a path. */
+export const CONFIRMATION = "/confirmation/";
+
+const PAGES_PER_REQUEST_MAX = 16;
+/** A server accepts 8 KiB of request headers, including the proof of the user's keys. */
+const QUERY_LENGTH_MAX = 4_000;
+/** How long a relay waits for the target. Both are shorter than the client's extended timeout. */
+const RELAY_TIMEOUT_MS = 1_500;
+const RELAY_RETRY_TIMEOUT_MS = 2_500;
+
+const RELAYABLE_PAGES = [
+  "/status/",
+  "/peers/",
+  "/configs/",
+  "/cluster/configs/",
+  "/downloading/",
+  "/base-dirs/",
+];
+const RELAYABLE_PREFIXES = ["/list-dir/", HISTORY, CONFIRMATION];
+
+/** The server to relay to. The relay uses `address` if its peer list has it, and otherwise looks `machine` up. */
+export type RelayTarget = { readonly address: Address | null; readonly machine: MachineId | null };
+
+export type RelayRequest = RelayTarget & {
+  readonly pages: readonly string[];
+  /** The client has asked before without success, so the relay waits longer. */
+  readonly isRetry: boolean;
+};
+
+/** What is known of an HTTP exchange besides its body. Without `status`, no response arrived. */
+export type ResponseInfo = {
+  readonly status?: number;
+  /** From `MACHINE_HEADER`; older servers do not send it. */
+  readonly machine?: MachineId;
+  readonly timedOut?: true;
+};
+
+/** The outcome of a request for one page, direct or relayed. `page` is null unless the status is 200. */
+export type PageResponse = ResponseInfo & { readonly page: Page | null; readonly date?: UnixMs };
+
+function isRelayable(page: string): boolean {
+  if (RELAYABLE_PAGES.includes(page)) return true;
+  const prefix = RELAYABLE_PREFIXES.find((each) => page.startsWith(each));
+  if (prefix === undefined || /[^!-~]|[#?]/.test(page)) return false;
+  const path = page.slice(prefix.length - 1).replace(/\/$/, "");
+  return parseVPath(path) !== null || parseVPath(percentDecode(path)) !== null;
+}
+
+export function confirmationPagePath(path: VPath): string {
+  return `${CONFIRMATION}${encodeValue(path).slice(1)}/`;
+}
+
+/** The leading pages that fit into one request; at least one. */
+export function firstBatch(pages: readonly string[]): readonly string[] {
+  let length = 0;
+  return pages.slice(0, PAGES_PER_REQUEST_MAX).filter((page, at) => {
+    length += `&page=${encodeValue(page)}`.length;
+    return at === 0 || length <= QUERY_LENGTH_MAX;
+  });
+}
+
+export function printRelayRequest({ address, machine, pages, isRetry }: RelayRequest): string {
+  const parameters = [
+    ...(address === null ? [] : [`to=${encodeValue(address)}`]),
+    ...(machine === null ? [] : [`machine=${machine}`]),
+    ...(isRetry ? ["retry=1"] : []),
+    ...pages.map((page) => `page=${encodeValue(page)}`),
+  ];
+  return RELAY + parameters.join("&");
+}
+
+export function isRelayRequest(url: string): boolean {
+  return url.startsWith(RELAY);
+}
+
+/** Null unless the request names between one and `PAGES_PER_REQUEST_MAX` pages, all of them relayable. */
+export function parseRelayRequest(url: string): RelayRequest | null {
+  const pages = isRelayRequest(url) ? valuesOf(url, "page") : [];
+  if (pages.length === 0 || pages.length > PAGES_PER_REQUEST_MAX || !pages.every(isRelayable)) return null;
+  return {
+    address: (valuesOf(url, "to")[0] as Address | undefined) ?? null,
+    machine: parseMachineId(valuesOf(url, "machine")[0] ?? ""),
+    pages,
+    isRetry: valuesOf(url, "retry").length > 0,
+  };
+}
+
+export function relayTimeoutMs({ isRetry }: RelayRequest): number {
+  return isRetry ? RELAY_RETRY_TIMEOUT_MS : RELAY_TIMEOUT_MS;
+}
+
+/** A page that a server of the cluster requests on behalf of a user. */
+export type DelegatedRequest = { readonly keys: readonly PublicKey[]; readonly page: string };
+
+export function printDelegatedRequest({ keys, page }: DelegatedRequest): string {
+  return AS_USER + [...keys.map((key) => `key=${key}`), `page=${encodeValue(page)}`].join("&");
+}
+
+export function parseDelegatedRequest(url: string): DelegatedRequest | null {
+  const [page] = url.startsWith(AS_USER) ? valuesOf(url, "page") : [];
+  if (page === undefined || !isRelayable(page)) return null;
+  const keys = valuesOf(url, "key").filter((key) => /^[0-9a-f]{64}$/.test(key));
+  return { keys: keys as PublicKey[], page };
+}
+
+/** The body of the relay's response: one entry for each requested page, in order. */
+export function printRelayResponse(responses: readonly PageResponse[]): Page {
+  return {
+    responses: responses.map(({ status, machine, date, timedOut, page }) => ({
+      status: status ?? null,
+      machine_id: machine ?? null,
+      date: date ?? null,
+      timed_out: timedOut === true,
+      page,
+    })),
+  };
+}
+
+/** Null unless the body has exactly `count` entries. */
+export function parseRelayResponse(body: Page | null, count: number): readonly PageResponse[] | null {
+  const entries: unknown = body?.["responses"];
+  if (!Array.isArray(entries) || entries.length !== count || !entries.every(isPage)) return null;
+  return entries.map((entry) => {
+    const { status, date, page, timed_out } = entry;
+    const machine = parseMachineId(textIn(entry, "machine_id") ?? "");
+    return {
+      page: isPage(page) ? page : null,
+      ...(typeof status === "number" ? { status } : {}),
+      ...(typeof date === "number" ? { date: date as UnixMs } : {}),
+      ...(machine === null ? {} : { machine }),
+      ...(timed_out === true ? { timedOut: true } : {}),
+    };
+  });
+}
+
+function encodeValue(text: string): string {
+  return encodeURIComponent(text).replaceAll("%2F", "/");
+}
+
+function valuesOf(url: string, name: string): readonly string[] {
+  return url
+    .slice(url.indexOf("?") + 1)
+    .split("&")
+    .filter((parameter) => parameter.startsWith(`${name}=`))
+    .map((parameter) => percentDecode(parameter.slice(name.length + 1)));
+}
