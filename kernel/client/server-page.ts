@@ -40,7 +40,12 @@ export type Silence = {
   readonly cause?: string;
   /** No server has heard it for a day. */
   readonly isGone: boolean;
+  /** Why its pages could not be relayed although other servers hear it. */
+  readonly relayObstacle?: RelayObstacle;
 };
+
+/** `target_closed`: it wants a proof of the user's keys, and the relay was contacted in plain. */
+export type RelayObstacle = "relay_too_old" | "target_too_old" | "target_closed";
 
 export type ServerPage = {
   /** False: a server of 0.6.12. */

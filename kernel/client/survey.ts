@@ -4,7 +4,7 @@
  *
  *   of each server:  status, configuration, base directories, downloads, peers -> listings of the base directories -> done | silent
  *
- * `docs/operations.md` describes the pages.
+ * `survey/routing.ts` decides how each page is fetched: directly, again, or through a relay. `docs/operations.md` describes the pages.
  */
 import type { Effect } from "../effect.ts";
 import type { Event } from "../event.ts";
@@ -19,17 +19,27 @@ import {
 } from "../ids.ts";
 import { withoutNear } from "./near.ts";
 import { operation, takeWaiting } from "../operations.ts";
-import { HISTORY, historyPagePath, isPage, listPagePath, type Page, pageOf, textIn } from "../page.ts";
+import { HISTORY, historyPagePath, isPage, listPagePath, type Page, textIn } from "../page.ts";
 import { parseRfc3339, rfc3339 } from "../rfc3339.ts";
 import { hostnameIn, type ServerPage, serverPage, type SilentPeer } from "./server-page.ts";
 import { machinesOf } from "./survey/machines.ts";
+import { advance, createRoute, recheck } from "./survey/routing.ts";
+import { type HttpGot, receive } from "./survey/responses.ts";
 import { refusedIn, versionsIn } from "./survey/versions.ts";
-import type { Asked, Heard, Server, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
+import type {
+  Asked,
+  Heard,
+  PageRequest,
+  Server,
+  Surveyed,
+  SurveyConfig,
+  SurveyState,
+} from "./survey/state.ts";
 
 export type { Hold } from "./arriving.ts";
 export { type ListedSigning, type ListedVersion, versionsIn } from "./survey/versions.ts";
-export { isCutOff, type Problem, type Silence } from "./server-page.ts";
-export type { Holding, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
+export { isCutOff, type Problem, type RelayObstacle, type Silence } from "./server-page.ts";
+export type { Holding, RelayRoute, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
 
 /** Servers that are asked; a cluster is at most some thousands. */
 const SERVERS_MAX = 10_000;
@@ -37,6 +47,8 @@ const ASKED_AT_ONCE_MAX = 32;
 /** Servers that are asked what the others are configured for: that page has a line for each of them. */
 const CONFIGS_ASKED_MAX = 3;
 const TICK_MS = 250;
+/** A tick that comes this late means that the client was paused. Responses then get as long to be read. */
+const PAUSE_MS = 1_000;
 /** A server that speaks is heard by each of many others at least so often. */
 const FRESH_MS = 90_000;
 /** Servers that are asked at the end which others they still hear. */
@@ -58,7 +70,11 @@ export function createSurvey(config: SurveyConfig, now: Now): SurveyState {
     configured: new Map(),
     configsAsked: 0,
     waiting: new Map(),
+    relays: [],
+    hasDirectPeer: false,
+    hasRelayedPeer: false,
     deadline: (now.mono + config.deadlineMs) as MonoMs,
+    wasPaused: false,
     wall: now.wall,
     tickAt: now.mono,
     nextOp: 1,
@@ -84,6 +100,10 @@ export function step(state: SurveyState, event: Event, now: Now): readonly Effec
   const out: Effect[] = [];
   if (state.ended) return out;
   state.wall = now.wall;
+  if (now.mono >= state.deadline && now.mono - state.tickAt >= PAUSE_MS && !state.wasPaused) {
+    state.wasPaused = true;
+    state.deadline = (now.mono + PAUSE_MS) as MonoMs;
+  }
   if (event.kind === "wake") {
     state.tickAt = (now.mono + TICK_MS) as MonoMs;
     if (!state.started) {
@@ -92,19 +112,31 @@ export function step(state: SurveyState, event: Event, now: Now): readonly Effec
     }
   } else if (event.kind === "resolved" || event.kind === "http_got") {
     const asked = takeWaiting(state, event.op);
-    if (event.kind === "http_got" && asked?.kind === "page") {
-      if (event.date !== undefined) asked.server.aheadMs = event.date - now.wall;
-      got(state, asked, pageOf(event.body), out);
-    }
+    if (event.kind === "http_got" && asked?.kind === "pages") got(state, asked, event, now, out);
     if (event.kind === "resolved" && asked?.kind === "resolve") resolved(state, event.addresses, asked);
   }
-  plan(state, out);
-  if (state.waiting.size === 0 && !state.hasListened) listen(state, out);
-  if (event.kind === "stop" || now.mono >= state.deadline || state.waiting.size === 0) {
+  plan(state, now, out);
+  if (isIdle(state) && !state.hasListened) listen(state, out);
+  if (event.kind === "stop" || now.mono >= state.deadline || isIdle(state)) {
     state.ended = true;
     out.push({ kind: "stopped" });
   }
   return out;
+}
+
+/** A server that waits for a busy relay has no request in flight. */
+function isIdle({ waiting, servers }: SurveyState): boolean {
+  return waiting.size === 0 && ![...servers.values()].some(({ phase }) => phase === "asked");
+}
+
+/** Whether every known server has had its first direct attempt, so that only retries and relayed requests remain. */
+export function isRetrying({ servers, waiting }: SurveyState): boolean {
+  const isPastFirstAttempt = ({ phase, direct }: Server): boolean =>
+    phase === "asked" ? direct.attempts > 1 || direct.state === "failed" : phase !== "waiting";
+  return (
+    [...servers.values()].every(isPastFirstAttempt) &&
+    ![...waiting.values()].some(({ kind }) => kind === "resolve")
+  );
 }
 
 function resolve(state: SurveyState, name: string, isTold: boolean, out: Effect[]): void {
@@ -121,14 +153,19 @@ function resolved(
   for (const address of isTold ? withoutNear(addresses, initial) : addresses) add(state, address, name);
 }
 
-function plan(state: SurveyState, out: Effect[]): void {
+function plan(state: SurveyState, now: Now, out: Effect[]): void {
   const servers = [...state.servers.values()];
-  let room = ASKED_AT_ONCE_MAX - servers.filter(({ phase }) => phase === "asked").length;
+  let active = 0;
   for (const server of servers) {
-    if (room <= 0) return;
+    if (server.phase === "asked") advance(state, server, now, out);
+    if (server.phase === "asked") active += 1;
+  }
+  for (const server of servers) {
+    if (active >= ASKED_AT_ONCE_MAX) return;
     if (server.phase !== "waiting") continue;
-    room -= 1;
+    active += 1;
     server.phase = "asked";
+    server.askedAt = now.mono;
     const pages = ["/status/", "/peers/", "/configs/"];
     if (state.config.holdings !== false) pages.push("/downloading/", "/base-dirs/");
     if (state.config.history === true && state.config.path !== null)
@@ -137,35 +174,19 @@ function plan(state: SurveyState, out: Effect[]): void {
       state.configsAsked += 1;
       pages.push("/cluster/configs/");
     }
-    for (const page of pages) askPage(state, server, page, null, out);
+    for (const page of pages) server.needed.set(page, null);
+    advance(state, server, now, out);
   }
 }
 
-/** What these say is known without them, if less exactly. */
-const BESIDE: readonly string[] = ["/configs/", "/cluster/configs/"];
-
-function askPage(state: SurveyState, server: Server, page: string, base: VPath | null, out: Effect[]): void {
-  server.open += 1;
-  const op = operation(state, { kind: "page", server, page, base });
-  out.push({ kind: "http_get", op, address: server.address, path: page });
-}
-
-function got(
-  state: SurveyState,
-  { server, page, base }: Extract<Asked, { kind: "page" }>,
-  body: Page | null,
-  out: Effect[],
-): void {
-  server.open -= 1;
-  if (body === null) {
-    const isAgain = page === "/peers/" && server.phase === "done";
-    if (!isAgain && !BESIDE.includes(page) && !page.startsWith(HISTORY)) server.phase = "silent";
-  } else {
+function got(state: SurveyState, request: PageRequest, event: HttpGot, now: Now, out: Effect[]): void {
+  const { server } = request;
+  for (const { path, base, page, date } of receive(state, request, event, now)) {
+    if (date !== undefined) server.aheadMs = date - now.wall;
     server.hasAnswered = true;
-    if (base !== null) server.listings.set(base, body);
-    else read(state, server, page, body, out);
+    if (base !== null) server.listings.set(base, page);
+    else read(state, server, path, page, out);
   }
-  if (server.open === 0 && server.phase === "asked") server.phase = "done";
 }
 
 function read(state: SurveyState, server: Server, page: string, body: Page, out: Effect[]): void {
@@ -189,6 +210,7 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
         const addr = isPage(peer) ? textIn(peer, "addr") : null;
         if (!isPage(peer) || addr === null || !tell(state, addr, out)) continue;
         const machine = parseMachineId(id.toLowerCase());
+        if (machine !== null) server.peers.add(machine);
         const hostname = hostnameIn(textIn(peer, "hostname"));
         const name = textIn(peer, "name") ?? addr;
         heard(state, server, addr, { machine, hostname, name, lastHeard: textIn(peer, "last_heard") });
@@ -214,7 +236,7 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
       }
       for (const name of Object.keys(body)) {
         const base = parseVPath(name);
-        if (base !== null && isWanted(state, base)) askPage(state, server, listPagePath(base), base, out);
+        if (base !== null && isWanted(state, base)) server.needed.set(listPagePath(base), base);
       }
   }
 }
@@ -230,7 +252,7 @@ function listen(state: SurveyState, out: Effect[]): void {
     .flatMap(({ names }) => [...names].flatMap((name) => state.heard.get(name) ?? []))
     .filter(({ hearers: count, by }) => count > 0 && by.phase === "done");
   for (const server of [...new Set(hearers.map(({ by }) => by))].slice(0, LISTENERS_MAX))
-    askPage(state, server, "/peers/", null, out);
+    recheck(state, server, "/peers/", out);
 }
 
 type Said = Omit<Heard, "hearers" | "by" | "isSpeaking">;
@@ -263,12 +285,12 @@ function notHeard(state: SurveyState, by: Server, page: ServerPage, peer: Silent
  * the older page is read once more.
  */
 function askNamesakes(state: SurveyState, server: Server, { machine, run }: ServerPage, out: Effect[]): void {
-  if (machine === null) return;
+  if (machine === null || server.isBalancer) return;
   const other = state.runners.get(machine);
   state.runners.set(machine, server);
   if (other === undefined || other === server || other.page?.run === run || other.isAskedAgain) return;
   other.isAskedAgain = true;
-  askPage(state, other, "/status/", null, out);
+  recheck(state, other, "/status/", out);
 }
 
 /** Not a name: a lying server cannot make the client look names up. */
@@ -301,12 +323,26 @@ function add(state: SurveyState, address: Address, name: string): void {
     address,
     names: new Set([address, name]),
     phase: "waiting",
+    askedAt: 0 as MonoMs,
+    needed: new Map(),
+    unavailable: new Set(),
+    isHistoryLate: false,
+    direct: createRoute(),
+    relayed: createRoute(),
+    responder: null,
+    unexpectedResponder: null,
+    held: new Map(),
+    isBalancer: false,
+    canRelay: false,
+    relayedBy: null,
+    relayedErrors: new Map(),
+    relayBackoff: { until: 0 as MonoMs, count: 0 },
     hasAnswered: false,
     isAskedAgain: false,
-    open: 0,
     page: null,
     aheadMs: null,
     keys: null,
+    peers: new Set(),
     downloading: {},
     versions: null,
     refused: null,

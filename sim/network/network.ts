@@ -8,16 +8,22 @@
  *   up      our process hears
  *   paused  the process stands still: the system takes datagrams and frames for it, and nothing answers
  */
+import type { Pages } from "../../adapters/port.ts";
 import { assert } from "../../kernel/assert.ts";
 import type { CloseReason, ConnSide } from "../../kernel/event.ts";
 import type { Address, ConnId, UnixMs } from "../../kernel/ids.ts";
 import { below, chance, type Prng } from "../../kernel/prng.ts";
+import type { ResponseInfo } from "../../kernel/relay.ts";
 import { OPEN, type Proof, type Seal, SEAL_BYTES } from "../../kernel/security.ts";
 import type { Draws, Row } from "../world/draw.ts";
 import { createLane, type Lane, receive, transmit } from "./lane.ts";
+import { type HttpAction, relayPages } from "./relay.ts";
 import { opens, proofsOf, type Sealed, sealedBy, type Secrets } from "./secrets.ts";
 import { MILLISECOND, SECOND, type Timeline } from "../world/timeline.ts";
 import { createTurns, type Turns } from "../world/turns.ts";
+
+type PageCallback = Parameters<Pages["get"]>[2];
+type PageListener = (server: Station, path: string, body: Uint8Array) => void;
 
 export type StationState = "off" | "closed" | "up" | "paused";
 
@@ -34,6 +40,8 @@ export type Ear = {
   arriving?(conn: ConnId): void;
   /** `proof`: what the client or server that asks has proved, as a closed cluster wants it. */
   page(path: string, proof?: Proof): Uint8Array | null;
+  /** The same with status codes and relaying; undefined for a process that only has pages. */
+  http?(path: string, proof?: Proof): HttpAction | undefined;
   /** What its wall clock shows. */
   wall(): UnixMs;
 };
@@ -189,13 +197,9 @@ export type Network = {
   resolve(station: Station, name: string, done: (addresses: readonly Address[]) => void): void;
   /** What a name means from now on; a host's own name means its address. */
   setName(name: string, addresses: readonly Address[]): void;
-  getPage(
-    station: Station,
-    address: Address,
-    path: string,
-    done: (body: Uint8Array | null, date?: UnixMs) => void,
-    tls?: boolean,
-  ): void;
+  getPage(station: Station, address: Address, path: string, done: PageCallback, tls?: boolean): void;
+  /** `served` is called whenever a server responds to a request with a page. */
+  onPage(served: PageListener): void;
   /** Nothing travels these ways until they are healed, or nothing of this kind. Returns how many were open before. */
   cut(ways: Ways, only?: Traffic): number;
   /** Returns how many were cut. */
@@ -230,6 +234,8 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
   const watchers: ((mishap: Mishap) => void)[] = [];
   let taps: ((letter: Letter) => boolean)[] = [];
   const counts = { sent: 0, delivered: 0, lost: 0, doubled: 0, tooLong: 0, dropped: 0, bytes: 0 };
+
+  const pageListeners: PageListener[] = [];
 
   function changed(station: Station | null): void {
     for (const heard of listeners) heard(station);
@@ -307,6 +313,54 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     if (sealed === undefined) to.ear.datagram(from, bytes);
     else if (opens(to.secrets, sealed)) to.ear.datagram(from, bytes, sealed.seal);
     else to.ear.unopened?.(from);
+  }
+
+  /** @param isAnonymous  a relay requests the page in plain, and does not switch to TLS */
+  function getPage(
+    station: Station,
+    address: Address,
+    path: string,
+    done: PageCallback,
+    tls = false,
+    isAnonymous = false,
+  ): void {
+    const target = byAddress.get(address);
+    const stream = draws.next("page", station.name, target?.name ?? address);
+    const timeOut = (): void => timeline.after(3 * SECOND, () => done(null, undefined, { timedOut: true }));
+    if (target === undefined) return timeOut();
+    const out = delay(ruleOf(station, target), stream);
+    const back = delay(ruleOf(target, station), stream);
+    const respond = (body: Uint8Array | null, info: ResponseInfo): void => {
+      const date = (Math.floor(target.ear.wall() / 1000) * 1000) as UnixMs; // HTTP has whole seconds
+      if (body !== null && body.length > SMALL_BYTES && !reaches(target, station, "large")) return timeOut();
+      timeline.after(back, () =>
+        body === null ? done(null, undefined, info) : done(body.slice(), date, info),
+      );
+    };
+    timeline.after(out, () => {
+      const met = reaches(station, target) && reaches(target, station);
+      if (!met || target.state === "off" || target.state === "paused") return timeOut();
+      const proofs = proofsOf(station.secrets, target.secrets, tls, !station.listens);
+      if (proofs === null || target.state !== "up" || !target.listens) return respond(null, {});
+      if (isAnonymous && target.secrets.security.mode === "closed") return respond(null, { status: 426 });
+      const action = target.ear.http?.(path, proofs.ofDialler);
+      if (action === undefined) return respond(target.ear.page(path, proofs.ofDialler), {});
+      if (action.kind === "respond") {
+        const { kind: _, body, ...info } = action;
+        if (body !== null) for (const served of pageListeners) served(target, path, body);
+        return respond(body, info);
+      }
+      const { plan } = action;
+      const { lives } = target;
+      relayPages(
+        timeline,
+        plan,
+        plan.address === "self" ? target.address : plan.address,
+        (to, page, got) => getPage(target, to, page, got, plan.isDelegated, !plan.isDelegated),
+        (body) =>
+          target.lives === lives && target.state === "up" ? respond(body, { status: 200 }) : timeOut(),
+      );
+    });
   }
 
   return {
@@ -420,25 +474,9 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     setName(name, addresses) {
       names.set(name, addresses);
     },
-    getPage(station, address, path, done, tls = false) {
-      const target = byAddress.get(address);
-      const stream = draws.next("page", station.name, target?.name ?? address);
-      if (target === undefined) return timeline.after(3 * SECOND, () => done(null));
-      const out = delay(ruleOf(station, target), stream);
-      const back = delay(ruleOf(target, station), stream);
-      timeline.after(out, () => {
-        const met = reaches(station, target) && reaches(target, station);
-        if (!met || target.state === "off" || target.state === "paused") {
-          return timeline.after(3 * SECOND, () => done(null));
-        }
-        const proofs = proofsOf(station.secrets, target.secrets, tls, !station.listens);
-        const isMet = proofs !== null && target.state === "up" && target.listens;
-        const body = isMet ? target.ear.page(path, proofs.ofDialler) : null;
-        const date = (Math.floor(target.ear.wall() / 1000) * 1000) as UnixMs; // HTTP has whole seconds
-        if (body !== null && body.length > SMALL_BYTES && !reaches(target, station, "large"))
-          return timeline.after(3 * SECOND, () => done(null));
-        timeline.after(back, () => (body === null ? done(null) : done(body.slice(), date)));
-      });
+    getPage,
+    onPage(served) {
+      pageListeners.push(served);
     },
     cut(ways, only) {
       const what = only ?? "all";

@@ -58,6 +58,8 @@ export type Read = {
 export type Survey = Pick<Read, "client" | "verb" | "since"> & {
   /** Servers that have had an image there all the while, and no fault. */
   readonly steady: ReadonlySet<string>;
+  /** Healthy servers that the client can reach only through a steady one. */
+  readonly behindRelay: readonly string[];
   readonly hostOf: (address: Address) => string | null;
 };
 
@@ -139,11 +141,11 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       const present = paths.filter((path) => (shown.get(placeOf(host, path)) ?? []).length > 0);
       return [...new Set(present.map((path) => path.slice(0, path.lastIndexOf("/"))))];
     },
-    surveyed({ client, verb, since, steady, hostOf }, machines) {
+    surveyed({ client, verb, since, steady, behindRelay, hostOf }, machines) {
       const { path } = verb;
       const named = new Set<string>();
       const known = new Set<string>();
-      for (const { address, machine, answered, features, holdings, versions } of machines) {
+      for (const { address, machine, answered, features, holdings, versions, relayedBy } of machines) {
         const host = hostOf(address) ?? address;
         const about = `${client} is told of ${host}`;
         // An old server with two addresses does not say that they are of one machine.
@@ -151,8 +153,13 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
         if (known.has(host) && isKnown) throw new Violation("wrong_survey", `${about} twice`);
         named.add(host);
         if (isKnown) known.add(host);
-        if (!steady.has(host)) continue;
+        if (!steady.has(host) && !behindRelay.includes(host)) continue;
         if (!answered) throw new Violation("wrong_survey", `${about} that it does not answer`);
+        if (steady.has(host) !== (relayedBy === undefined))
+          throw new Violation(
+            "wrong_survey",
+            `${about} that its response was ${steady.has(host) ? "" : "not "}relayed`,
+          );
         if (!isSettled(host, path, since)) continue;
         const complete = holdings.find((each) => each.path === path && each.state === "complete");
         const { ids } = trees.shownAt(host, path);
@@ -166,7 +173,7 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
           `${about} that it has ${has} at ${path}, and it has ${printIds(ids)}`,
         );
       }
-      for (const host of steady)
+      for (const host of [...steady, ...behindRelay])
         if (!named.has(host)) throw new Violation("wrong_survey", `${client} is not told of ${host}`);
     },
     read({ client, verb, since, copy, isLiedTo }, reading) {

@@ -17,6 +17,7 @@ import * as node from "../../kernel/node.ts";
 import type { Report } from "../../kernel/report.ts";
 import type { FileName } from "../../kernel/storage/call.ts";
 import { programOf } from "../../kernel/storage/program.ts";
+import { createHttpHandler } from "./http-handler.ts";
 import { asOldPage, asOldServer, lacksPage } from "./old-server.ts";
 import { pageOf } from "./server-pages.ts";
 import { utf8Encode } from "../../kernel/text.ts";
@@ -117,6 +118,12 @@ function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Proc
     wakeAt: () => node.wakeAt(state),
   };
   const { machine, record } = recorded(spec.name, plain, state, UNORDERED);
+  const servePage: NonNullable<Process["page"]> = (path, proof) => {
+    const shown = proof === undefined ? path : node.pageFor(state, proof, path);
+    const page = shown === null || lacksPage(spec, path) ? null : pageOf(state, shown);
+    if (page === null) return null;
+    return utf8Encode(JSON.stringify(spec.isOld === true && path === "/status/" ? asOldPage(page) : page));
+  };
   return {
     machine,
     record,
@@ -128,12 +135,8 @@ function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Proc
       ...keepLists(spec),
       { kind: "peers_resolved", peers: spec.peers },
     ],
-    page(path, proof) {
-      const shown = proof === undefined ? path : node.pageFor(state, proof, path);
-      const page = shown === null || lacksPage(spec, path) ? null : pageOf(state, shown);
-      if (page === null) return null;
-      return utf8Encode(JSON.stringify(spec.isOld === true && path === "/status/" ? asOldPage(page) : page));
-    },
+    page: servePage,
+    http: createHttpHandler(state, spec.isOld === true, servePage),
     security: spec.security ?? OPEN,
     isReconciling: () => [...state.reconcile.asking.values()].some(({ open }) => open === null),
     listens: "when_ready",

@@ -19,6 +19,7 @@ import { judgeTimes } from "../oracle/told-times.ts";
 import { treeAt } from "../oracle/trees.ts";
 import type { Subtree } from "../disk/trees.ts";
 import { deedOf, type ReadVerb, type Script } from "../script/script.ts";
+import { serversBehindRelay } from "./relayed-servers.ts";
 import { COPY } from "./reader.ts";
 import type { Cast, NodeSpec, ReaderSpec, Told } from "./participants.ts";
 import type { SigningKey } from "../script/life.ts";
@@ -60,6 +61,8 @@ type Client = {
   readonly since: number;
   /** Of the servers that it was given, those that have an image and that nothing has happened to since it began. */
   readonly steady: Set<string>;
+  /** Servers that only its one reachable server reaches, and that nothing has happened to since it began. */
+  readonly behindRelay: Set<string>;
   /** The one that it is connected to, and when a message came from there last. */
   server: { readonly name: string; readonly conn: ConnId; heardAt: number } | null;
   /** A server with which it stayed though nothing came. */
@@ -135,6 +138,10 @@ export function createReaders(): Readers {
       const isWhole = site !== undefined && cluster.oracle.readings.isWhole(site, spec.read.path, since);
       if (!isWhole || !isWell(cluster, client, name)) steady.delete(name);
     }
+    if (client.behindRelay.size === 0) return;
+    const stillBehind = steady.size === 0 ? [] : serversBehindRelay(cluster, client.host.station, spec.read);
+    for (const name of client.behindRelay)
+      if (harmed.has(name) || !stillBehind.includes(name)) client.behindRelay.delete(name);
   }
 
   /** Whatever the servers are about just now. */
@@ -161,7 +168,11 @@ export function createReaders(): Readers {
     if (told.kind === "survey") {
       const hostOf = (address: Address): string | null =>
         cluster.world.network.stationAt(address)?.name ?? null;
-      return cluster.oracle.readings.surveyed({ client: name, verb, since, steady, hostOf }, told.machines);
+      const behindRelay = steady.size === 0 ? [] : [...client.behindRelay];
+      return cluster.oracle.readings.surveyed(
+        { client: name, verb, since, steady, behindRelay, hostOf },
+        told.machines,
+      );
     }
     if (told.kind !== "reading") return;
     const { reading } = told;
@@ -277,6 +288,7 @@ export function createReaders(): Readers {
         host,
         since: timeline.now(),
         steady,
+        behindRelay: new Set(serversBehindRelay(cluster, host.station, verb)),
         server: null,
         silent: null,
         trees: new Map(verb.from.map((server) => [server, treeOf(cluster, server, verb)])),
@@ -303,6 +315,7 @@ export function createReaders(): Readers {
         if (client.host === host) client.isDisturbed = true;
         if (kind === "upload") continue;
         client.steady.delete(host.name);
+        client.behindRelay.delete(host.name);
         client.blocks?.disturbed(host.name);
       }
     },

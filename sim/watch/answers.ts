@@ -2,6 +2,8 @@
  * What a server tells clients of an image is true of its disk and its commands at that moment, and a client calls an image confirmed
  * only on such a word.
  */
+import { pageOf, textIn } from "../../kernel/page.ts";
+import { CONFIRMATION } from "../../kernel/relay.ts";
 import { byteString, toHex } from "../../kernel/text.ts";
 import { type Frame, memberOf, readFrame } from "../oracle/frames.ts";
 import { Violation } from "../oracle/oracle.ts";
@@ -33,7 +35,7 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
     return site !== undefined && lives.get(name)?.bare.has(path) === true && treeAt(site, path) === null;
   }
 
-  function judge({ name }: Host, verb: string, path: string, image: string): void {
+  function judge({ name }: Pick<Host, "name">, verb: string, path: string, image: string): void {
     if (isBare(name, path))
       throw new Violation("false_success", `${name} ${verb} ${path}, which is not on its disk`);
     if (oracle.hooks.isDue(name, path, image))
@@ -54,6 +56,14 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
     judge(host, "confirms", path, image);
     confirmed.add(`${host.name} ${path} ${image}`);
   }
+
+  world.network.onPage((server, target, body) => {
+    const page = target.includes(CONFIRMATION) ? pageOf(body) : null;
+    const [path, image] = page === null ? [null, null] : [textIn(page, "path"), textIn(page, "image")];
+    if (path === null || image === null) return;
+    judge(server, "confirms", path, image);
+    confirmed.add(`${server.name} ${path} ${image}`);
+  });
 
   return {
     started({ name }) {

@@ -9,6 +9,7 @@ import type { KeyedMode, Proof, Security } from "../../kernel/security.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
+import type { HttpHandler } from "../network/relay.ts";
 import type { HostClock } from "./clock.ts";
 import type { CommandOf } from "./commands.ts";
 import type { Processor } from "./processor.ts";
@@ -41,6 +42,7 @@ export type Process = {
   readonly user?: readonly PublicKey[];
   /** Answers `http_get` of others, with what they have proved; an operator proves nothing and sees all. */
   readonly page?: (path: string, proof?: Proof) => Uint8Array | null;
+  readonly http?: HttpHandler;
   /** All that it knows, for views; not to be changed. */
   readonly inspect?: () => object;
   /** Fields of it whose maps and sets are in no order; none, unless it says so. */

@@ -11,7 +11,7 @@ import type { Machine, Ports, Signer } from "../../adapters/port.ts";
 import { assert } from "../../kernel/assert.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
-import type { Address, ConnId, UnixMs } from "../../kernel/ids.ts";
+import type { Address, ConnId } from "../../kernel/ids.ts";
 import { below, keyed } from "../../kernel/prng.ts";
 import { OPEN } from "../../kernel/security.ts";
 import type { FsCall } from "../../kernel/storage/call.ts";
@@ -133,6 +133,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
       hear({ kind: "conn_closed", conn, why });
     },
     page: (path, proof) => life?.process.page?.(path, proof) ?? null,
+    http: (path, proof) => life?.process.http?.(path, proof),
     wall: () => clock.now().wall,
   });
 
@@ -323,8 +324,8 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
       },
       pages: {
         get: counted((address, path, done, tls) => {
-          const got = (body: Uint8Array | null, date?: UnixMs): void => {
-            if (mine === lives) whenRunning(() => done(body, date));
+          const got: typeof done = (body, date, info) => {
+            if (mine === lives) whenRunning(() => done(body, date, info));
           };
           network.getPage(station, address, path, got, tls);
         }),

@@ -19,19 +19,24 @@ export async function withDenials(
   isForbidden: (address: Address, page: string) => boolean,
 ): Promise<readonly Seen[]> {
   const seen = servers.map((server): Seen => {
-    const { address, answered } = server;
+    const { address, answered, relayedBy, relayedErrors } = server;
     const denied = { ...server, answered: false, silence: null };
-    if (path !== null && isForbidden(address, historyPagePath(path)))
+    // If the pages were relayed, whatever responded directly may have been another machine.
+    const isHidden = (page: string): boolean =>
+      relayedErrors?.get(page) === 403 || (relayedBy === undefined && isForbidden(address, page));
+    if (path !== null && isHidden(historyPagePath(path)))
       return { ...denied, isConfigured: true, denial: "may_not_read" };
     if (answered) return { ...server, denial: null };
-    if (isForbidden(address, "/status/"))
+    if (isHidden("/status/"))
       return { ...denied, isConfigured: path === null ? null : false, denial: "may_not_read" };
-    const denial = refusalAt(address);
+    const denial = relayedErrors?.get("/status/") === 401 ? "key_not_allowed" : refusalAt(address);
     return denial === null ? { ...server, denial } : { ...denied, denial };
   });
   const isOpen = ({ denial, isConfigured }: Seen): boolean =>
     denial === "key_not_allowed" && isConfigured === null;
-  const witness = seen.find(({ answered, isConfigured }) => answered && isConfigured === true);
+  const witness = seen.find(
+    ({ answered, isConfigured, relayedBy }) => answered && isConfigured === true && relayedBy === undefined,
+  );
   if (path === null || witness === undefined || !seen.some(isOpen)) return seen;
   // A server that lets the user read the directory shows which others have it.
   const configs = await createServerPages(port).get(witness.address, "/cluster/configs/");

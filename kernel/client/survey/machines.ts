@@ -8,19 +8,21 @@ import { type Address, joinVPath, keyOf, parseImageId, type VPath } from "../../
 import { isPage, type Page, textIn } from "../../page.ts";
 import { parseRfc3339, rfc3339 } from "../../rfc3339.ts";
 import { unmetServers } from "../../shared-name.ts";
-import { hindrances, isCutOff, type Silence } from "../server-page.ts";
+import { hindrances, isCutOff, type RelayObstacle, type Silence } from "../server-page.ts";
 import { versionOf } from "../../catalog/version.ts";
+import { heardOf, relaysFor, relayTargetOf } from "./routing.ts";
 import type { Heard, Holding, Server, Surveyed, SurveyState } from "./state.ts";
 
 const DAY_MS = 86_400_000;
 
 /**
  * In the order in which they were found, those that answer first. A server that is down and known not to be configured for
- * the path is left out.
+ * the path is left out, and so is the address of a load balancer.
  */
 export function machinesOf(state: SurveyState, path: VPath | null): readonly Surveyed[] {
   const servers = [...state.servers.values()].filter(
-    (server) => server.phase === "done" || isConfigured(state, server, path) !== false,
+    (server) =>
+      !server.isBalancer && (server.phase === "done" || isConfigured(state, server, path) !== false),
   );
   const machines = new Map<string, Server[]>();
   const rows = new Map<Server, Omit<Surveyed, "isCopy"> & { readonly addresses: Address[] }>();
@@ -53,10 +55,10 @@ function areOne({ copies }: SurveyState, first: Server, second: Server): boolean
   return ![...second.names].some((name) => copies.has(name));
 }
 
-/** Of several addresses of a machine the one counts at which it answers; then the one that the user or a server knows. */
+/** Ranks the addresses of a machine: a direct response, then a relayed one, then an address that the user or a server knows. */
 function weightOf(state: SurveyState, server: Server): number {
   const known = state.initial.has(server.address) ? 2 : heardOf(state, server) === undefined ? 0 : 1;
-  return known + (server.phase === "done" ? 3 : 0);
+  return known + (server.phase !== "done" ? 0 : server.relayedBy === null ? 6 : 3);
 }
 
 /** Servers that count: an address without an answer may be a second one of a server that is known by another address of its name. */
@@ -90,10 +92,6 @@ function machineOf(state: SurveyState, server: Server): string | null {
   return server.page?.machine ?? heardOf(state, server)?.machine ?? null;
 }
 
-function heardOf({ heard }: SurveyState, { names }: Server): Heard | undefined {
-  return [...names].flatMap((name) => heard.get(name) ?? [])[0];
-}
-
 /** Null when no server has reported it. */
 function isConfigured(state: SurveyState, server: Server, path: VPath | null): boolean | null {
   if (path === null) return null;
@@ -124,7 +122,33 @@ function rowOf(
     features: answered ? (page?.features ?? []) : [],
     silence: silenceOf(state, server),
     isHeard: isMostlyHeard(state, server),
+    ...routeOf(state, server),
   };
+}
+
+function routeOf(
+  state: SurveyState,
+  server: Server,
+): Pick<Surveyed, "relayedBy" | "relayedErrors" | "relayRoute" | "isMisrouted"> {
+  const { relayedBy, relayedErrors } = server;
+  // An entry point can serve as its own relay: if it is a load balancer, the next connection may reach another server.
+  const itself = server.canRelay && state.initial.has(server.address) ? server.address : undefined;
+  const relay = relayedBy ?? relaysFor(state, server)[0]?.address ?? itself;
+  return {
+    ...(relayedBy === null || server.phase !== "done" ? {} : { relayedBy }),
+    ...(relayedErrors.size === 0 ? {} : { relayedErrors }),
+    ...(relay === undefined ? {} : { relayRoute: { relay, target: relayTargetOf(state, server) } }),
+    ...(server.unexpectedResponder === null ? {} : { isMisrouted: true }),
+  };
+}
+
+function relayObstacleOf(state: SurveyState, server: Server): RelayObstacle | null {
+  if (server.hasAnswered) return null;
+  const status = server.relayedErrors.get("/status/");
+  if (status === 404) return "target_too_old";
+  if (status === 426) return "target_closed";
+  const isRunning = (heardOf(state, server)?.hearers ?? 0) > 0 && isMostlyHeard(state, server);
+  return isRunning && state.relays.length === 0 && !state.hasDirectPeer ? "relay_too_old" : null;
 }
 
 /** What others say of a server. Of several the one that has heard it last says since when. */
@@ -143,6 +167,7 @@ function silenceOf(state: SurveyState, server: Server): Silence | null {
   const times = [unheard?.since ?? "", before?.lastHeard ?? ""];
   const since = times.reduce((a, b) => (a > b ? a : b));
   const dayAgo = state.wall - DAY_MS;
+  const relayObstacle = relayObstacleOf(state, server);
   return {
     name: unheard?.name ?? before?.name ?? server.address,
     since: since === "" ? null : since,
@@ -155,6 +180,7 @@ function silenceOf(state: SurveyState, server: Server): Silence | null {
           : "unreachable",
     by: answered && by !== null ? nameOf(by) : null,
     ...(cause === null ? {} : { cause }),
+    ...(relayObstacle === null ? {} : { relayObstacle }),
     isGone:
       since < rfc3339(dayAgo) &&
       Math.min(unheard?.from ?? state.wall, parseRfc3339(since) ?? state.wall) < dayAgo,

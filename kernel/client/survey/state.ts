@@ -1,6 +1,7 @@
 /** What a survey knows: each address that was asked, and what servers say of the others. */
 import type { Address, ImageId, MachineId, MonoMs, OpId, UnixMs, VPath } from "../../ids.ts";
 import type { Page } from "../../page.ts";
+import type { PageResponse, RelayTarget } from "../../relay.ts";
 import type { Hold } from "../arriving.ts";
 import type { ListedVersion, RefusedVersion } from "./versions.ts";
 import type { Problem, ServerPage, Silence } from "../server-page.ts";
@@ -14,6 +15,8 @@ export type SurveyConfig = {
   readonly holdings?: boolean;
   /** The servers also say which versions of `path` they keep. */
   readonly history?: boolean;
+  /** Use a relay only after the direct retry has failed too. Slower; for callers that cannot use a relayed response. */
+  readonly prefersDirect?: boolean;
 };
 
 /** While a newer version arrives at a path, there are two of it: first the one that is there. */
@@ -56,6 +59,28 @@ export type Surveyed = {
   readonly isHeard: boolean;
   /** Another server has its machine id: only its address tells it apart. */
   readonly isCopy: boolean;
+  /** The server through which its pages came; absent if they came directly, or not at all. */
+  readonly relayedBy?: Address;
+  /** By page, the error status that it has returned through a relay; absent if there was none. */
+  readonly relayedErrors?: ReadonlyMap<string, number>;
+  /** How to reach it through a relay; absent if no reachable server relays. */
+  readonly relayRoute?: RelayRoute;
+  /** A direct connection to `address` reaches another machine. */
+  readonly isMisrouted?: true;
+};
+
+export type RelayRoute = { readonly relay: Address; readonly target: RelayTarget };
+
+/** The requests to a server along one route: direct, or relayed. */
+export type Route = {
+  /** Pages. */
+  readonly inFlight: Set<string>;
+  /** Attempts that were started. An attempt lasts until it has failed and none of its requests is in flight. */
+  attempts: number;
+  /** `retryable` and `failed` describe the latest attempt; after `failed` the route is not tried again. */
+  state: "unused" | "working" | "retryable" | "failed";
+  /** A request of the latest attempt has timed out, as opposed to failing at once. */
+  hasTimedOut: boolean;
 };
 
 export type Server = {
@@ -63,16 +88,41 @@ export type Server = {
   /** The address as others have written it. */
   readonly names: Set<string>;
   phase: "waiting" | "asked" | "done" | "silent";
+  /** When its first request was sent. */
+  askedAt: MonoMs;
+  /** Pages that are still needed; for a listing, with its base directory. */
+  readonly needed: Map<string, VPath | null>;
+  /** Optional pages for which the current route has returned an error status. */
+  readonly unavailable: Set<string>;
+  /** Whether the latest request for its history timed out. */
+  isHistoryLate: boolean;
+  readonly direct: Route;
+  readonly relayed: Route;
+  /** The machine that has responded directly, once its identity is accepted. */
+  responder: MachineId | null;
+  /** A machine that has responded directly, where the cluster knows another one. */
+  unexpectedResponder: MachineId | null;
+  /** Direct responses without a machine id, held until `/status/` shows who sent them. */
+  readonly held: Map<string, PageResponse>;
+  /** Different machines respond at this address: it is a load balancer, and counts only as a relay. */
+  isBalancer: boolean;
+  /** It has responded directly, and is recent enough to relay. */
+  canRelay: boolean;
+  relayedBy: Address | null;
+  /** By page, the error status that it has returned through a relay. */
+  readonly relayedErrors: Map<string, number>;
+  /** The earliest time for the next relayed request, after a relay was busy; and how often that happened. */
+  readonly relayBackoff: { until: MonoMs; count: number };
   /** It has sent some page. */
   hasAnswered: boolean;
   /** Its status page was read twice, because another server has its machine id. */
   isAskedAgain: boolean;
-  /** Pages that are still to come. */
-  open: number;
   page: ServerPage | null;
   aheadMs: number | null;
   /** Virtual paths `/key` that it is configured for; null before it has said so. */
   keys: ReadonlySet<string> | null;
+  /** The machines on its own `/peers/` page. */
+  readonly peers: Set<MachineId>;
   /** Its page of that name. */
   downloading: Page;
   versions: readonly ListedVersion[] | null;
@@ -109,7 +159,18 @@ export type Unheard = {
 
 export type Asked =
   | { readonly kind: "resolve"; readonly name: string; readonly isTold: boolean }
-  | { readonly kind: "page"; readonly server: Server; readonly page: string; readonly base: VPath | null };
+  | PageRequest;
+
+export type PageRequest = {
+  readonly kind: "pages";
+  readonly server: Server;
+  /** Exactly one in a direct request. */
+  readonly pages: readonly string[];
+  /** Null for a direct request. */
+  readonly relay: Address | null;
+  /** It reads a page again from a server that is already done. */
+  readonly isRecheck: boolean;
+};
 
 export type SurveyState = {
   readonly config: SurveyConfig;
@@ -132,7 +193,14 @@ export type SurveyState = {
   /** Servers that were asked for that. */
   configsAsked: number;
   readonly waiting: Map<OpId, Asked>;
-  readonly deadline: MonoMs;
+  /** Some of the servers that can relay, in the order in which they responded. */
+  readonly relays: Server[];
+  /** Whether any server that the user has not named has responded directly, and whether one has needed a relay. */
+  hasDirectPeer: boolean;
+  hasRelayedPeer: boolean;
+  deadline: MonoMs;
+  /** The deadline was extended because the client was paused; that happens only once. */
+  wasPaused: boolean;
   /** What our clock showed last. */
   wall: UnixMs;
   tickAt: MonoMs;

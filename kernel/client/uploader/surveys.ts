@@ -9,7 +9,15 @@ import type { Effect } from "../../effect.ts";
 import type { Event } from "../../event.ts";
 import { type Address, hostOf, type MachineId, type MonoMs, type Now } from "../../ids.ts";
 import { operation } from "../../operations.ts";
-import { createSurvey, step, type Surveyed, surveyed, type SurveyState, wakeAt } from "../survey.ts";
+import {
+  createSurvey,
+  isRetrying,
+  step,
+  type Surveyed,
+  surveyed,
+  type SurveyState,
+  wakeAt,
+} from "../survey.ts";
 import type { ToldName } from "../told-name.ts";
 import { tellClocks } from "./clocks.ts";
 import { discover, sharedNames } from "./names.ts";
@@ -107,6 +115,9 @@ function feed(state: UploaderState, cluster: Cluster, event: Event, now: Now, ou
       out.push({ ...effect, op: operation(state, { kind: "survey", cluster, survey, op: effect.op }) });
     if (effect.kind === "stopped") ended(state, cluster, survey, now, out);
   }
+  // Retries take seconds. An upload with a short deadline should still be able to say which servers are silent.
+  if (event.kind === "wake" && cluster.surveys.looks === 0 && isRetrying(survey))
+    note(state, cluster, survey);
 }
 
 function ended(state: UploaderState, cluster: Cluster, survey: SurveyState, now: Now, out: Effect[]): void {

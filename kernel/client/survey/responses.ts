@@ -1,0 +1,173 @@
+/**
+ * Records the responses to a survey's requests, and verifies who has sent them.
+ *
+ * An address does not identify a machine. A private address may lead to an unrelated server in the client's own network, and a load
+ * balancer picks a server for each connection. So every page is checked against the machine id that is expected at its address.
+ */
+import type { Event } from "../../event.ts";
+import type { Address, MachineId, MonoMs, Now, UnixMs, VPath } from "../../ids.ts";
+import { HISTORY, machineIn, type Page, pageOf } from "../../page.ts";
+import { type PageResponse, parseRelayResponse } from "../../relay.ts";
+import { createRoute, expectedMachine, isOptional, relaysFor } from "./routing.ts";
+import type { PageRequest, Route, Server, SurveyState } from "./state.ts";
+
+export type HttpGot = Extract<Event, { kind: "http_got" }>;
+
+/** A page that is accepted as the server's own. `base`: the base directory of a listing. */
+export type AcceptedPage = {
+  readonly path: string;
+  readonly base: VPath | null;
+  readonly page: Page;
+  readonly date: UnixMs | undefined;
+};
+
+const RELAYS_MAX = 8;
+const RELAY_BUSY = 503;
+const BUSY_BACKOFF_MS = 250;
+const BUSY_RETRIES_MAX = 20;
+/** The pages that name other servers; nothing else is read from a load balancer. */
+const DISCOVERY_PAGES = ["/status/", "/peers/", "/cluster/configs/"];
+
+export function receive(
+  state: SurveyState,
+  request: PageRequest,
+  event: HttpGot,
+  now: Now,
+): readonly AcceptedPage[] {
+  const { server, pages, relay, isRecheck } = request;
+  const [path = ""] = pages;
+  const response: PageResponse = { ...event, page: pageOf(event.body) };
+  const relayed = relay === null ? null : parseRelayResponse(response.page, pages.length);
+  if (isRecheck) return receiveRecheck(server, path, relay === null ? response : relayed?.[0]);
+  for (const page of pages) (relay === null ? server.direct : server.relayed).inFlight.delete(page);
+  if (relay === null) return receiveDirect(state, server, path, response);
+  if (relayed !== null) return receiveRelayed(state, server, relay, pages, relayed);
+  if (response.status === RELAY_BUSY && server.relayBackoff.count < BUSY_RETRIES_MAX) {
+    server.relayBackoff.count += 1;
+    server.relayBackoff.until = (now.mono + BUSY_BACKOFF_MS) as MonoMs;
+  } else fail(server.relayed, "retryable", response);
+  return [];
+}
+
+function receiveDirect(
+  state: SurveyState,
+  server: Server,
+  path: string,
+  response: PageResponse,
+): readonly AcceptedPage[] {
+  const machine = senderOf(path, response);
+  if (machine !== null && !acceptResponder(state, server, machine)) {
+    server.unexpectedResponder = machine;
+    server.direct.state = "failed";
+    server.held.clear();
+  }
+  if (server.unexpectedResponder !== null) return [];
+  if (response.machine !== undefined && !server.canRelay) {
+    server.canRelay = true;
+    if (state.relays.length < RELAYS_MAX) state.relays.push(server);
+  }
+  const isUnidentified = server.responder === null && server.direct.inFlight.has("/status/");
+  if (response.page !== null && isUnidentified && mustVerify(state, server)) {
+    server.held.set(path, response);
+    return [];
+  }
+  const released = path === "/status/" ? [...server.held] : [];
+  for (const [each] of released) server.held.delete(each);
+  return [[path, response] as const, ...released].flatMap(([each, itsResponse]) =>
+    record(server, server.direct, each, itsResponse),
+  );
+}
+
+/** Returns false if the machine is not the one that this address stands for. */
+function acceptResponder(state: SurveyState, server: Server, machine: MachineId): boolean {
+  if (server.responder === machine || server.isBalancer) return true;
+  const isEntryPoint = state.initial.has(server.address);
+  if (server.responder !== null) {
+    if (!isEntryPoint) return false;
+    server.isBalancer = true;
+    for (const page of server.needed.keys()) if (!DISCOVERY_PAGES.includes(page)) server.needed.delete(page);
+    return true;
+  }
+  if (mustVerify(state, server) && machine !== expectedMachine(state, server)) return false;
+  server.responder = machine;
+  state.hasDirectPeer ||= !isEntryPoint;
+  return true;
+}
+
+/** Without a relay, an unexpected responder cannot be told from a machine that was replaced a moment ago. */
+function mustVerify(state: SurveyState, server: Server): boolean {
+  return expectedMachine(state, server) !== null && relaysFor(state, server).length > 0;
+}
+
+function receiveRelayed(
+  state: SurveyState,
+  server: Server,
+  relay: Address,
+  paths: readonly string[],
+  responses: readonly PageResponse[],
+): readonly AcceptedPage[] {
+  const [machine] = responses.flatMap((response, at) => senderOf(paths[at] ?? "", response) ?? []);
+  if (machine !== undefined && server.responder === null && machine === server.unexpectedResponder) {
+    // The relay finds the same machine there, so the id from gossip was outdated and the direct route is right.
+    server.responder = machine;
+    server.unexpectedResponder = null;
+    server.direct.state = "unused";
+    Object.assign(server.relayed, createRoute());
+    return [];
+  }
+  if (machine !== undefined && server.responder !== null && machine !== server.responder) {
+    server.relayed.state = "failed";
+    return [];
+  }
+  const accepted = responses.flatMap((response, at) => {
+    const path = paths[at] ?? "";
+    if (response.page === null && response.status !== undefined)
+      server.relayedErrors.set(path, response.status);
+    return record(server, server.relayed, path, response);
+  });
+  if (accepted.length > 0) {
+    server.relayedBy = relay;
+    state.hasRelayedPeer = true;
+  }
+  return accepted;
+}
+
+/** A server whose status cannot be read a second time has stopped meanwhile. */
+function receiveRecheck(
+  server: Server,
+  path: string,
+  response: PageResponse | undefined,
+): readonly AcceptedPage[] {
+  const page = response?.page ?? null;
+  if (page === null && path === "/status/" && server.phase === "done") server.phase = "silent";
+  const isOtherMachine = response?.machine !== undefined && response.machine !== server.page?.machine;
+  return page === null || isOtherMachine ? [] : [{ path, base: null, page, date: response?.date }];
+}
+
+/** Accepts each page once, from the route that delivers it first. */
+function record(server: Server, route: Route, path: string, response: PageResponse): readonly AcceptedPage[] {
+  const base = server.needed.get(path);
+  if (base === undefined) return [];
+  const { page, date, status, timedOut } = response;
+  const isHistory = path.startsWith(HISTORY);
+  const isDefinite = status !== undefined && status < 500;
+  if (isHistory && (page !== null || isDefinite)) server.isHistoryLate = false;
+  else if (isHistory && timedOut === true) server.isHistoryLate = true;
+  if (page !== null) {
+    server.needed.delete(path);
+    return [{ path, base, page, date }];
+  }
+  if (isOptional(path) && (isDefinite || !isHistory)) server.unavailable.add(path);
+  else fail(route, isDefinite ? "failed" : "retryable", response);
+  return [];
+}
+
+function fail(route: Route, state: "retryable" | "failed", { timedOut }: PageResponse): void {
+  if (route.state !== "failed") route.state = state;
+  route.hasTimedOut ||= timedOut === true;
+}
+
+/** Older servers name their machine only in the body of `/status/`. */
+function senderOf(path: string, { machine, page }: PageResponse): MachineId | null {
+  return machine ?? (path === "/status/" && page !== null ? machineIn(page) : null);
+}

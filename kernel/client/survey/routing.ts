@@ -1,0 +1,174 @@
+/**
+ * Decides how a survey fetches the pages that it still needs from a server.
+ *
+ *   direct --fails--> direct again, unless the server has refused the request --+--> done, once every page has arrived
+ *              `----> through a relay, up to twice -----------------------------+--> silent, once both routes have failed
+ *
+ * The retry and the relay run side by side, so that a firewall that drops packets costs one timeout, not one for each page or attempt.
+ * `responses.ts` records the results.
+ */
+import type { Effect } from "../../effect.ts";
+import type { Address, MachineId, Now } from "../../ids.ts";
+import { operation } from "../../operations.ts";
+import { HISTORY } from "../../page.ts";
+import { firstBatch, printRelayRequest, type RelayTarget } from "../../relay.ts";
+import type { Heard, Route, Server, SurveyState } from "./state.ts";
+
+const ATTEMPTS_MAX = 2;
+/** A load balancer may pick a backend that is down, or too old to relay. Such failures are immediate, so more attempts are cheap. */
+const BALANCED_ATTEMPTS_MAX = 5;
+/** Once only relayed requests have reached peers, a direct request gets this head start instead of its full timeout. */
+const HEAD_START_MS = 250;
+
+export function createRoute(): Route {
+  return { inFlight: new Set(), attempts: 0, state: "unused", hasTimedOut: false };
+}
+
+/** A server counts as having responded without these pages. Older servers have no history. */
+export function isOptional(page: string): boolean {
+  return page === "/configs/" || page === "/cluster/configs/" || page.startsWith(HISTORY);
+}
+
+/** Sends the requests that are due for a server in phase `asked`, or ends that phase. */
+export function advance(state: SurveyState, server: Server, now: Now, out: Effect[]): void {
+  if (missingPages(server).length === 0) return finish(state, server, "done");
+  advanceDirect(state, server, out);
+  const isRelaying = advanceRelayed(state, server, now, out);
+  if (isRelaying || !hasFailed(server.direct)) return;
+  // A history that is late is not an empty history.
+  const isComplete = !server.isHistoryLate && missingPages(server).every(isOptional);
+  finish(state, server, isComplete ? "done" : "silent");
+}
+
+/** Reads a page of a server again, along the route that has worked. */
+export function recheck(state: SurveyState, server: Server, page: string, out: Effect[]): void {
+  if (!server.isBalancer) send(state, server, [page], server.relayedBy, true, out);
+}
+
+function advanceDirect(state: SurveyState, server: Server, out: Effect[]): void {
+  const { direct } = server;
+  if (direct.state === "retryable" && direct.inFlight.size === 0) {
+    const attemptsMax = server.hasAnswered && !direct.hasTimedOut ? BALANCED_ATTEMPTS_MAX : ATTEMPTS_MAX;
+    if (direct.attempts < attemptsMax && !isAlias(state, server)) beginAttempt(state, server, direct);
+    else direct.state = "failed";
+  }
+  if (direct.state === "unused") beginAttempt(state, server, direct);
+  if (direct.state !== "working") return;
+  for (const page of missingPages(server))
+    if (!direct.inFlight.has(page) && !server.held.has(page)) send(state, server, [page], null, false, out);
+}
+
+/** Returns whether the relayed route may still succeed. */
+function advanceRelayed(state: SurveyState, server: Server, now: Now, out: Effect[]): boolean {
+  const { relayed } = server;
+  if (relayed.inFlight.size > 0) return true;
+  if (relayed.state === "failed" || (relayed.state === "unused" && !needsRelay(state, server, now)))
+    return false;
+  const relays = relaysFor(state, server);
+  if (relayed.state === "retryable") {
+    const isBalanced = !relayed.hasTimedOut && relays.some(({ isBalancer }) => isBalancer);
+    const isDown = relayed.hasTimedOut && isReportedSilent(state, server);
+    if (isDown || relayed.attempts >= (isBalanced ? BALANCED_ATTEMPTS_MAX : ATTEMPTS_MAX)) {
+      relayed.state = "failed";
+      return false;
+    }
+  }
+  if (relays.length === 0) return false;
+  if (now.mono < server.relayBackoff.until) return true;
+  if (relayed.state !== "working") beginAttempt(state, server, relayed);
+  const relay = relays[(relayed.attempts - 1) % relays.length];
+  if (relay !== undefined) send(state, server, firstBatch(missingPages(server)), relay.address, false, out);
+  return true;
+}
+
+function needsRelay(state: SurveyState, server: Server, now: Now): boolean {
+  const { direct } = server;
+  if (server.isBalancer || isAlias(state, server)) return false;
+  const isUntried = !server.hasAnswered && !state.initial.has(server.address);
+  const isBehindRelay = state.hasRelayedPeer && !state.hasDirectPeer && isUntried;
+  if (isBehindRelay && now.mono - server.askedAt >= HEAD_START_MS) return true;
+  if (state.config.prefersDirect === true) return direct.state === "failed";
+  // A server that responds directly in part gets its retry first: it is reachable, so its pages should not count as relayed.
+  if (server.responder !== null) return direct.state === "failed";
+  return direct.state !== "working" || direct.attempts > 1;
+}
+
+function beginAttempt(state: SurveyState, server: Server, route: Route): void {
+  route.attempts += 1;
+  route.state = "working";
+  route.hasTimedOut = false;
+  server.unavailable.clear();
+  // A listing also names images that are being downloaded, so it must not be paired with an outdated list of downloads.
+  if (state.config.holdings !== false && !server.isBalancer) server.needed.set("/downloading/", null);
+}
+
+function send(
+  state: SurveyState,
+  server: Server,
+  pages: readonly string[],
+  relay: Address | null,
+  isRecheck: boolean,
+  out: Effect[],
+): void {
+  const route = relay === null ? server.direct : server.relayed;
+  if (!isRecheck) for (const page of pages) route.inFlight.add(page);
+  const op = operation(state, { kind: "pages", server, pages, relay, isRecheck });
+  const isRetry = route.attempts > 1;
+  if (relay !== null) {
+    const path = printRelayRequest({ ...relayTargetOf(state, server), pages, isRetry });
+    out.push({ kind: "http_get", op, address: relay, path, extendedTimeout: true });
+    return;
+  }
+  const timeout = isRetry && !isReportedSilent(state, server) ? ({ extendedTimeout: true } as const) : {};
+  out.push({ kind: "http_get", op, address: server.address, path: pages[0] ?? "/", ...timeout });
+}
+
+/** Abandons the requests of the route that has lost. */
+function finish(state: SurveyState, server: Server, phase: "done" | "silent"): void {
+  server.phase = phase;
+  if (server.direct.inFlight.size + server.relayed.inFlight.size === 0) return;
+  for (const [op, request] of state.waiting)
+    if (request.kind === "pages" && request.server === server && !request.isRecheck) state.waiting.delete(op);
+}
+
+function missingPages({ needed, unavailable }: Server): readonly string[] {
+  return [...needed.keys()].filter((page) => !unavailable.has(page));
+}
+
+function hasFailed({ state, inFlight }: Route): boolean {
+  return state === "failed" && inFlight.size === 0;
+}
+
+/** Servers that can relay to this one. The one that has seen it last comes first, because it lists it and can reach it. */
+export function relaysFor(state: SurveyState, server: Server): readonly Server[] {
+  const witness = heardOf(state, server)?.by;
+  const all = new Set([...(witness?.canRelay === true ? [witness] : []), ...state.relays]);
+  all.delete(server);
+  return [...all];
+}
+
+export function relayTargetOf(state: SurveyState, server: Server): RelayTarget {
+  const listed = [...server.names].find((name) => state.told.has(name)) as Address | undefined;
+  return { address: listed ?? server.address, machine: server.responder ?? expectedMachine(state, server) };
+}
+
+/** The machine that other servers know at this address. The user's own word for an entry point needs no check. */
+export function expectedMachine(state: SurveyState, server: Server): MachineId | null {
+  return state.initial.has(server.address) ? null : (heardOf(state, server)?.machine ?? null);
+}
+
+export function heardOf({ heard }: SurveyState, { names }: Server): Heard | undefined {
+  return [...names].flatMap((name) => heard.get(name) ?? [])[0];
+}
+
+function isReportedSilent({ silent }: SurveyState, { names }: Server): boolean {
+  return [...names].some((name) => silent.has(name));
+}
+
+/** Whether the machine has already responded at another address, as the server at the end of a port forward has. */
+function isAlias(state: SurveyState, server: Server): boolean {
+  const machine = expectedMachine(state, server);
+  const known = machine === null ? undefined : state.runners.get(machine);
+  if (known === undefined || known === server || known.phase !== "done" || known.isBalancer) return false;
+  return server.responder === null && ![...server.names].some((name) => state.copies.has(name));
+}

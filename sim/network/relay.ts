@@ -1,0 +1,48 @@
+/** The HTTP side of a simulated server: status codes, the machine id header, and the relay of `adapters/page/status-relay.ts`. */
+import type { Pages } from "../../adapters/port.ts";
+import type { Address, MachineId } from "../../kernel/ids.ts";
+import { pageOf } from "../../kernel/page.ts";
+import { type PageResponse, printRelayResponse } from "../../kernel/relay.ts";
+import type { Proof } from "../../kernel/security.ts";
+import type { RelayPlan } from "../../kernel/status.ts";
+import { utf8Encode } from "../../kernel/text.ts";
+import { MILLISECOND, type Timeline } from "../world/timeline.ts";
+
+/** What a server does with a request. */
+export type HttpAction =
+  | {
+      readonly kind: "respond";
+      readonly status: number;
+      readonly body: Uint8Array | null;
+      readonly machine?: MachineId;
+    }
+  | { readonly kind: "relay"; readonly plan: RelayPlan };
+
+/** @param proof  what the requester has proved; absent for a request in plain */
+export type HttpHandler = (path: string, proof?: Proof) => HttpAction;
+
+type Fetch = (address: Address, path: string, done: Parameters<Pages["get"]>[2]) => void;
+
+/** Calls `reply` once, when all pages have arrived or the plan's timeout has passed. */
+export function relayPages(
+  timeline: Timeline,
+  { paths, timeoutMs }: RelayPlan,
+  address: Address,
+  fetch: Fetch,
+  reply: (body: Uint8Array) => void,
+): void {
+  const responses = paths.map((): PageResponse => ({ page: null, timedOut: true }));
+  let outstanding = paths.length;
+  let isFinished = false;
+  const finish = (): void => {
+    if (!isFinished) reply(utf8Encode(JSON.stringify(printRelayResponse(responses))));
+    isFinished = true;
+  };
+  timeline.after(timeoutMs * MILLISECOND, finish);
+  for (const [at, path] of paths.entries())
+    fetch(address, path, (body, date, info) => {
+      responses[at] = { ...info, page: pageOf(body), ...(date === undefined ? {} : { date }) };
+      outstanding -= 1;
+      if (outstanding === 0) finish();
+    });
+}

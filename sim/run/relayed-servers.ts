@@ -1,0 +1,55 @@
+/** Finds the servers that a survey must reach through a relay: the client reaches one server only, and that one reaches them. */
+import { isPage, pageOf } from "../../kernel/page.ts";
+import type { Station } from "../network/network.ts";
+import { deedOf, type ReadVerb, type Script } from "../script/script.ts";
+import type { Site } from "../oracle/oracle.ts";
+import { SECOND } from "../world/timeline.ts";
+import type { World } from "../world/world.ts";
+import type { NodeSpec } from "./participants.ts";
+
+/** One direct timeout, then a few relayed round trips. */
+const SURVEY_TIME = 10 * SECOND;
+/** These verbs slow links down beyond the relay's timeout, or change which addresses and keys the servers use. */
+const UNPREDICTABLE: readonly string[] = [
+  "link",
+  "rate",
+  "flap",
+  "peers",
+  "names",
+  "speak",
+  "leave",
+  "join",
+  "keys",
+];
+
+type Cluster = {
+  readonly script: Script;
+  readonly world: World;
+  readonly nodes: ReadonlyMap<string, Pick<NodeSpec, "security">>;
+  readonly sites: ReadonlyMap<string, Site>;
+  readonly hostile: ReadonlySet<string>;
+};
+
+/** The result holds for this moment; the caller intersects the results over the time of the survey. */
+export function serversBehindRelay(cluster: Cluster, client: Station, verb: ReadVerb): readonly string[] {
+  const { script, world, nodes, sites, hostile } = cluster;
+  if (verb.wanted !== "servers" || verb.key !== undefined || verb.deadline < SURVEY_TIME || hostile.size > 0)
+    return [];
+  const servers = [...sites.keys()].flatMap((name) => world.host(name)?.station ?? []);
+  const areConnected = (a: Station, b: Station, traffic: "connections" | "large"): boolean =>
+    world.network.reaches(a, b, traffic) && world.network.reaches(b, a, traffic);
+  const [relay, second] = servers.filter((each) => areConnected(client, each, "connections"));
+  if (relay === undefined || second !== undefined || !verb.from.includes(relay.name)) return [];
+  if (script.lines.some((line) => UNPREDICTABLE.includes(deedOf(line.verb).kind))) return [];
+  const isUsable = ({ name, state }: Station): boolean => state === "up" && sites.get(name)?.isOld === false;
+  if (!isUsable(relay) || !areConnected(client, relay, "large")) return [];
+  const securityOf = ({ name }: Station): string => JSON.stringify(nodes.get(name)?.security ?? null);
+  const peers = Object.values(pageOf(relay.ear.page("/peers/")) ?? {});
+  return servers
+    .filter(({ address }) => peers.some((peer) => isPage(peer) && peer["addr"] === address))
+    .filter(
+      (each) =>
+        isUsable(each) && areConnected(relay, each, "large") && securityOf(each) === securityOf(relay),
+    )
+    .map(({ name }) => name);
+}
