@@ -15,13 +15,16 @@ import {
   type Handle,
   type RootName,
 } from "../../kernel/storage/call.ts";
-import { byteString } from "../../kernel/text.ts";
+import { type ByteString, byteString } from "../../kernel/text.ts";
 import { createBlake2b } from "../blake2b.ts";
 import { closeQuietly, osErrorName } from "../os-error.ts";
 import { codeOfErrno } from "./errno.ts";
 import * as libc from "./libc.ts";
 import { createManyFiles } from "./many-files.ts";
-import { statAt, statOpen } from "./stat.ts";
+import { createMountGuard, type MountGuard } from "./mount-guard.ts";
+import { mountPointsBelow } from "./mount-table.ts";
+import { createOpenFiles } from "./open-files.ts";
+import { last, statAt, statOpen } from "./stat.ts";
 import { checkWritten, syncFileSystem } from "./sync-file-system.ts";
 import { createWatches, WATCHES_BYTES } from "./watches.ts";
 import { createFinder, sumsOf } from "./weak-sums.ts";
@@ -49,6 +52,7 @@ type Named = { readonly handle: Handle; readonly dev: bigint; readonly ino: bigi
 export async function createFileSystem(
   watched: ArrayBuffer | SharedArrayBuffer = new ArrayBuffer(WATCHES_BYTES),
   onRead: (buffer: ArrayBuffer) => void = () => {},
+  guard: MountGuard = createMountGuard(),
 ): Promise<RealFileSystem> {
   const blake2b = await createBlake2b();
   const roots = new Map<RootName, Handle>();
@@ -58,7 +62,8 @@ export async function createFileSystem(
   const buffer = Buffer.alloc(DIGEST_BUFFER_BYTES);
   const find = createFinder();
   let searched = Buffer.alloc(0);
-  const manyFiles = createManyFiles(blake2b, buffer);
+  const manyFiles = createManyFiles(blake2b, buffer, guard);
+  const files = createOpenFiles(guard);
 
   function digest(algorithm: HashName, bytes: Uint8Array): Uint8Array {
     if (algorithm === "sha512/256") return createHash("sha512-256").update(bytes).digest();
@@ -105,8 +110,11 @@ export async function createFileSystem(
   }
 
   function root(name: RootName): Handle {
-    const handle = roots.get(name) ?? openRoot(name);
+    const known = roots.get(name);
+    if (known !== undefined) return known;
+    const handle = openRoot(name);
     roots.set(name, handle);
+    files.addRoot(handle, name, false);
     return handle;
   }
 
@@ -123,22 +131,29 @@ export async function createFileSystem(
       watches.end();
     }
     named.set(name, opened);
+    files.addRoot(opened.handle, name, false);
     return opened.handle;
   }
 
   function perform(call: FsCall): FsValue {
+    // Most opens are followed by a `stat`. It reuses the status that the mount guard has read, so the guard adds no system call.
+    if (files.takeFreshStatus(call.call === "stat" ? call.handle : null)) return last.status();
     switch (call.call) {
       case "root":
         return call.isPinned ? root(call.root) : rootNow(call.root);
       case "open_directory":
-        return openAt(call.dir, call.name, O_RDONLY | O_DIRECTORY);
+        return files.open(call, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) as Handle;
       case "open_file":
-        return openAt(call.dir, call.name, O_RDONLY | O_NONBLOCK);
-      case "create_file":
-        return createAt(call.dir, call.name);
+        return files.open(call, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC) as Handle;
+      case "create_file": {
+        const handle = createAt(call.dir, call.name);
+        files.add(handle, call.dir, call.name);
+        return handle;
+      }
       case "open_for_write":
-        return openAt(call.dir, call.name, O_RDWR | O_NONBLOCK);
+        return files.open(call, O_RDWR | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC) as Handle;
       case "close":
+        files.forget(call.handle);
         return fs.closeSync(call.handle);
       case "stat":
         return statOpen(call.handle);
@@ -146,6 +161,8 @@ export async function createFileSystem(
         return statAt(call.dir, call.name);
       case "list":
         return listOf(call.dir);
+      case "list_mounts":
+        return mountPointsBelow(call.dir) as readonly ByteString[];
       case "read": {
         const bytes = Buffer.alloc(call.length);
         onRead(bytes.buffer);
@@ -198,7 +215,7 @@ export async function createFileSystem(
       case "stat_names":
       case "digest_names":
       case "read_names":
-        return manyFiles(call);
+        return manyFiles(call, files.isConfined(call.dir));
       case "checkpoint":
         return undefined;
       default:
@@ -211,13 +228,16 @@ export async function createFileSystem(
       try {
         return perform(call);
       } catch (error) {
-        const errno = osErrorName(error);
+        const errno = error instanceof FsFailure ? null : osErrorName(error);
         if (errno === null) throw error;
-        throw new FsFailure(codeOfErrno(errno), call.call, errno);
+        throw new FsFailure(codeOfErrno(errno), call.call, errno, files.locationOf(call));
       }
     },
     atRest() {
-      for (const handle of unnamed.splice(0)) closeQuietly(handle);
+      for (const handle of unnamed.splice(0)) {
+        files.forget(handle);
+        closeQuietly(handle);
+      }
     },
   };
 }
@@ -235,10 +255,6 @@ function openNamed(name: RootName): Named {
     closeQuietly(handle);
     throw error;
   }
-}
-
-function openAt(dir: number, name: FileName, flags: number): Handle {
-  return libc.openat(dir, name, flags | O_NOFOLLOW | O_CLOEXEC, 0) as Handle;
 }
 
 /** The mode is set apart, because the process's mask would take bits away. */

@@ -113,6 +113,12 @@ export function statxOpen(fd: number, into: Buffer): void {
 export function statxAt(dir: number, name: string, into: Buffer): void {
   checked(statxC(dir, nameOf(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into));
 }
+const AT_NO_AUTOMOUNT = 0x800;
+const AT_STATX_DONT_SYNC = 0x4000;
+/** As `statxAt`, but from cached attributes: a network or FUSE file system is not contacted. Returns false on any error. */
+export function statxCached(dir: number, name: string, into: Buffer): boolean {
+  return statxC(dir, nameOf(name), AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, into) >= 0;
+}
 /** The same of a path that ends with a zero, and of the target of a link. */
 export function statxThrough(path: Buffer, into: Buffer): void {
   checked(statxC(AT_FDCWD, path, 0, STATX_BASIC_STATS, into));

@@ -16,6 +16,7 @@ import {
 import type { Blake2b } from "../blake2b.ts";
 import { closeQuietly } from "../os-error.ts";
 import { ErrnoError, openat } from "./libc.ts";
+import type { MountGuard } from "./mount-guard.ts";
 import { last, lookAt, lookOpen, TIMES_WORDS } from "./stat.ts";
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = fs.constants;
@@ -46,7 +47,11 @@ function fileSystemOf(dir: number, device: number): number {
 type Asked<Call extends ManyCall["call"]> = Extract<ManyCall, { readonly call: Call }>;
 
 /** @param buffer  for the bytes of a file: of the largest size that is small */
-export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCall) => FsValue {
+export function createManyFiles(
+  blake2b: Blake2b,
+  buffer: Buffer,
+  guard: MountGuard,
+): (call: ManyCall, isConfined: boolean) => FsValue {
   const times = new Uint32Array(TIMES_WORDS);
   const digest = new Uint8Array(DIGEST_BYTES);
 
@@ -79,7 +84,10 @@ export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCa
     return hashes;
   }
 
-  function readNames({ dir, names, offsets, lengths, hashes }: Asked<"read_names">): Uint8Array {
+  function readNames(
+    { dir, names, offsets, lengths, hashes }: Asked<"read_names">,
+    isConfined: boolean,
+  ): Uint8Array {
     const room = Buffer.allocUnsafeSlow(lengths.reduce((sum, length) => sum + length, 0)); // all of it is written
     const all = new Uint8Array(room.buffer, room.byteOffset, room.length);
     let end = 0;
@@ -90,7 +98,8 @@ export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCa
           if (fd >= 0) closeQuietly(fd);
           fd = -1;
           fd = open(dir, names[at]);
-          lookOpen(fd);
+          if (!isConfined) lookOpen(fd);
+          else if (guard.hasCrossed(dir, names[at] ?? "", fd, false)) refuse();
           if (last.kind() !== "file") refuse(); // a device could be read, too
         }
         const start = end;
@@ -107,14 +116,14 @@ export function createManyFiles(blake2b: Blake2b, buffer: Buffer): (call: ManyCa
     return all;
   }
 
-  return (call) => {
+  return (call, isConfined) => {
     switch (call.call) {
       case "stat_names":
         return call.stamped === undefined ? statNames(call) : compareStamps(call.dir, call.stamped);
       case "digest_names":
         return digestNames(call);
       case "read_names":
-        return readNames(call);
+        return readNames(call, isConfined);
       default:
         return unreachable(call);
     }

@@ -3,21 +3,24 @@
  * directory that is open. A client asks for each file of its source, and a server several times for each file of an image.
  */
 import type { FileKind, FileStat } from "../../kernel/storage/call.ts";
-import { statxAt, statxOpen, statxThrough } from "./libc.ts";
+import { statxAt, statxCached, statxOpen, statxThrough } from "./libc.ts";
 
 const STATX_BYTES = 256;
 /** Places of `struct statx` (linux/stat.h), in words of 32 bits; times and sizes have two, the lower one first. */
+const ATTRIBUTES = 2;
 const LINKS = 4;
 const UID = 5;
 const MODE = 7; // in the lower half
 const INODE = 8;
 const SIZE = 10;
 const SECTORS = 12; // of 512 bytes
+const SUPPORTED_ATTRIBUTES = 14;
 const CHANGED = 24;
 const MODIFIED = 28;
 const DEVICE = 34;
 export const TIMES_WORDS = 7; // of both times, with what is always 0 between them
 
+const STATX_ATTR_MOUNT_ROOT = 0x2000;
 const S_IFMT = 0o170000;
 const KINDS: ReadonlyMap<number, FileKind> = new Map([
   [0o100000, "file"],
@@ -50,12 +53,22 @@ export function lookOpen(fd: number): void {
 export function lookAt(dir: number, name: string): void {
   statxAt(dir, name, bytes);
 }
+/** Only `last.isMountRoot` is valid afterwards. Returns false if the name cannot be examined. */
+export function lookAtCached(dir: number, name: string): boolean {
+  return statxCached(dir, name, bytes);
+}
 /** Of the target of a link. @param path  ends with a zero */
 export function lookThrough(path: Buffer): void {
   statxThrough(path, bytes);
 }
 
 export const last = {
+  status: found,
+  /** Null before Linux 5.8, and where the C library emulates `statx`. */
+  isMountRoot: (): boolean | null =>
+    (word(SUPPORTED_ATTRIBUTES) & STATX_ATTR_MOUNT_ROOT) === 0
+      ? null
+      : (word(ATTRIBUTES) & STATX_ATTR_MOUNT_ROOT) !== 0,
   kind: (): FileKind => KINDS.get(word(MODE) & S_IFMT) ?? "other",
   mode: (): number => word(MODE) & 0o7777,
   size: (): number => word(SIZE) + word(SIZE + 1) * TWO_TO_32,

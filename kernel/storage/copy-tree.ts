@@ -5,10 +5,11 @@
 import type { PackedIndex } from "../index/packed.ts";
 import { openMade, writeBlockIn } from "./block.ts";
 import type { StorageProgram } from "./call.ts";
-import { removeTree, rename, root, statName, sync, unless, using } from "./calls.ts";
+import { rename, root, statName, sync, unless, using } from "./calls.ts";
 import { imageName, stageName } from "./names.ts";
 import { readyStage } from "./ready-stage.ts";
 import { refuse } from "./refusal.ts";
+import { removeTree } from "./remove-tree.ts";
 import type { Block, Copy } from "./request.ts";
 
 export function* copyBlock(copy: Copy & Block): StorageProgram<void> {

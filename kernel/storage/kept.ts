@@ -15,7 +15,6 @@ import {
   checkpoint,
   imagesRoot,
   list,
-  removeTree,
   root,
   statName,
   unless,
@@ -27,6 +26,7 @@ import {
 import { imageFolders, imageName, parseTag, recordFile, recordFolders, stageName } from "./names.ts";
 import { readOwn, replaceFile } from "./own-file.ts";
 import { refuse } from "./refusal.ts";
+import { removeTree } from "./remove-tree.ts";
 import type { DiskRequest, KeptTree, Place } from "./request.ts";
 
 /** Temporary name of a record; its path's lock excludes other writers. */

@@ -2,19 +2,10 @@
 import { nameOf, type VPath } from "../ids.ts";
 import type { ByteString } from "../text.ts";
 import type { FileName, Handle, StorageProgram } from "./call.ts";
-import {
-  list,
-  openDirectory,
-  orElse,
-  removeTree,
-  statName,
-  sync,
-  unless,
-  using,
-  usingPath,
-} from "./calls.ts";
+import { list, openDirectory, orElse, statName, sync, unless, using, usingPath } from "./calls.ts";
 import { FOREIGN, INDEX_FOLDERS, parseTag, stageName, TEMPORARY } from "./names.ts";
 import { below } from "./other-levels.ts";
+import { removeTree } from "./remove-tree.ts";
 import type { LeftTree } from "./request.ts";
 
 /** Of a base directory: its large trees are noted in `left`, and deleted while the server serves. A spare is such a tree. */

@@ -19,7 +19,6 @@ import {
   makeDirectory,
   openDirectory,
   orElse,
-  removeTree,
   statName,
   unless,
   unlink,
@@ -28,6 +27,7 @@ import {
 import { entryNames, type Folder, foldersIn } from "./layout.ts";
 import { foreignName, probeName } from "./names.ts";
 import { refuse } from "./refusal.ts";
+import { removeTree } from "./remove-tree.ts";
 import type { Place } from "./request.ts";
 
 /** What every file system takes that images are kept on: eCryptfs has the least. */

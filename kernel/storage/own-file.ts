@@ -5,8 +5,8 @@ import {
   close,
   durableReplace,
   openFile,
+  orElse,
   read,
-  removeTree,
   rename,
   stat,
   sync,
@@ -15,6 +15,7 @@ import {
   wholeReplace,
 } from "./calls.ts";
 import { backupName, temporaryName, trashName } from "./names.ts";
+import { removeTree } from "./remove-tree.ts";
 
 const BACKUPS_MAX = 1000; // of one file by one tag: no file is damaged that often
 
@@ -83,11 +84,23 @@ export function* readOwn(dir: Handle, name: FileName, bytesMax: number): Storage
   }
 }
 
-/** Takes a tree out of sight in one step, then deletes it. Missing is fine. */
+/**
+ * Renames a tree to its trash name in one step, then deletes it. A missing tree is not an error. If the trash of an earlier attempt
+ * cannot be deleted, or the tree is a mount point and cannot be renamed, the tree is deleted in place as far as possible.
+ */
 export function* discard(dir: Handle, tree: FileName, name: string, tag: string): StorageProgram<void> {
   assert(tree !== name, "an image under its own name is not discarded");
   const trash = trashName(name, tag);
-  yield* removeTree(dir, trash); // of an earlier try
-  const moved = yield* unless("missing", rename(dir, tree, dir, trash, "keep"));
-  if (moved !== null) yield* removeTree(dir, trash);
+  try {
+    yield* removeTree(dir, trash);
+  } catch (failure) {
+    if (failure instanceof FsFailure) yield* orElse(undefined, removeTree(dir, tree));
+    throw failure;
+  }
+  const moved = yield* unless("busy", isRenamed(dir, tree, trash));
+  if (moved !== false) yield* removeTree(dir, moved === null ? tree : trash);
+}
+
+function* isRenamed(dir: Handle, from: FileName, to: FileName): StorageProgram<boolean> {
+  return (yield* unless("missing", rename(dir, from, dir, to, "keep"))) !== null;
 }

@@ -8,6 +8,9 @@
  * Only the very files of the present version are moved, and only out of folders in which no other program has changed a name
  * (`descent.ts`). They are not read. What cannot be moved is linked or fetched as in any other stage. The present version is never
  * touched, so after a power cut a stage is resumed like any other one, and the spare is deleted.
+ *
+ * A tree with a mount point is never trimmed or taken. A mount moves with a renamed ancestor, and a bind-mounted file changes no
+ * stamp, so the mount would reappear in the new version. The tree is deleted instead, which reports the mount point.
  */
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -17,6 +20,7 @@ import {
   type FileStat,
   FsFailure,
   type Handle,
+  mountPointFailure,
   type RootName,
   type StorageProgram,
 } from "./call.ts";
@@ -26,9 +30,9 @@ import {
   close,
   imagesRoot,
   list,
+  listMounts,
   openDirectory,
   orElse,
-  removeTree,
   stat,
   statName,
   using,
@@ -50,6 +54,7 @@ import { dropRecord } from "./kept.ts";
 import { entryNames, type Folder, foldersIn, hasFolders, type InnerFolder, topOf } from "./layout.ts";
 import { imageFolders, stageName } from "./names.ts";
 import { type Prepared, setLinked } from "./prepared.ts";
+import { removeTree } from "./remove-tree.ts";
 import type { DiskRequest, Place } from "./request.ts";
 
 /** Names between two places where others may run. */
@@ -78,8 +83,22 @@ export function* trimSpare(
   const top = topOf(index);
   const way = [...imageFolders(place.path), stageName(nameOf(place.path), spare.stage)];
   yield* dropRecord(db, place.path, spare.stage); // a start would take what is left for a kept version
-  yield* usingPath(yield* imagesRoot(place.root), way, (dir) => trimFolder(dir, top, shared));
+  yield* usingPath(yield* imagesRoot(place.root), way, (dir) => trimTree(dir, top, shared));
   return withStamps(stamps, shared.noted);
+}
+
+function* trimTree(tree: Handle, top: Folder, shared: Shared): StorageProgram<void> {
+  yield* failOnMounts(tree);
+  yield* trimFolder(tree, top, shared);
+}
+
+function* takeTree(from: Handle, to: Handle, top: Folder, taking: Taking): StorageProgram<void> {
+  yield* failOnMounts(from);
+  yield* takeFolder(from, to, top, taking);
+}
+
+function* failOnMounts(tree: Handle): StorageProgram<void> {
+  if ((yield* listMounts(tree)).length > 0) throw mountPointFailure("list_mounts", null);
 }
 
 function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgram<void> {
@@ -134,7 +153,7 @@ export function* takeSpare(
   const taking: Taking = { index, ages, ageMin: spare.behind + 1, stamps, noted: [], prepared, settled };
   const tree = stageName(nameOf(place.path), spare.stage);
   const isDropped = (yield* orElse(null, dropRecord(db, place.path, spare.stage))) !== null;
-  const take = usingPath(base, [tree], (from) => takeFolder(from, dir, topOf(index), taking));
+  const take = usingPath(base, [tree], (from) => takeTree(from, dir, topOf(index), taking));
   if (isDropped) yield* orElse(undefined, take);
   return { ages, settled, stamps: withStamps(NOTHING_INHERITED.stamps, taking.noted) };
 }

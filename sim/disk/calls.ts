@@ -7,6 +7,7 @@ import {
   FsFailure,
   type FsValue,
   type Handle,
+  mountPointFailure,
   type RootName,
 } from "../../kernel/storage/call.ts";
 import type { Crypto } from "../digest/crypto.ts";
@@ -14,6 +15,7 @@ import { equalWords } from "../digest/pieces.ts";
 import { atOpening, told } from "./errors.ts";
 import { type DiskLog, syncFile } from "./log.ts";
 import { performMany } from "./many.ts";
+import { modifiedBy, type Mount, type MountTable } from "./mounts.ts";
 import { type DirectoryNode, type FileNode, isWithin, type Node, sortedNames, statOf } from "./node.ts";
 import { findBlock, sumBlocks } from "./sums.ts";
 import { resized, sliceOf, written } from "./file-bytes.ts";
@@ -29,10 +31,17 @@ export type Open = {
   /** The port's own, as of a root or a watch. */
   readonly root: boolean;
   readonly under: RootName;
+  /** Opens below it stop at mount points by default. */
+  readonly isConfined: boolean;
+  /** The volume that it is on; null for the disk itself. */
+  readonly mount: Mount | null;
   /** Errors of write-back that it is not told of: of its file, and of its file system. */
   fileErrors: number;
   systemErrors: number;
 };
+
+type Origin = Pick<Open, "under" | "isConfined" | "mount">;
+type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" | "open_for_write" }>;
 
 /** A full disk still takes the pages that it has room for. */
 function partOf<Write extends { readonly bytes: Uint8Array }>(call: Write): Write {
@@ -63,6 +72,8 @@ export type DiskCalls = {
   /** Whether the last write has left the bytes of its file as they were. */
   readonly hasRewritten: () => boolean;
   readonly callCount: () => number;
+  /** The first call that has tried to modify a mounted volume, in words. */
+  readonly volumeWrite: () => string | null;
 };
 
 /** A root can be moved: it gets another name, and keeps its files. */
@@ -79,15 +90,17 @@ export function createDiskCalls(
   roots: ReadonlyMap<RootName, DirectoryNode>,
   log: DiskLog,
   crypto: Crypto,
+  mounts: MountTable,
 ): DiskCalls {
   const { newDirectory, touch, operate } = log;
-  const held = new Map<RootName, Handle>();
+  const held = new Map<string, Handle>();
   const handles = new Map<Handle, Open>();
   const locks = new Map<Node, Handle>();
   const watches = new Map<Node, Handle>();
   let hook: FaultHook | null = null;
   const rules = new Map<RootName, NameRule>();
   let calls = 0;
+  let volumeWrite: string | null = null;
   let handleCount = 2; // as descriptors, counted from 3
   /** The call that is being performed. */
   let current: FsCall["call"] = "checkpoint";
@@ -116,6 +129,26 @@ export function createDiskCalls(
   }
   function existing(dir: Handle, name: FileName): Node {
     return directory(dir).entries.get(name) ?? fail("missing");
+  }
+  function mountAt(dir: Handle, name: FileName): Mount | null {
+    return mounts.isEmpty() ? null : mounts.at(directory(dir), name);
+  }
+  /** Follows a name onto a mounted volume, if the call's policy allows that. */
+  function resolve(call: OpenCall): { readonly node: Node; readonly origin: Origin } {
+    const [node, parent] = [existing(call.dir, call.name), opened(call.dir)];
+    const mount = mountAt(call.dir, call.name);
+    if (mount === null) return { node, origin: parent };
+    const policy = call.call === "open_directory" ? call.mounts : undefined;
+    if (policy === undefined ? parent.isConfined : policy === "stop")
+      throw mountPointFailure(call.call, null);
+    return { node: mount.volume, origin: { ...parent, mount } };
+  }
+  function checkVolume(call: FsCall): void {
+    const handle = modifiedBy(call);
+    const mount = handle === null ? null : (handles.get(handle)?.mount ?? null);
+    if (mount === null) return;
+    volumeWrite ??= `${call.call}${"name" in call ? ` of ${call.name}` : ""} on the volume at ${mount.name}`;
+    if (mount.isReadOnly) fail("read_only");
   }
   function vacant(dir: Handle, name: FileName): DirectoryNode {
     const node = directory(dir);
@@ -159,33 +192,40 @@ export function createDiskCalls(
       if (fault === "no_space" && call.call === "write") write(partOf(call));
       return fail(fault);
     }
+    if (!mounts.isEmpty()) checkVolume(call);
     switch (call.call) {
       case "root": {
         const root = firstNameOf(call.root);
-        const before = held.get(root);
+        const key = call.isPinned ? root : `images ${root}`;
+        const before = held.get(key);
         if (before !== undefined) return before;
-        const handle = open(roots.get(root) ?? fail("missing"), false, root, true);
-        held.set(root, handle);
+        const handle = open(
+          roots.get(root) ?? fail("missing"),
+          false,
+          { under: root, isConfined: false, mount: null },
+          true,
+        );
+        held.set(key, handle);
         return handle;
       }
       case "open_directory": {
-        const node = existing(call.dir, call.name);
-        return node.kind === "directory" ? open(node, false, under(call.dir)) : fail("not_a_directory");
+        const { node, origin } = resolve(call);
+        return node.kind === "directory" ? open(node, false, origin) : fail("not_a_directory");
       }
       case "open_file": {
-        const node = existing(call.dir, call.name);
-        return node.kind === "link" ? fail("is_a_link") : open(node, false, under(call.dir));
+        const { node, origin } = resolve(call);
+        return node.kind === "link" ? fail("is_a_link") : open(node, false, origin);
       }
       case "open_for_write": {
-        const node = existing(call.dir, call.name);
+        const { node, origin } = resolve(call);
         if (node.kind === "link") return fail("is_a_link");
-        return node.kind === "file" ? open(node, true, under(call.dir)) : fail("is_a_directory");
+        return node.kind === "file" ? open(node, true, origin) : fail("is_a_directory");
       }
       case "create_file": {
         const dir = vacant(call.dir, call.name);
         const node = log.newFile(dir.device);
         operate([{ dir, name: call.name, from: null, to: node }]);
-        return open(node, true, under(call.dir));
+        return open(node, true, opened(call.dir));
       }
       case "close": {
         const { node, root } = opened(call.handle);
@@ -197,9 +237,11 @@ export function createDiskCalls(
       case "stat":
         return statOf(opened(call.handle).node);
       case "stat_name":
-        return statOf(existing(call.dir, call.name));
+        return statOf(mountAt(call.dir, call.name)?.volume ?? existing(call.dir, call.name));
       case "list":
         return sortedNames(directory(call.dir));
+      case "list_mounts":
+        return mounts.below(directory(call.dir));
       case "read":
         if (call.length === 0) return new Uint8Array(0); // nothing is asked of the system
         return sliceOf(file(call.handle).bytes, call.offset, call.offset + call.length);
@@ -235,7 +277,7 @@ export function createDiskCalls(
         return hasSystemError(call.dir) ? fail("io") : undefined;
       case "watch": {
         const node = directory(call.dir);
-        if (!watches.has(node)) watches.set(node, open(node, false, under(call.dir), true));
+        if (!watches.has(node)) watches.set(node, open(node, false, opened(call.dir), true));
         return undefined;
       }
       case "take_watch": {
@@ -256,6 +298,7 @@ export function createDiskCalls(
       case "link": {
         const { node } = opened(call.handle);
         if (node.device !== directory(call.dir).device) return fail("other_device");
+        if (opened(call.handle).mount !== opened(call.dir).mount) return fail("other_device");
         const dir = vacant(call.dir, call.name);
         if (node.kind !== "file") return fail("not_permitted");
         if (node.links === 0) return fail("missing");
@@ -279,6 +322,7 @@ export function createDiskCalls(
         const fromDir = directory(call.fromDir);
         const toDir = directory(call.toDir);
         if (fromDir.device !== toDir.device) return fail("other_device");
+        if (opened(call.fromDir).mount !== opened(call.toDir).mount) return fail("other_device");
         const from = fromDir.entries.get(call.from) ?? fail("missing");
         const to = toDir.entries.get(call.to) ?? null;
         if (to !== null && call.mode === "keep") return fail("exists");
@@ -293,6 +337,7 @@ export function createDiskCalls(
           if (from.kind !== "directory" && to.kind === "directory") return fail("is_a_directory");
           if (to.kind === "directory" && to.entries.size > 0) return fail("exists");
         }
+        if ((mountAt(call.fromDir, call.from) ?? mountAt(call.toDir, call.to)) !== null) return fail("busy");
         touch(from, false);
         if (to !== null) touch(to, false);
         operate([
@@ -309,6 +354,7 @@ export function createDiskCalls(
       case "unlink": {
         const from = existing(call.dir, call.name);
         if (from.kind === "directory") return fail("is_a_directory");
+        if (mountAt(call.dir, call.name) !== null) return fail("busy");
         touch(from, false);
         operate([{ dir: directory(call.dir), name: call.name, from, to: null }]);
         return undefined;
@@ -316,6 +362,7 @@ export function createDiskCalls(
       case "remove_directory": {
         const from = existing(call.dir, call.name);
         if (from.kind !== "directory") return fail("not_a_directory");
+        if (mountAt(call.dir, call.name) !== null) return fail("busy");
         if (from.entries.size > 0) return fail("exists");
         touch(from, false);
         operate([{ dir: directory(call.dir), name: call.name, from, to: null }]);
@@ -375,12 +422,12 @@ export function createDiskCalls(
       hasSystemError(call.dir);
     }
   }
-  function open(node: Node, writable: boolean, under: RootName, root = false): Handle {
+  function open(node: Node, writable: boolean, { under, isConfined, mount }: Origin, root = false): Handle {
     handleCount += 1;
     const handle = handleCount as Handle;
     const fileErrors = node.kind === "file" ? atOpening(node.errors) : 0;
     const systemErrors = atOpening(log.errorsOf(node.device));
-    handles.set(handle, { node, writable, root, under, fileErrors, systemErrors });
+    handles.set(handle, { node, writable, root, under, isConfined, mount, fileErrors, systemErrors });
     return handle;
   }
   /** Told once. */
@@ -454,5 +501,6 @@ export function createDiskCalls(
       }
     },
     callCount: () => calls,
+    volumeWrite: () => volumeWrite,
   };
 }

@@ -12,6 +12,7 @@ import { type CrashModel, type DiskImage, leftByCut } from "./cut.ts";
 import { NO_ERRORS } from "./errors.ts";
 import { type Layer, layersOf } from "./layers.ts";
 import { createDiskLog } from "./log.ts";
+import { createMountTable, type MountOptions } from "./mounts.ts";
 import {
   type Below,
   copyTree,
@@ -82,6 +83,14 @@ export type SimDisk = FileSystem & {
   damage(root: RootName, nth: number, below: Below, how: "rot" | "edit", only?: string): string | null;
   /** Another program deletes what is at a path below a root, durably. False when nothing is there. */
   deleteTree(root: RootName, path: string): boolean;
+  /** Mounts a new volume at a path below a root (`mounts.ts`). False if no file or directory is there. */
+  mount(root: RootName, path: string, options: MountOptions): boolean;
+  /** False if nothing was mounted. */
+  unmountAll(): boolean;
+  /** The mount points below a root, as paths like `/a/b`. */
+  mountPoints(root: RootName): readonly string[];
+  /** The first call that has tried to modify a mounted volume, in words; null if none has. */
+  volumeWrite(): string | null;
   /** Calls performed so far. */
   callCount(): number;
   openHandles(): number;
@@ -90,11 +99,13 @@ export type SimDisk = FileSystem & {
 export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()): SimDisk {
   const roots = new Map<RootName, DirectoryNode>();
   const log = createDiskLog();
-  const calls = createDiskCalls(roots, log, crypto);
+  const mounts = createMountTable(log);
+  const calls = createDiskCalls(roots, log, crypto, mounts);
   const looks = createLooks();
 
   function crash(below: Below, how = model): void {
     calls.endHandles();
+    mounts.clear();
     const left = leftByCut({ roots, operations: log.operations(), how, below, settle: settledFile });
     log.clear(0);
     for (const [root, dir] of left) roots.set(root, dir);
@@ -102,6 +113,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
 
   function restore(image: DiskImage | null): Node[] {
     calls.endHandles();
+    mounts.clear();
     const nodes: Node[] = [];
     for (const [root, dir] of roots) {
       const from = image?.get(root);
@@ -205,6 +217,18 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       log.syncNames(dir);
       return true;
     },
+    mount(root, path, options) {
+      const slash = path.lastIndexOf("/");
+      const top = roots.get(root);
+      const dir = top === undefined || slash < 0 ? top : nodeAt(top, path.slice(0, slash));
+      return dir?.kind === "directory" && mounts.add(dir, path.slice(slash + 1) as FileName, options);
+    },
+    unmountAll: () => mounts.clear(),
+    mountPoints(root) {
+      const top = roots.get(root);
+      return top === undefined || mounts.isEmpty() ? [] : mounts.below(top);
+    },
+    volumeWrite: calls.volumeWrite,
     openHandles: () => Array.from(calls.handles.values()).filter((each) => !each.root).length,
   };
 }

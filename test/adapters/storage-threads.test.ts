@@ -79,7 +79,11 @@ test("what a program refuses and what the disk refuses come back as codes", asyn
   expect(wrong).toEqual({ ok: false, code: "block_hash_mismatch", detail: "file" });
   expect(readFileSync(join(folder, "file")).length).toBe(0);
   const missing = await run(readBlock(0, 1, "absent"));
-  expect(missing).toEqual({ ok: false, code: "missing", detail: "open_file: ENOENT" });
+  expect(missing).toEqual({
+    ok: false,
+    code: "missing",
+    detail: expect.stringMatching(/^open_file: ENOENT at \/.+/),
+  });
 });
 
 test("flat arrays of an index arrive whole, with the context that the threads were started with", async () => {

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach } from "vitest";
 import { createFileSystem } from "../../adapters/disk/file-system.ts";
+import type { MountGuard } from "../../adapters/disk/mount-guard.ts";
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
@@ -53,7 +54,7 @@ export type World = {
   end(): void;
 };
 
-export async function realWorld(): Promise<World> {
+export async function realWorld(guard?: MountGuard): Promise<World> {
   const folder = nodeFs.mkdtempSync(join(tmpdir(), "ciruela-storage-"));
   const roots = {
     db: join(folder, "db") as RootName,
@@ -61,7 +62,7 @@ export async function realWorld(): Promise<World> {
     source: join(folder, "source") as RootName,
   };
   for (const each of Object.values(roots)) nodeFs.mkdirSync(each);
-  const inner = await createFileSystem();
+  const inner = await createFileSystem(undefined, undefined, guard);
   const open = new Set<Handle>();
   const fs: FileSystem = {
     perform(call: FsCall): FsValue {

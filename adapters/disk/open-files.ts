@@ -1,0 +1,90 @@
+/**
+ * Opens names for the file-system port, and remembers how each descriptor was reached. That gives every failure its path, and
+ * implements the port's `MountPolicy`.
+ */
+import { type FileName, type FsCall, type Location, mountPointFailure } from "../../kernel/storage/call.ts";
+import { byteStringOfText } from "../../kernel/text.ts";
+import { closeQuietly } from "../os-error.ts";
+import { openat } from "./libc.ts";
+import type { MountGuard } from "./mount-guard.ts";
+
+type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" | "open_for_write" }>;
+
+/** `isConfined`: it is a directory of images, or below one. */
+type Origin = Location & { readonly isConfined: boolean };
+
+export type OpenFiles = {
+  addRoot(fd: number, root: string, isConfined: boolean): void;
+  /** Registers a descriptor that was opened as `name` in `dir`. */
+  add(fd: number, dir: number, name: FileName): void;
+  forget(fd: number): void;
+  isConfined(dir: number): boolean;
+  /** Throws `mountPointFailure` where the call's policy does not allow it to cross. */
+  open(call: OpenCall, flags: number): number;
+  /** Whether `last` holds the status of this descriptor because the previous call has opened it. Resets that. */
+  takeFreshStatus(fd: number | null): boolean;
+  locationOf(call: FsCall): Location | null;
+};
+
+export function createOpenFiles(guard: MountGuard): OpenFiles {
+  const origins = new Map<number, Origin>();
+  let freshFd: number | null = null;
+
+  const isConfined = (dir: number): boolean => origins.get(dir)?.isConfined === true;
+
+  function add(fd: number, dir: number, name: FileName): void {
+    const parent = origins.get(dir) ?? null;
+    origins.set(fd, { parent, name, isConfined: parent?.isConfined === true });
+  }
+
+  function openGuarded(call: OpenCall, flags: number, isStrict: boolean): number {
+    const { dir, name } = call;
+    const isDirectory = call.call === "open_directory";
+    if (isDirectory && guard.isMountPoint(dir, name)) throw mountPointFailure(call.call, locationOf(call));
+    let fd = -1;
+    try {
+      fd = openat(dir, name, flags, 0);
+      if (guard.hasCrossed(dir, name, fd, isStrict)) throw mountPointFailure(call.call, locationOf(call));
+    } catch (error) {
+      if (fd >= 0) closeQuietly(fd);
+      // A mounted file may be unreadable or read-only.
+      else if (!isDirectory && guard.isMountPoint(dir, name))
+        throw mountPointFailure(call.call, locationOf(call));
+      throw error;
+    }
+    freshFd = fd;
+    return fd;
+  }
+
+  function locationOf(call: FsCall): Location | null {
+    if (call.call === "root")
+      return call.isPinned ? null : { parent: null, name: byteStringOfText(call.root) };
+    if (call.call === "rename") return { parent: origins.get(call.fromDir) ?? null, name: call.from };
+    if ("name" in call) return { parent: origins.get(call.dir) ?? null, name: call.name };
+    if ("dir" in call) return origins.get(call.dir) ?? null;
+    return "handle" in call ? (origins.get(call.handle) ?? null) : null;
+  }
+
+  return {
+    addRoot: (fd, root, confined) =>
+      void origins.set(fd, { parent: null, name: byteStringOfText(root), isConfined: confined }),
+    add,
+    forget: (fd) => void origins.delete(fd),
+    isConfined,
+    open(call, flags) {
+      const policy = call.call === "open_directory" ? call.mounts : undefined;
+      const isGuarded = policy === undefined ? isConfined(call.dir) : policy === "stop";
+      const fd = isGuarded
+        ? openGuarded(call, flags, policy === "stop")
+        : openat(call.dir, call.name, flags, 0);
+      add(fd, call.dir, call.name);
+      return fd;
+    },
+    takeFreshStatus(fd) {
+      const isFresh = fd !== null && fd === freshFd;
+      freshFd = null;
+      return isFresh;
+    },
+    locationOf,
+  };
+}

@@ -1,0 +1,137 @@
+/**
+ * Recursive deletion. Every tree that a storage program deletes goes through here.
+ *
+ * It never follows a symbolic link and never enters a mount point, so it cannot delete anything outside the tree. An entry that
+ * cannot be removed does not stop it: it removes everything else and then fails, naming the entries that remain.
+ */
+import {
+  describeLocation,
+  type FileName,
+  FsFailure,
+  type Handle,
+  isMountPoint,
+  type Location,
+  mountPointFailure,
+  type StorageProgram,
+} from "./call.ts";
+import { checkpoint, close, list, openDirectory, removeDirectory, unlink } from "./calls.ts";
+
+const NAMES_PER_CHECKPOINT = 256;
+/** Number of failures that a message spells out. */
+const NAMED_FAILURES_MAX = 3;
+
+/** The first failure in each directory, up to the limit, and the total number of entries that could not be removed. */
+type Failures = { readonly named: FsFailure[]; count: number };
+
+/** An open directory on the path from the top of the tree to the current entry. */
+type Level = {
+  readonly handle: Handle;
+  readonly location: Location & { readonly name: FileName };
+  readonly remaining: FileName[];
+  /** Value of `Failures.count` on entry. If it has grown, the directory is not empty. */
+  readonly failuresBefore: number;
+  hasNamedFailure: boolean;
+};
+
+type Walk = { readonly top: Handle; readonly levels: Level[]; readonly failures: Failures };
+
+/** Removes a name and everything below it. A missing name is not an error. */
+export function* removeTree(dir: Handle, name: FileName): StorageProgram<void> {
+  const walk: Walk = { top: dir, levels: [], failures: { named: [], count: 0 } };
+  const { levels, failures } = walk;
+  try {
+    yield* removeOrEnter(walk, name);
+    for (let level = levels.at(-1); level !== undefined; level = levels.at(-1)) {
+      const next = level.remaining.pop();
+      if (next !== undefined) {
+        yield* removeOrEnter(walk, next);
+        if (level.remaining.length % NAMES_PER_CHECKPOINT === NAMES_PER_CHECKPOINT - 1) yield* checkpoint();
+        continue;
+      }
+      levels.pop();
+      yield* close(level.handle);
+      if (failures.count === level.failuresBefore) {
+        const failure = yield* failureOf(removeDirectory(currentDirectory(walk), level.location.name));
+        if (failure !== null) record(walk, level.location.name, failure);
+      }
+      yield* checkpoint();
+    }
+  } finally {
+    for (const level of levels) yield* close(level.handle);
+  }
+  const summary = summarize(failures);
+  if (summary !== null) throw summary;
+}
+
+function* removeOrEnter(walk: Walk, name: FileName): StorageProgram<void> {
+  const dir = currentDirectory(walk);
+  const unlinking = yield* failureOf(unlink(dir, name));
+  if (unlinking === null) return;
+  // Linux checks permissions before the type, so any error may hide a directory whose contents can be removed.
+  const entering = yield* failureOf(enter(walk, name));
+  if (entering === null) return;
+  if (isMountPoint(entering)) return record(walk, name, entering);
+  if (entering.code === "not_a_directory")
+    return record(
+      walk,
+      name,
+      unlinking.code === "busy" ? mountPointFailure("unlink", unlinking.location) : unlinking,
+    );
+  // An unreadable directory can still be removed if it is empty.
+  if ((yield* failureOf(removeDirectory(dir, name))) !== null) record(walk, name, entering);
+}
+
+function* enter(walk: Walk, name: FileName): StorageProgram<void> {
+  const { levels, failures } = walk;
+  const handle = yield* openDirectory(currentDirectory(walk), name, "stop");
+  try {
+    const remaining = [...(yield* list(handle))];
+    const location = { parent: levels.at(-1)?.location ?? null, name };
+    levels.push({ handle, location, remaining, failuresBefore: failures.count, hasNamedFailure: false });
+  } catch (failure) {
+    yield* close(handle);
+    throw failure;
+  }
+}
+
+function currentDirectory({ top, levels }: Walk): Handle {
+  return levels.at(-1)?.handle ?? top;
+}
+
+/** Null on success, and if the name is gone: another process may be deleting the same tree. */
+function* failureOf(program: StorageProgram<void>): StorageProgram<FsFailure | null> {
+  try {
+    yield* program;
+    return null;
+  } catch (failure) {
+    if (!(failure instanceof FsFailure)) throw failure;
+    return failure.code === "missing" ? null : failure;
+  }
+}
+
+/** Mount points are named first, because an operator who deletes the tree by hand must know about them. */
+function record({ levels, failures }: Walk, name: FileName, failure: FsFailure): void {
+  const level = levels.at(-1);
+  const location = failure.location ?? { parent: level?.location ?? null, name };
+  const located = new FsFailure(failure.code, failure.call, failure.detail, location);
+  failures.count += 1;
+  if (isMountPoint(failure)) failures.named.unshift(located);
+  else if (level?.hasNamedFailure !== true) {
+    failures.named.push(located);
+    if (level !== undefined) level.hasNamedFailure = true;
+  }
+  failures.named.splice(NAMED_FAILURES_MAX);
+}
+
+/** A single failure with the code of the first one, and the others in its detail. */
+function summarize({ named, count }: Failures): FsFailure | null {
+  const [first, ...others] = named;
+  if (first?.location == null || count === 1) return first ?? null;
+  const unnamed = count - named.length;
+  const parts = [
+    `${first.detail} at ${describeLocation(first.location)}`,
+    ...others.map(({ message }) => message),
+    ...(unnamed === 0 ? [] : [`and ${unnamed} more`]),
+  ];
+  return new FsFailure(first.code, first.call, parts.join(", "));
+}
