@@ -56,8 +56,10 @@ export function createSilence(): Silence {
     return made;
   }
 
-  const heardAt = ({ machineAt, heardAt: times }: Known, address: string): number =>
-    times.get(machineAt.get(address) ?? "") ?? -Infinity;
+  function heardAt({ machineAt, heardAt: times }: Known, address: string): number {
+    const machine = machineAt.get(address);
+    return machine === undefined ? -Infinity : (times.get(machine) ?? -Infinity);
+  }
 
   return {
     started(host, time) {
