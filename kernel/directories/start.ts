@@ -18,7 +18,7 @@ import { rfc3339 } from "../rfc3339.ts";
 import { lastRunKnown } from "../retention/clock.ts";
 import { isPast, isRemoved } from "../catalog/offer.ts";
 import { putRare, rareAt } from "../catalog/rare.ts";
-import { scrubAtOnce, scrubFirst } from "../scrub/state.ts";
+import { scrubAtOnce, scrubUnidentified } from "../scrub/state.ts";
 import type { DiskRequest, DiskResult, FoundImage } from "../storage/request.ts";
 import { compareVersions, type Rank, stateOf, versionOf } from "../catalog/version.ts";
 import { cleanUp } from "../chores/cleaning.ts";
@@ -59,7 +59,7 @@ export function takeAll(node: NodeState, all: readonly FoundImage[]): void {
   // Two promises at one path would be two downloads into one stage, each with the other's answers.
   const found = [...new Map(all.map((each) => [each.path, each])).values()];
   for (const each of found) takeFound(node, each);
-  scrubFirst(node.scrub, othersOf(node, found));
+  scrubUnidentified(node.scrub, othersOf(node, found));
   const counts = new Map<string, { images: number; gone: number }>();
   for (const { path, committed } of found) {
     if (committed === null) continue;

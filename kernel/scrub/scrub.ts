@@ -181,6 +181,7 @@ export function scrubbed(node: NodeState, answer: ScrubAnswer): ScrubFound | nul
   state.current = restOf(node, current, answer);
   if (state.current !== null) return null;
   state.damaged.delete(path);
+  state.unidentified.delete(path);
   return { path, image, is: { kind: "whole" } };
 }
 

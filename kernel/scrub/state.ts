@@ -20,6 +20,8 @@ export type ScrubState = {
   nextAt: MonoMs;
   /** Suspects: images that are wrong, or could not be read. */
   readonly damaged: Map<VPath, Suspect>;
+  /** Paths whose tree was not the one recorded in the database at start-up, and has not been verified since. */
+  readonly unidentified: Set<VPath>;
   /** The last image that was begun was a suspect. */
   wasSuspect: boolean;
   /** When scrubbing would have read what was read while uploaders waited. */
@@ -52,6 +54,7 @@ export function createScrub(now: MonoMs, afterMs: number): ScrubState {
     open: false,
     nextAt: (now + afterMs) as MonoMs,
     damaged: new Map(),
+    unidentified: new Set(),
     wasSuspect: false,
     atOnceUntil: now,
     soonUntil: new Map(),
@@ -67,6 +70,12 @@ export function scrubAtOnce(state: ScrubState, now: MonoMs): void {
 /** Other images than their states say may stand there: they are read before all else, in this order. */
 export function scrubFirst(state: ScrubState, images: readonly VPath[]): void {
   state.images = [...state.images, ...images.toReversed()];
+}
+
+/** Schedules trees that may hold another image than the database records, because one of the two was restored from a backup. */
+export function scrubUnidentified(state: ScrubState, paths: readonly VPath[]): void {
+  for (const path of paths) state.unidentified.add(path);
+  scrubFirst(state, paths);
 }
 
 /** What is in these base directories may be gone: they are read before the others. */
@@ -94,5 +103,6 @@ export function isKnownWrong(state: ScrubState, path: VPath): boolean {
 /** It was fetched anew, or is not here any more. */
 export function scrubForget(state: ScrubState, path: VPath): void {
   state.damaged.delete(path);
+  state.unidentified.delete(path);
   state.soonUntil.delete(path);
 }
