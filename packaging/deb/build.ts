@@ -128,7 +128,7 @@ Version: ${version}
 Architecture: ${architecture}
 Maintainer: ${MAINTAINER}
 Installed-Size: ${kilobytes}
-Depends: ${[...libraries, "adduser", "debconf (>= 0.5) | debconf-2.0"].join(", ")}
+Depends: ${[...libraries, "adduser", "debconf (>= 0.5) | debconf-2.0", "procps"].join(", ")}
 Recommends: libsodium23 | libsodium26
 Suggests: fuse3, python3
 Section: net

@@ -12,6 +12,10 @@ metadata:
   namespace: ciruela
   annotations:
     traefik.ingress.kubernetes.io/service.sticky.cookie: "true"
+    # Closed servers answer only over TLS 1.3. For Traefik, uncomment these two lines and the ServersTransport at the end.
+    # If Traefik runs with safeNaming, write ciruela_closed@kubernetescrd.
+    # traefik.ingress.kubernetes.io/service.serversscheme: https
+    # traefik.ingress.kubernetes.io/service.serverstransport: ciruela-closed@kubernetescrd
 spec:
   selector:
     app: ciruela
@@ -26,7 +30,7 @@ metadata:
   namespace: ciruela
   annotations:
     nginx.ingress.kubernetes.io/affinity: cookie
-    # Closed servers answer only over TLS 1.3:
+    # For closed servers behind ingress-nginx, which is retired:
     # nginx.ingress.kubernetes.io/backend-protocol: HTTPS
 spec:
   tls:
@@ -39,3 +43,10 @@ spec:
             pathType: Prefix
             backend:
               service: { name: ciruela-page, port: { name: page } }
+# Traefik cannot verify the certificate that a closed server derives from the cluster key. If server.yaml names a certificate
+# of your own, set serverName and rootCAs instead of insecureSkipVerify.
+# ---
+# apiVersion: traefik.io/v1alpha1
+# kind: ServersTransport
+# metadata: { name: closed, namespace: ciruela }
+# spec: { insecureSkipVerify: true }

@@ -37,3 +37,18 @@ test("the ingress leads to the port of the servers, under a name that they answe
 test("the recipe for nginx has a valid line for server.yaml", () => {
   expect(pageNamesIn("packaging/nginx/ciruela.conf")).toEqual(["www.example.org"]);
 });
+
+test("the commented lines for a closed cluster make Traefik use TLS with the transport of the same file", () => {
+  const text = readFileSync(INGRESS, "utf8").replace(
+    /# (?=traefik\.|---|apiVersion:|kind:|metadata:|spec:)/g,
+    "",
+  );
+  const [service, , transport] = Array.from(parseAllDocuments(text), (each): unknown => each.toJS());
+  const { namespace } = manifests().service.metadata;
+  expect(transport).toMatchObject({ kind: "ServersTransport", metadata: { name: "closed", namespace } });
+  const annotations = {
+    "traefik.ingress.kubernetes.io/service.serversscheme": "https",
+    "traefik.ingress.kubernetes.io/service.serverstransport": `${namespace}-closed@kubernetescrd`,
+  };
+  expect(service).toMatchObject({ metadata: { annotations } });
+});

@@ -52,7 +52,7 @@ test.each<[string, () => string]>([
     const prefix = mkdtempSync(join(folder, "prefix-"));
     const from = make();
     const startedAt = performance.now();
-    run("npm", ["install", "--global", "--prefix", prefix, from]);
+    run("npm", ["install", "--global", "--allow-git=all", "--prefix", prefix, from]);
     console.log(`installed from ${what} in ${Math.round((performance.now() - startedAt) / 1_000)} s`);
     expect(run(join(prefix, "bin/ciruela"), ["--version"])).toMatch(/^\d+\.\d+/);
     const program = join(prefix, "lib/node_modules/ciruela/dist/adapters/demo/main.js");

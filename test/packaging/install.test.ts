@@ -1,0 +1,67 @@
+/** What installations depend on: the install step of the pipeline examples, the base images and the dependencies. */
+import { spawnSync } from "node:child_process";
+import { createHash } from "node:crypto";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { parse } from "yaml";
+
+const read = (file: string): string => readFileSync(file, "utf8");
+
+/** `curl` writes the URL as the content, and `npm` prints the file that it is given. */
+const STAND_INS = `
+curl() { while [ "$1" != --output ]; do shift; done; printf %s "$3" > "$2"; }
+npm() { for last; do :; done; echo "installed $(cat "$last")"; }
+`;
+
+function installScripts(): readonly (readonly [name: string, script: string])[] {
+  const github = parse(read("packaging/pipelines/github.yml")) as {
+    jobs: { deploy: { steps: { run?: string }[] } };
+  };
+  const gitlab = parse(read("packaging/pipelines/gitlab-ci.yml")) as { deploy: { script: string[] } };
+  return [
+    ["GitHub", github.jobs.deploy.steps.find(({ run }) => run?.includes("npm install"))?.run ?? ""],
+    ["GitLab", gitlab.deploy.script.slice(1, -1).join("\n")],
+  ];
+}
+
+test.each(installScripts())(
+  "the %s example installs a local file, and only if its checksum matches",
+  (_, script) => {
+    const directory = mkdtempSync(join(tmpdir(), "ciruela-pipeline-"));
+    onTestFinished(() => rmSync(directory, { recursive: true }));
+    writeFileSync(join(directory, "step"), STAND_INS + script.replaceAll("/tmp/", `${directory}/`));
+    const run = (checksum: string) =>
+      spawnSync("bash", ["-e", join(directory, "step")], {
+        encoding: "utf8",
+        env: { ...process.env, CIRUELA_PACKAGE: "package", CIRUELA_PACKAGE_SHA256: checksum },
+      });
+    const right = createHash("sha256").update("package").digest("hex");
+    expect(run(right)).toMatchObject({ status: 0, stdout: expect.stringContaining("installed package") });
+    for (const wrong of ["0".repeat(64), ""])
+      expect(run(wrong)).toMatchObject({ status: 1, stdout: expect.not.stringContaining("installed") });
+  },
+);
+
+test("builds and runs the container image on Debian 13", () => {
+  const bases = Array.from(
+    read("packaging/container/Containerfile").matchAll(/^FROM (\S+)/gm),
+    ([, base]) => base,
+  );
+  expect(bases).toEqual([expect.stringMatching(/-trixie-slim$/), expect.stringMatching(/cc-debian13$/)]);
+});
+
+test("pins each runtime dependency to the tested version, because a global installation has no lock file", () => {
+  const { dependencies } = JSON.parse(read("package.json")) as { dependencies: Record<string, string> };
+  const { packages } = JSON.parse(read("package-lock.json")) as {
+    packages: Record<string, { version: string }>;
+  };
+  for (const [name, version] of Object.entries(dependencies))
+    expect(version).toBe(packages[`node_modules/${name}`]?.version);
+});
+
+test("the Debian package depends on procps, whose kill the unit runs", () => {
+  expect(read("packaging/ciruela-server.service")).toContain("ExecReload=/bin/kill ");
+  expect(read("packaging/deb/build.ts")).toMatch(/^Depends: .*"procps"/m);
+});
