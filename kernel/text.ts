@@ -188,3 +188,13 @@ export function compareText(a: string, b: string): number {
 function rank(unit: number): number {
   return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x1_0000 : unit;
 }
+
+/** A line that opens or closes a code block in Markdown. It ends up in a file when an example is pasted whole. */
+export function isMarkdownFence(line: string): boolean {
+  return /^(?:`{3,}|~{3,})[ \t]*[\w.+-]*$/.test(line.trim());
+}
+
+export const MARKDOWN_FENCE = {
+  what: "a Markdown code fence, probably pasted with an example",
+  mend: "remove this line",
+} as const;

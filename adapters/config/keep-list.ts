@@ -14,6 +14,7 @@ import {
   meaningOf,
   parseKeepList,
 } from "../../kernel/keep-list.ts";
+import { isMarkdownFence, MARKDOWN_FENCE } from "../../kernel/text.ts";
 import { truePath } from "./overlap.ts";
 import { type Problem, shown, wholeFile } from "./problem.ts";
 import { decodeText, readTextFile } from "./text-file.ts";
@@ -54,13 +55,13 @@ export function keepListProblems(directories: readonly DirectoryConfig[]): reado
     if (typeof text !== "string")
       return [{ ...text, mend: `${text.mend}; until that is fixed, nothing is removed from ${key}` }];
     const { unread } = meaningOf(parseKeepList(keepText(text), listPlace(directory)), imagesBelow(root));
-    const mend = `write ${formOf(numLevels)}, or # in front of the line; until that is fixed, nothing is removed from ${key}`;
+    const mend = `write ${formOf(numLevels)}, or # in front of the line`;
     return unread.map((each) => ({
       file,
       line: each.line,
       col: 1,
-      what: `no image of ${key}: ${shown(each.text)}`,
-      mend,
+      what: isMarkdownFence(each.text) ? MARKDOWN_FENCE.what : `no image of ${key}: ${shown(each.text)}`,
+      mend: `${isMarkdownFence(each.text) ? MARKDOWN_FENCE.mend : mend}; until that is fixed, nothing is removed from ${key}`,
     }));
   });
 }

@@ -17,7 +17,7 @@ import {
 import type { Result } from "../../kernel/result.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { brief, type Problem, shown, wholeFile } from "./problem.ts";
-import { decodeText, strangeBlank } from "./text-file.ts";
+import { decodeText, fenceProblem, strangeBlank } from "./text-file.ts";
 
 export type OptionsFile<Option extends string> = {
   /** Null when the file cannot be understood; `problems` say why. */
@@ -53,6 +53,8 @@ type Group = {
 const OPTIONS_FILE_BYTES_MAX = 64 * 1024;
 export const PROBLEMS_MAX = 100; // of one file; a binary file has thousands
 const DISTANCE_MAX = 3; // letters between an unknown option and the one that was meant
+/** The spellings of the core schema of YAML 1.2. */
+const BOOLEAN = /^(?:true|True|TRUE|false|False|FALSE)$/;
 const PLAIN_TAG = /^tag:yaml\.org,2002:(str|seq|map)$|^!$/;
 
 const MENDS: ReadonlyMap<string, string> = new Map([
@@ -96,6 +98,8 @@ export function readOptions<Option extends string>(
   const decoded = decodeText(file, bytes);
   if (typeof decoded !== "string") return refused([decoded]);
   const text = linesOf(decoded).join("\n"); // to YAML a CR alone is no end of a line
+  const fences = fenceProblems(file, text);
+  if (fences.length > 0) return refused(fences);
   const blanks = strangeBlanks(file, text);
   if (blanks.length > 0) return refused(blanks);
   const documents = parseAllDocuments(text, {
@@ -197,7 +201,7 @@ export function readersOf<Option extends string>(values: Values<Option>, report:
   };
   const bool = (option: Option): boolean | null => {
     const value = textAt(option);
-    if (value?.text === "true" || value?.text === "false") return value.text === "true";
+    if (value !== null && BOOLEAN.test(value.text)) return value.text.toLowerCase() === "true";
     if (value !== null) report(value.offset, `${option} is ${shown(value.text)}`, "write true or false");
     return null;
   };
@@ -225,6 +229,15 @@ export function readersOf<Option extends string>(values: Values<Option>, report:
     return found;
   };
   return { textAt, bool, number, names };
+}
+
+/** An indented fence after the header of a block scalar (`|` or `>`) may be part of that value. */
+function fenceProblems(file: string, text: string): readonly Problem[] {
+  const lines = text.split("\n");
+  const header = lines.findIndex((line) => /[:-] +[|>][\d+-]{0,2}(?:\s|$)/.test(line));
+  return lines.flatMap((line, index) =>
+    header >= 0 && index > header && line.startsWith(" ") ? [] : (fenceProblem(file, index + 1, line) ?? []),
+  );
 }
 
 /** In front of an option, between it and its value, and behind that: there YAML takes them for a part of the one or the other. */

@@ -6,6 +6,7 @@
 import { isIP } from "node:net";
 import { isIPv6, isOddAddress, normalHost } from "../net/address.ts";
 import { type Problem, shown, wholeFile } from "./problem.ts";
+import { fenceProblem } from "./text-file.ts";
 
 export type PeerEntry = {
   /** The line as it is written: clients of 0.6.12 are told this text. */
@@ -34,6 +35,11 @@ export function parsePeers(
   const lines = text.replace(/^\ufeff/, "").split("\n");
   for (const [index, whole] of lines.entries()) {
     const at = { file, line: index + 1, col: whole.length - whole.trimStart().length + 1 };
+    const fence = fenceProblem(file, index + 1, whole);
+    if (fence !== null) {
+      warnings.push(fence);
+      continue;
+    }
     for (const host of hostsOf(whole)) {
       if (peers.length === PEER_ENTRIES_MAX) {
         const what = `more than ${PEER_ENTRIES_MAX} hosts`;

@@ -1,7 +1,7 @@
 /** Reads a file that an operator wrote: a plain file of bounded size, without ever waiting for a writer; and its text. */
 import { constants, fstatSync, lstatSync, openSync, readdirSync, readSync, realpathSync } from "node:fs";
 import { join, sep } from "node:path";
-import { compareText, linesOf, utf8Decode } from "../../kernel/text.ts";
+import { compareText, isMarkdownFence, linesOf, MARKDOWN_FENCE, utf8Decode } from "../../kernel/text.ts";
 import { closeQuietly, errnoOf } from "../os-error.ts";
 import { type Problem, wholeFile } from "./problem.ts";
 
@@ -119,6 +119,11 @@ function hasZerosBetween(bytes: Uint8Array): boolean {
   for (const [at, byte] of bytes.entries()) if (byte === 0) zeros[at % 2] = (zeros[at % 2] ?? 0) + 1;
   const [even = 0, odd = 0] = zeros;
   return bytes.length % 2 === 0 && Math.min(even, odd) === 0 && Math.max(even, odd) > bytes.length / 4;
+}
+
+/** The problem of a line that is a Markdown code fence; null for any other line. */
+export function fenceProblem(file: string, line: number, text: string): Problem | null {
+  return isMarkdownFence(text) ? { file, line, col: text.search(/\S/) + 1, ...MARKDOWN_FENCE } : null;
 }
 
 /** Blanks that web pages and word processors put in, and that separate nothing: they look like a space, and are letters. */

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { linesOf } from "../../kernel/text.ts";
 import { type NamedToken, TOKEN_KINDS } from "../trust/page-token.ts";
 import { type Problem, wholeFile } from "./problem.ts";
-import { readTextFile } from "./text-file.ts";
+import { fenceProblem, readTextFile } from "./text-file.ts";
 
 export const PAGE_TOKENS = "page-tokens.txt";
 export const TOKEN_NAME = /^\w[\w.@-]{0,63}$/;
@@ -29,7 +29,10 @@ export function readTokens(folder: string): Tokens {
     if (TOKEN_NAME.test(name) && kind !== undefined && DIGEST.test(digest) && rest.length === 0)
       tokens.push({ name, kind, digest });
     // The line is not shown: it may have the token itself.
-    else problems.push({ ...wholeFile(file, WRONG_LINE, REMEDY), line: at + 1 });
+    else
+      problems.push(
+        fenceProblem(file, at + 1, line) ?? { ...wholeFile(file, WRONG_LINE, REMEDY), line: at + 1 },
+      );
   }
   return { tokens, problems };
 }

@@ -1,13 +1,14 @@
 /**
  * Public key files: `[options] TYPE BASE64 [comment]` a line, as in authorized_keys. Of the options `expiry-time` is
- * obeyed, as sshd(8) reads it; the others are about logins, and skipped. Every line is judged: a wrong one is a problem with its place, and the others still count.
+ * obeyed, as sshd(8) reads it; the others are about logins and are ignored, with a warning if they look like a restriction of uploads.
+ * Every line is judged: a wrong one is a problem with its place, and the others still count.
  */
 import { createHash } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../kernel/signature/public-key.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { BoundedMap } from "../bounded-map.ts";
 import { type Problem, shown, wholeFile } from "../config/problem.ts";
-import { foreignEncoding, strangeBlank } from "../config/text-file.ts";
+import { fenceProblem, foreignEncoding, strangeBlank } from "../config/text-file.ts";
 
 export type PublicKeys = {
   /** Each key once, in the order of the file. */
@@ -29,6 +30,11 @@ const OWN_KEY = "use a line of a .pub file made by `ssh-keygen -t ed25519`";
 /** The beginning of a key of any type, as a .pub file has it. */
 const KEY_BEGINS =
   /(?:(?:sk-)?(?:ssh-(?:ed25519|rsa|dss)|ecdsa-sha2-nistp\d{3})(?:@openssh\.com)?)[ \t]+AAAA[\w+/]{16}/g;
+/** Options with which sshd restricts a key, and what it means that they have no effect here. */
+const IGNORED_RESTRICTIONS: ReadonlyMap<string, string> = new Map([
+  ["from", "is accepted from any address"],
+  ["command", "may upload like any other"],
+]);
 /** What `cat a.pub >> FILE` makes of a file without a last line end. */
 export const LINE_END_MISSING = "a line end is missing before this key, so it does not count";
 
@@ -56,6 +62,11 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
     const found = parseLine(line);
     if (found.kind === "key") {
       const { key, until, comment } = found;
+      for (const name of found.ignored) {
+        const what = `the option ${name}= is ignored, so this key ${IGNORED_RESTRICTIONS.get(name)}`;
+        const mend = "remove the option, and restrict access with a firewall and upload-keys";
+        warnings.push({ file, line: index + 1, col: start + 1, what, mend });
+      }
       if (comment !== "" && !comments.has(key)) comments.set(key, comment);
       if (until === null) keys.add(key);
       else ending.set(key, Math.max(until, ending.get(key) ?? until));
@@ -65,7 +76,7 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
     const place = { file, line: index + 1, col: start + found.offset + 1, what, mend };
     const blank = strangeBlank(file, index + 1, 0, Buffer.from(whole, "latin1").toString());
     if (found.kind === "never") warnings.push(place);
-    else problems.push(blank ?? place);
+    else problems.push(fenceProblem(file, index + 1, whole) ?? blank ?? place);
   }
   return {
     keys: [...keys],
@@ -77,7 +88,13 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
 }
 
 type Line =
-  | { readonly kind: "key"; readonly key: PublicKey; readonly until: number | null; readonly comment: string }
+  | {
+      readonly kind: "key";
+      readonly key: PublicKey;
+      readonly until: number | null;
+      readonly comment: string;
+      readonly ignored: readonly string[];
+    }
   | {
       readonly kind: "wrong" | "never"; // never: a sound line that can match no signature
       readonly offset: number;
@@ -155,7 +172,9 @@ function parseLine(line: string): Line {
   }
   const until = expiryIn(options);
   const comment = commentIn(line.slice(blobAt + fieldAt(line, blobAt).length));
-  if (until !== "bad_date") return { kind: "key", key: key.key, until, comment };
+  const names = optionsIn(options).map(({ name }) => name);
+  const ignored = [...IGNORED_RESTRICTIONS.keys()].filter((name) => names.includes(name));
+  if (until !== "bad_date") return { kind: "key", key: key.key, until, comment, ignored };
   const mend = 'write expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ"; without Z it is local time';
   return { kind: "wrong", offset: 0, what: "expiry-time is not a date", mend };
 }
@@ -193,7 +212,7 @@ function optionsIn(text: string): readonly { readonly name: string; readonly val
   return options;
 }
 
-const DATE = /^(\d{4})(\d{2})(\d{2})(?:(\d{2})(\d{2})(\d{2})?)?(Z?)$/;
+const DATE = /^(\d{4})(\d{2})(\d{2})(?:(\d{2})(\d{2})(\d{2})?)?(Z|UTC|)$/i;
 
 /** Null for what is no date, such as the 31st of June. */
 function dateOf(text: string): number | null {
@@ -202,7 +221,7 @@ function dateOf(text: string): number | null {
   const iso = `${year}-${month}-${day}T${hour}:${minute}:${second}`;
   const sound = Date.parse(`${iso}Z`);
   if (Number.isNaN(sound) || !new Date(sound).toISOString().startsWith(iso)) return null;
-  return Date.parse(`${iso}${zone}`);
+  return Date.parse(zone === "" ? iso : `${iso}Z`);
 }
 
 /** The key of a whole `ssh-ed25519` blob, or what is wrong with it. */

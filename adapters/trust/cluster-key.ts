@@ -18,7 +18,7 @@ import {
 import type { KeyId } from "../../kernel/security.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { type Problem, shown, wholeFile } from "../config/problem.ts";
-import { decodeText } from "../config/text-file.ts";
+import { decodeText, fenceProblem } from "../config/text-file.ts";
 
 export type ClusterKey = {
   readonly id: KeyId;
@@ -60,7 +60,15 @@ export function parseClusterKeys(file: string, bytes: Uint8Array): ClusterKeys {
     if (type !== TYPE) {
       const what = type === undefined ? "not a cluster key" : `a key of the type ${shown(type)}`;
       const mend = "use a line that `ciruela-server keygen` has written";
-      problems.push({ file, line: index + 1, col: whole.search(/\S/) + 1, what, mend });
+      problems.push(
+        fenceProblem(file, index + 1, whole) ?? {
+          file,
+          line: index + 1,
+          col: whole.search(/\S/) + 1,
+          what,
+          mend,
+        },
+      );
       continue;
     }
     const key = clusterKeyOf(Buffer.from(secret, "base64"));

@@ -11,7 +11,7 @@ import { keyOf, parseVPath, type VPath } from "../../kernel/ids.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import { linesOf } from "../../kernel/text.ts";
 import { type Problem, printProblem, shown, wholeFile } from "../config/problem.ts";
-import { foreignEncoding, readTextFile, strangeBlank } from "../config/text-file.ts";
+import { fenceProblem, foreignEncoding, readTextFile, strangeBlank } from "../config/text-file.ts";
 import { joinedKeys, type PublicKeys, parsePublicKeys, printPublicKey } from "../keys/public.ts";
 import { isIPv6, normalHost, normalName } from "../net/address.ts";
 import { errnoOf } from "../os-error.ts";
@@ -60,7 +60,9 @@ export function readTrustedKeys(file: string | null, scope: Scope, known: () => 
       return "";
     }
     const blank = strangeBlank(file, at + 1, 0, textOf(line));
-    problems.push(blank ?? { file, line: at + 1, col: 1, what: head, mend: FORM });
+    problems.push(
+      fenceProblem(file, at + 1, line) ?? blank ?? { file, line: at + 1, col: 1, what: head, mend: FORM },
+    );
     return "";
   });
   const found = parsePublicKeys(file, Buffer.from(lines.join("\n"), "latin1"));

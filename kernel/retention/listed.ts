@@ -20,6 +20,7 @@ import {
   meaningOf,
   parseKeepList,
 } from "../keep-list.ts";
+import { isMarkdownFence, MARKDOWN_FENCE } from "../text.ts";
 
 export type Listed = {
   place: ListPlace;
@@ -104,6 +105,8 @@ const EMPTY =
 
 function unreadWords([first, ...more]: readonly KeepLine[], { key, numLevels }: ListPlace): string {
   const rest = more.length === 0 ? "" : ` (and ${more.length} more)`;
+  if (first !== undefined && isMarkdownFence(first.text))
+    return `line ${first.line} is ${MARKDOWN_FENCE.what}${rest}: ${MARKDOWN_FENCE.mend}`;
   const what =
     first === undefined ? "" : `line ${first.line}, ${quoted(first.text)}, names no image of ${key}${rest}`;
   return `${what}: write ${formOf(numLevels)}, or # in front of the line`;

@@ -128,7 +128,7 @@ test.each<[string, string, readonly string[]]>([
     ["a.yaml:3:1: num-levels is empty: write a value after the colon"],
   ],
   ["yes", GOOD.replace("true", "yes"), ['a.yaml:2:14: append-only is "yes": write true or false']],
-  ["True", GOOD.replace("true", "True"), ['a.yaml:2:14: append-only is "True": write true or false']],
+  ["tRue", GOOD.replace("true", "tRue"), ['a.yaml:2:14: append-only is "tRue": write true or false']],
   ["1 for a boolean", `${GOOD}auto-clean: 1\n`, ['a.yaml:4:13: auto-clean is "1": write true or false']],
   [
     "a wrong unit",

@@ -1,6 +1,6 @@
 /** The changes of `ciruela patch`, as options and as lines of a file. */
 import { accepted, refused, type Result } from "../../../kernel/result.ts";
-import { bytesOf, type ByteString, linesOf } from "../../../kernel/text.ts";
+import { bytesOf, type ByteString, isMarkdownFence, linesOf, MARKDOWN_FENCE } from "../../../kernel/text.ts";
 import { foreignEncoding } from "../../config/text-file.ts";
 import { quoted, textOfPath } from "../output/text.ts";
 import { parseFileBytes } from "../words/arguments.ts";
@@ -79,6 +79,7 @@ export function parseChanges(text: ByteString): Result<readonly Change[], "usage
   for (const [at, whole] of linesOf(text).entries()) {
     const line = whole.replace(BLANKS_IN_FRONT, "") as ByteString;
     if (line.trim() === "" || line.startsWith("#")) continue;
+    if (isMarkdownFence(line)) return wrong(`line ${at + 1}: ${MARKDOWN_FENCE.what}: ${MARKDOWN_FENCE.mend}`);
     const [word = ""] = WORD.exec(line) ?? [];
     const argument = line.slice(word.length).replace(BLANKS_IN_FRONT, "") as ByteString;
     const change = parseChange(word.toLowerCase(), argument, "");

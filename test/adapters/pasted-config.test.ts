@@ -1,0 +1,81 @@
+/** Configuration as people paste and type it: Markdown fences, capitalised booleans, and options copied from authorized_keys. */
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { parseChanges } from "../../adapters/cli/steps/patch-changes.ts";
+import { keepListProblems } from "../../adapters/config/keep-list.ts";
+import { readersOf, readOptions, spellingsOf } from "../../adapters/config/options-file.ts";
+import { parsePeers } from "../../adapters/config/peers-file.ts";
+import type { Problem } from "../../adapters/config/problem.ts";
+import { PAGE_TOKENS, readTokens } from "../../adapters/config/tokens-file.ts";
+import { newKeyPair } from "../../adapters/keys/pair.ts";
+import { parsePublicKeys } from "../../adapters/keys/public.ts";
+import { newClusterKey, parseClusterKeys } from "../../adapters/trust/cluster-key.ts";
+import { directoryConfig } from "../../kernel/config.ts";
+import type { RootName } from "../../kernel/storage/call.ts";
+import { byteStringOfText } from "../../kernel/text.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "ciruela-pasted-"));
+afterAll(() => rmSync(directory, { recursive: true }));
+
+const KEY = newKeyPair("test").public.trim();
+const readYaml = (text: string) => readOptions("f", Buffer.from(text), spellingsOf(["option"]), "option: 1");
+
+function tokenProblems(text: string): readonly Problem[] {
+  writeFileSync(join(directory, PAGE_TOKENS), text);
+  return readTokens(directory).problems;
+}
+
+function keepProblems(text: string): readonly Problem[] {
+  const keepListFile = join(directory, "keep.txt");
+  writeFileSync(keepListFile, text);
+  const root = directory as RootName;
+  return keepListProblems([
+    directoryConfig({ key: "site", root, appendOnly: false, numLevels: 1, autoClean: true, keepListFile }),
+  ]);
+}
+
+test.each<[string, string, (text: string) => readonly Problem[]]>([
+  ["a YAML file", "option: 1", (text) => readYaml(text).problems],
+  ["peers.txt", "node1", (text) => parsePeers("f", text).warnings],
+  ["a key file", KEY, (text) => parsePublicKeys("f", Buffer.from(text)).problems],
+  ["cluster.key", newClusterKey().line.trim(), (text) => parseClusterKeys("f", Buffer.from(text)).problems],
+  ["page-tokens.txt", "# none", tokenProblems],
+  ["a keep list", "v1", keepProblems],
+])("names both Markdown fences around %s, and reports nothing else", (_, content, problemsOf) => {
+  for (const start of ["```", "```yaml", "\ufeff```text", "  ````"]) {
+    const problems = problemsOf(`${start}\r\n${content}\r\n  \`\`\`\r\n`);
+    const fences = [1, 3].map((line) => ({ line, what: expect.stringContaining("Markdown code fence") }));
+    expect(problems, start).toMatchObject(fences);
+  }
+});
+
+test("names a Markdown fence in a file of changes", () => {
+  expect(parseChanges(byteStringOfText("~~~\nremove /a\n~~~\n"))).toMatchObject({
+    detail: expect.stringMatching(/^line 1: a Markdown code fence/),
+  });
+});
+
+test("accepts a fence inside a YAML block scalar", () => {
+  expect(readYaml("option: |\n  ```\n  text\n  ```\n").problems).toEqual([]);
+});
+
+test.each(["true", "True", "TRUE", "false", "False", "FALSE"])("reads %s as a boolean", (word) => {
+  const { values, report } = readYaml(`option: ${word}`);
+  expect(values === null ? null : readersOf(values, report).bool("option")).toBe(word.length === 4);
+});
+
+test("warns that from= and command= do not restrict a key, and accepts the key", () => {
+  const { keys, warnings } = parsePublicKeys("f", Buffer.from(`no-pty,From="192.0.2.1",command="x" ${KEY}`));
+  expect(keys).toHaveLength(1);
+  expect(warnings.map(({ what }) => what)).toEqual([
+    expect.stringContaining("from= is ignored"),
+    expect.stringContaining("command= is ignored"),
+  ]);
+});
+
+test.each(["Z", "z", "UTC", "utc"])("reads an expiry-time that ends in %s as UTC, like sshd", (zone) => {
+  const { ending } = parsePublicKeys("f", Buffer.from(`expiry-time="20990101${zone}" ${KEY}`));
+  expect(ending).toMatchObject([{ until: Date.UTC(2099, 0, 1) }]);
+});
