@@ -10,6 +10,7 @@ import { type Result, accepted, refused } from "../../kernel/result.ts";
 import { readTextFile, wideEncoding } from "../config/text-file.ts";
 import { gatherKeys, usableKeys } from "../keys/gather.ts";
 import { type KeyChoice, KeysWrong, type SigningKey } from "../keys/private.ts";
+import type { AgentWarning } from "../keys/sign.ts";
 import { splitAddress, writtenAddress } from "../net/address.ts";
 import type { Names } from "../port.ts";
 import { createClientDialler, type TrustNews } from "../trust/client-dialler.ts";
@@ -29,6 +30,8 @@ export type Access = {
   readonly wasHeldUp: (since: number) => Promise<boolean>;
   /** Whether a closed cluster knows none of the user's keys. */
   readonly isKeyRefused: () => boolean;
+  /** Prints each warning once. */
+  readonly warn: (warning: AgentWarning) => void;
   /** Hears from now on why the command cannot go on: its keys. */
   readonly onFailure: (failed: (error: unknown) => void) => void;
 };
@@ -40,6 +43,7 @@ export type AccessOptions = KeyChoice & {
   /** Those that are gathered already; null: when a server wants a proof. */
   readonly keys: readonly SigningKey[] | null;
   readonly tell: (news: TrustNews, file: string | null) => void;
+  readonly warn: (warning: AgentWarning) => void;
 };
 
 /** Servers close connections that were kept waiting, within this time: a new one that comes meanwhile may end, too. */
@@ -82,7 +86,13 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
   let heldUpTo = 0;
   let answered: Promise<unknown> = Promise.resolve();
   let isKeyRefused = false;
+  const warned = new Set<string>();
+  const warn = (warning: AgentWarning): void => {
+    if (!warned.has(warning.message)) options.warn(warning);
+    warned.add(warning.message);
+  };
   access = {
+    warn,
     isKeyRefused: () => isKeyRefused,
     async wasHeldUp(since) {
       await answered;
@@ -119,6 +129,7 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
         options.tell(news, file);
       },
       tried: noteTry,
+      warn,
       failed: (error) => failed(error),
     }),
   };

@@ -2,6 +2,7 @@
 import type { VPath } from "../../kernel/ids.ts";
 import { readPipes } from "../keys/piped.ts";
 import type { SigningKey } from "../keys/private.ts";
+import type { AgentWarning } from "../keys/sign.ts";
 import type { Run } from "./command.ts";
 import { SYSEXIT } from "./exit.ts";
 import { jsonObject } from "./output/objects.ts";
@@ -100,7 +101,9 @@ async function open(
 ): Promise<number | null> {
   const { openAccess } = await import("./access.ts");
   const { trustLine } = await import("./output/trust-news.ts");
-  const options = { files, variables, cluster, isOneCluster, keys };
+  const warn = (warning: AgentWarning): void =>
+    voice.note(`warning: ${warning.message}`, jsonObject("warning", warning));
+  const options = { files, variables, cluster, isOneCluster, keys, warn };
   const opened = openAccess({ ...options, tell: (news, file) => tell(trustLine(news, file)) }, process.env);
   return opened.ok ? null : voice.fail(opened.code, opened.detail, exits[opened.code]);
 }

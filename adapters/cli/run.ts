@@ -110,7 +110,10 @@ function causeOf(error: unknown): readonly [code: "keys" | "local_disk" | "bug",
     ];
   if (error instanceof Error && error.name === KEYS_WRONG) return ["keys", error.message];
   if (error instanceof Error && error.name === AGENT_REFUSED)
-    return ["keys", `the ssh-agent did not sign (${error.message}): check its keys with \`ssh-add -l\``];
+    return [
+      "keys",
+      `the ssh-agent did not sign (${error.message}): check its keys with \`ssh-add -l\`, and name one that may sign with -i KEY.pub`,
+    ];
   const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return ["bug", `a bug of ciruela, please report it: ${what.replace(/\s*\n\s*/g, " ")}`];
 }

@@ -6,11 +6,11 @@
  * Source: draft-ietf-sshm-ssh-agent, sections 3.5 and 3.6.
  */
 import { connect } from "node:net";
-import { brief } from "../config/problem.ts";
+import { brief, shown } from "../config/problem.ts";
 import { errnoOf } from "../os-error.ts";
 import { fieldsOf, stringField, uint32Field } from "./fields.ts";
 import { AgentRefused, type SigningKey } from "./private.ts";
-import { keyOfBlob } from "./public.ts";
+import { keyOfBlob, printFingerprint } from "./public.ts";
 
 const LIST_MS = 5_000;
 const ANSWER_BYTES_MAX = 256 * 1024; // OpenSSH's own bound
@@ -23,7 +23,7 @@ const FAILED = 5;
 const NO_FLAGS = 0;
 
 /** In the order of the agent, or why there are none. */
-export async function agentKeys(socket: string): Promise<readonly SigningKey[] | string> {
+export async function agentKeys(socket: string, isOptional = false): Promise<readonly SigningKey[] | string> {
   let listed: Buffer;
   try {
     listed = await ask(socket, LIST, [], LISTED, AbortSignal.timeout(LIST_MS));
@@ -34,24 +34,30 @@ export async function agentKeys(socket: string): Promise<readonly SigningKey[] |
   const keys: SigningKey[] = [];
   for (let left = fields.uint32(); left > 0 && !fields.isCut(); left--) {
     const blob = fields.string();
-    fields.string(); // comment
+    const comment = fields.string().toString();
     const parsed = keyOfBlob(blob);
     if (typeof parsed === "string") continue; // of another type, which signs nothing here
-    keys.push({ publicKey: parsed.key, sign: (bytes) => signedBy(socket, blob, bytes) });
+    const name = `key ${printFingerprint(parsed.key)}${comment === "" ? "" : ` ${shown(comment)}`}`;
+    keys.push({
+      publicKey: parsed.key,
+      sign: (bytes) => signedBy(socket, blob, name, bytes),
+      agent: { isOptional },
+    });
   }
   return keys;
 }
 
-async function signedBy(socket: string, blob: Buffer, bytes: Uint8Array): Promise<Uint8Array> {
+/** @param name  of the key in messages, as `ssh-add -l` shows it */
+async function signedBy(socket: string, blob: Buffer, name: string, bytes: Uint8Array): Promise<Uint8Array> {
   const asked = [stringField(blob), stringField(bytes), uint32Field(NO_FLAGS)];
   const answer = await ask(socket, SIGN, asked, SIGNED).catch((error: unknown) => {
-    throw new AgentRefused(brief(wordsOf(error)));
+    throw new AgentRefused(`${name}: ${brief(wordsOf(error))}`);
   });
   const fields = fieldsOf(fieldsOf(answer).string());
   fields.string(); // type
   const signature = fields.string();
   if (signature.length === SIGNATURE_BYTES) return new Uint8Array(signature);
-  throw new AgentRefused("it sent no Ed25519 signature");
+  throw new AgentRefused(`${name}: it sent no Ed25519 signature`);
 }
 
 function wordsOf(error: unknown): string {

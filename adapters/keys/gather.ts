@@ -18,7 +18,7 @@ export async function gatherKeys(
   const plain = findPrivateKeys(choice, environment);
   if (plain.problems.length === 0 && plain.keys.length > 0) return plain;
   const socket = environment["SSH_AUTH_SOCK"] ?? "";
-  const listed = socket === "" ? [] : await agentKeys(socket);
+  const listed = socket === "" ? [] : await agentKeys(socket, !isNamed(choice));
   const own = typeof listed === "string" ? [] : listed;
   const found = findPrivateKeys(choice, environment, {
     inAgent: (key) => own.find(({ publicKey }) => publicKey === key),
@@ -49,10 +49,13 @@ export async function usableKeys(
   const plain = findPrivateKeys(choice, environment);
   if (plain.problems.length === 0 && plain.keys.length > 0) return plain.keys;
   const socket = environment["SSH_AUTH_SOCK"] ?? "";
-  const listed = socket === "" ? [] : await agentKeys(socket);
+  const listed = socket === "" ? [] : await agentKeys(socket, !isNamed(choice));
   const own = typeof listed === "string" ? [] : listed;
   const means: Means = { inAgent: (key) => own.find(({ publicKey }) => publicKey === key), ask: () => null };
   const { keys } = findPrivateKeys(choice, environment, means);
-  const isNamed = choice.files.length > 0 || choice.variables.length > 0;
-  return keys.length > 0 || isNamed ? keys : own;
+  return keys.length > 0 || isNamed(choice) ? keys : own;
+}
+
+function isNamed({ files, variables }: KeyChoice): boolean {
+  return files.length > 0 || variables.length > 0;
 }

@@ -12,6 +12,8 @@ import { parsePublicKeys } from "./public.ts";
 export type SigningKey = {
   readonly publicKey: PublicKey;
   readonly sign: (bytes: Uint8Array) => Uint8Array | Promise<Uint8Array>;
+  /** Present if an ssh-agent holds the key. `isOptional`: the user did not name it, so it is skipped if the agent refuses it. */
+  readonly agent?: { readonly isOptional: boolean };
 };
 
 /** The holder of the private half refused to sign. */

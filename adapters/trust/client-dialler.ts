@@ -9,11 +9,12 @@ import type { Address } from "../../kernel/ids.ts";
 import type { KeyId } from "../../kernel/security.ts";
 import { printProblem } from "../config/problem.ts";
 import { KeysWrong, type SigningKey } from "../keys/private.ts";
+import type { AgentWarning } from "../keys/sign.ts";
 import { type Connected, connectTls, NO_SESSION } from "./connect-tls.ts";
 import type { Dialler } from "./dialler.ts";
 import { type KnownClusters, parseFingerprints } from "./known-clusters.ts";
-import { materialOf, proofPayload, SIGNATURES_MAX, userProof } from "./proof.ts";
 import { FIRST_KEY_NAME, serverNameOf } from "./server-name.ts";
+import { createSessionProver } from "./session-prover.ts";
 
 export type TrustNews =
   /** The first connection to a cluster; `why`: its key cannot be kept. */
@@ -44,12 +45,14 @@ export type ClientTrust = {
   readonly tell: (news: TrustNews) => void;
   /** Each time: why an address that runs cannot be used; null when it can, or does not answer. */
   readonly tried?: (address: Address, refused: Refused | null) => void;
+  readonly warn?: (warning: AgentWarning) => void;
   /** The user cannot go on: an agent refuses to sign, or a key cannot be read. */
   readonly failed: (error: unknown) => void;
 };
 
 export function createClientDialler(trust: ClientTrust): Dialler {
-  const { known, named, hostOf, tried = () => {} } = trust;
+  const { known, named, hostOf, tried = () => {}, warn = () => {} } = trust;
+  const prover = createSessionProver(warn, trust.failed);
   const met = new Set<KeyId>();
   const shown = new Map<Address, KeyId>();
   const closed = new Set<Address>();
@@ -110,14 +113,6 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     return connected;
   }
 
-  async function proofFor({ socket }: Connected, keys: readonly SigningKey[]): Promise<string | null> {
-    const payload = proofPayload(materialOf(socket));
-    const signatures = [];
-    for (const { publicKey, sign } of keys.slice(0, SIGNATURES_MAX))
-      signatures.push({ publicKey, signature: await sign(payload) });
-    return signatures.length === 0 ? null : userProof(signatures);
-  }
-
   /** What has to do with keys, whose errors end the command. */
   async function ofKeys<T>(work: Promise<T>): Promise<T> {
     try {
@@ -138,6 +133,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     proofRefused(address) {
       const open = unproved.get(address) ?? 0;
       if (open === 0) {
+        prover.proofRefused();
         tried(address, "key_not_allowed");
         const tellKeys = (keys: readonly SigningKey[]): void =>
           tell({ kind: "key_not_allowed", host: hostOf(address), keys });
@@ -170,13 +166,15 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       // Before the session: a server does not wait until a user has written a passphrase.
       const all = isWanted ? await ofKeys(trust.keys(true)) : null;
       const connected = await connect(address, localAddress);
-      const { socket, server: key } = connected;
       if (!isWanted) unproved.set(address, (unproved.get(address) ?? 0) + 1);
       try {
-        const proof = await ofKeys(proofFor(connected, all ?? (await ofKeys(trust.keys(false)))));
-        return { socket, proved: { by: "cluster", key }, proof };
+        const keys = all ?? (await ofKeys(trust.keys(false)));
+        const { connected: session, proof } = await prover.prove(connected, keys, () =>
+          connect(address, localAddress),
+        );
+        return { socket: session.socket, proved: { by: "cluster", key: session.server }, proof };
       } catch (error) {
-        socket.destroy();
+        connected.socket.destroy();
         throw error;
       }
     },

@@ -159,3 +159,19 @@ test("an agent that will not sign is told as that, not as a bug", async () => {
   expect(refused.status).toBe(2);
   expect(refused.stderr).toContain("the ssh-agent did not sign");
 });
+
+test("skips an agent key that refuses to sign, unless the user named it", async () => {
+  const other = rig.path("refusing");
+  execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-C", "for git", "-f", other]);
+  const [, fingerprint] = execFileSync("ssh-keygen", ["-l", "-f", other], { encoding: "utf8" }).split(" ");
+  const name = `key ${fingerprint} "for git": refused`;
+  inAgent("-D");
+  inAgent("-c", other);
+  inAgent(rig.keyFile);
+  const skipped = await sync([], { SSH_AUTH_SOCK: socket });
+  expect(skipped, skipped.stderr).toMatchObject({ status: 0, stderr: expect.stringContaining(name) });
+  expect(there()).toBe(`content ${uploads}`);
+  const named = await sync(["-i", `${other}.pub`, "-i", rig.keyFile], { SSH_AUTH_SOCK: socket });
+  expect(named).toMatchObject({ status: 2, stderr: expect.stringContaining(name) });
+  expect(named.stderr).toContain("-i KEY.pub");
+});

@@ -92,4 +92,12 @@ test("an agent proves its keys, and one that refuses is told as that", async () 
   const refused = await run(["cat", "-f", "/file"], home);
   expect(refused.status).toBe(78);
   expect(refused.stderr).toContain("the ssh-agent did not sign");
+  const other = rig.path("refusing");
+  execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", other]);
+  add("-D");
+  add("-c", other);
+  add(rig.keyFile);
+  const skipped = await run(["cat", "-f", "/file"], home);
+  expect(skipped).toMatchObject({ status: 0, stdout: "content" });
+  expect(skipped.stderr.match(/skipping a key/g)).toHaveLength(1);
 }, 30_000);

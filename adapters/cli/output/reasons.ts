@@ -346,6 +346,14 @@ export const WARNING_REASONS = {
     "a canary release is complete, but the signature of its way back still counts",
     "upload the same version again, without `--canary`",
   ],
+  key_skipped: [
+    "the ssh-agent refused to sign with one of its keys, and others signed",
+    "name the key to use with `-i KEY.pub`",
+  ],
+  signature_late: [
+    "the ssh-agent has not signed within the 5 seconds that a closed cluster waits",
+    "answer its prompt; it is shown once more",
+  ],
   unusable_key: ["a dry run has found a key with which the upload would fail", "follow the message"],
   silent_unknown: [
     "the servers are too old to report which servers of peers.txt are silent",

@@ -18,6 +18,7 @@ import { createClock, now } from "../../clock.ts";
 import { createDigester } from "../../digester.ts";
 import { createDriver, type Driver } from "../../driver.ts";
 import type { SigningKey } from "../../keys/private.ts";
+import { createKeySigner } from "../../keys/sign.ts";
 import { createNames } from "../../net/names.ts";
 import { createPages, type PagesOptions } from "../../net/pages.ts";
 import type { Machine, Storage, Taker } from "../../port.ts";
@@ -108,16 +109,13 @@ export async function driveSurvey(
   return state;
 }
 
-/** One after the other: an agent may ask its user for each. */
 async function signAll(
   keys: readonly SigningKey[],
   payloads: readonly Uint8Array[],
 ): Promise<readonly (readonly Uint8Array[])[]> {
+  const signer = createKeySigner((warning) => accessOfRun()?.warn(warning));
   const all: Uint8Array[][] = [];
-  for (const payload of payloads) {
-    const own: Uint8Array[] = [];
-    for (const key of keys) own.push(await key.sign(payload));
-    all.push(own);
-  }
+  for (const payload of payloads)
+    all.push((await signer.sign(keys, payload)).map(({ signature }) => signature));
   return all;
 }

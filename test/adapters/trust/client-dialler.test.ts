@@ -6,7 +6,7 @@ import { type AddressInfo, createServer as createPlain, type Server } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createSecureContext, createServer, type TLSSocket } from "node:tls";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { SigningKey } from "../../../adapters/keys/private.ts";
 import { certificateOf } from "../../../adapters/trust/certificate.ts";
 import {
@@ -370,4 +370,44 @@ test("the file is below the folder for configurations of the user", () => {
     "/home/a/.config/ciruela/known_clusters",
   );
   expect(knownClustersFile({ HOME: "" })).toBeNull();
+});
+
+/** A client whose key is in an agent that takes these times for its signatures, on a fake clock. */
+function slowAgentClient(...delaysMs: readonly number[]) {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  ends.push(() => vi.useRealTimers());
+  const own = pair();
+  const seen = { prompts: 0, warnings: [] as string[], failures: [] as unknown[] };
+  const key: SigningKey = {
+    publicKey: own.publicKey,
+    agent: { isOptional: true },
+    sign(bytes) {
+      vi.advanceTimersByTime(delaysMs[seen.prompts++] ?? 0);
+      return own.sign(bytes);
+    },
+  };
+  const { open } = client({
+    keys: () => Promise.resolve([key]),
+    warn: ({ reason }) => seen.warnings.push(reason),
+    failed: (error) => seen.failures.push(error),
+  });
+  return { open, seen };
+}
+
+test("opens a new session when the agent signs too late once", async () => {
+  const { address } = await serverWith(one);
+  const { open, seen } = slowAgentClient(8_000, 4_000);
+  const session = await open(address);
+  expect([session.socket.destroyed, seen]).toEqual([
+    false,
+    { prompts: 2, warnings: ["signature_late"], failures: [] },
+  ]);
+  expect(session.proof).not.toBeNull();
+});
+
+test("fails with the cause when the agent signs too late twice", async () => {
+  const { address } = await serverWith(one);
+  const { open, seen } = slowAgentClient(8_000, 8_000, 8_000);
+  await expect(open(address)).rejects.toThrow("the signature of the ssh-agent came too late");
+  expect(seen).toMatchObject({ prompts: 2, failures: [{ name: "KeysWrong" }] });
 });
