@@ -131,7 +131,7 @@ export async function createFileSystem(
       watches.end();
     }
     named.set(name, opened);
-    files.addRoot(opened.handle, name, false);
+    files.addRoot(opened.handle, name, true);
     return opened.handle;
   }
 

@@ -1,7 +1,8 @@
 /** U7: blocks go into a stage, each compared with its hash first; and a block is read from a tree. */
-import { type BlockHash, nameOf } from "../ids.ts";
+import { type BlockHash } from "../ids.ts";
 import type { Piece } from "../index/pieces.ts";
 import { type ByteString, equalBytes, fromHex } from "../text.ts";
+import { usingTree } from "./base-directory.ts";
 import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
 import {
   apart,
@@ -13,7 +14,6 @@ import {
   openFile,
   openForWrite,
   read,
-  imagesRoot,
   setTimes,
   stat,
   unless,
@@ -22,7 +22,7 @@ import {
   write,
 } from "./calls.ts";
 import { sideBySide } from "./many-files.ts";
-import { imageFolders, imageName, partsOfPath, stageName } from "./names.ts";
+import { partsOfPath } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { Block, DiskRequest, Place } from "./request.ts";
 import { namesOf } from "./words.ts";
@@ -45,8 +45,7 @@ export function* writeBlocks(asked: DiskRequest<"write_blocks">): StorageProgram
     const hash = hashes.subarray(at * HASH_BYTES, (at + 1) * HASH_BYTES);
     if (!(yield* hasHash(block, hash))) refuse("block_hash_mismatch", files[at] ?? "");
   }
-  const stageFolders = treeOf(place, stage);
-  yield* usingPath(yield* imagesRoot(place.root), stageFolders, (dir) => writeGroups(dir, groupsOf(asked)));
+  yield* usingTree(place, stage, (dir) => writeGroups(dir, groupsOf(asked)));
 }
 
 function groupsOf(asked: DiskRequest<"write_blocks">): readonly Group[] {
@@ -95,8 +94,7 @@ function* writeParts(dir: Handle, parts: readonly BlockToWrite[]): StorageProgra
 
 export function* writeBlock(request: DiskRequest<"write_block">): StorageProgram<void> {
   const { place, stage } = request;
-  const top = yield* imagesRoot(place.root);
-  yield* usingPath(top, treeOf(place, stage), (dir) => writeBlockIn(dir, request, writeMarked));
+  yield* usingTree(place, stage, (dir) => writeBlockIn(dir, request, writeMarked));
 }
 
 /** Into a file of the stage `dir`, if it is the block that it should be. */
@@ -204,15 +202,9 @@ export function* readBlock(
   stage: string | null,
   { file, offset, length }: Piece,
 ): StorageProgram<Uint8Array> {
-  const parts = [...treeOf(place, stage), ...partsOfPath(file)];
-  return yield* usingFileAt(yield* imagesRoot(place.root), parts, (handle) =>
-    readPart(handle, offset, length),
+  return yield* usingTree(place, stage, (tree) =>
+    usingFileAt(tree, partsOfPath(file), (handle) => readPart(handle, offset, length)),
   );
-}
-
-/** The folders down to a stage, or for null to the committed tree. */
-export function treeOf({ path }: Place, stage: string | null): readonly FileName[] {
-  return [...imageFolders(path), stage === null ? imageName(nameOf(path)) : stageName(nameOf(path), stage)];
 }
 
 export function* usingFileAt<T>(

@@ -23,6 +23,7 @@ import {
   rename,
   statName,
   unless,
+  unlessMounted,
   unlink,
   write,
 } from "./calls.ts";
@@ -80,11 +81,11 @@ export function* fileBefore(folder: Handle | null, name: FileName): StorageProgr
   return found?.kind === "file" ? found : null;
 }
 
-/** Null where the name is no folder that can be opened. */
+/** Null if the name is not a directory of this tree: it is missing, of another kind, or a mount point. */
 export function* folderBefore(folder: Handle | null, name: FileName): StorageProgram<Handle | null> {
   if (folder === null) return null;
   try {
-    return yield* openDirectory(folder, name);
+    return yield* unlessMounted(openDirectory(folder, name));
   } catch (failure) {
     if (failure instanceof FsFailure && NO_FOLDER.includes(failure.code)) return null;
     throw failure;

@@ -10,20 +10,10 @@
  */
 import { compareVPath, keyOf, nameOf, type VPath } from "../ids.ts";
 import { decodeStateFile, encodeState } from "../wire/state-file.ts";
+import { usingBase } from "./base-directory.ts";
 import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
-import {
-  checkpoint,
-  imagesRoot,
-  list,
-  root,
-  statName,
-  unless,
-  sync,
-  unlink,
-  usingMadePath,
-  usingPath,
-} from "./calls.ts";
-import { imageFolders, imageName, parseTag, recordFile, recordFolders, stageName } from "./names.ts";
+import { checkpoint, list, root, statName, unless, sync, unlink, usingMadePath, usingPath } from "./calls.ts";
+import { imageName, parseTag, recordFile, recordFolders, stageName } from "./names.ts";
 import { readOwn, replaceFile } from "./own-file.ts";
 import { refuse } from "./refusal.ts";
 import { removeTree } from "./remove-tree.ts";
@@ -43,7 +33,7 @@ export function* keepVersion(db: RootName, request: DiskRequest<"keep_version">)
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
     refuse("stage_incomplete", `${path} has no replaced version of the stage ${stage}`);
   // No commit has synced the name of a tree that a check has refused.
-  if (isTakenBack) yield* usingPath(yield* imagesRoot(place.root), imageFolders(path), sync);
+  if (isTakenBack) yield* usingBase(place, sync);
   const mode = isTakenBack ? TAKEN_BACK : hasFailed === true ? AFTER_FAILED : "replace";
   const bytes = encodeState(path, state, { stage, mode });
   yield* usingMadePath(yield* root(db), recordFolders(keyOf(path)), (records) =>
@@ -110,10 +100,10 @@ export function* withTrees(
   return found;
 }
 
-function* hasTree({ path, root: images }: Place, name: FileName): StorageProgram<boolean> {
+function* hasTree(place: Place, name: FileName): StorageProgram<boolean> {
   const there = yield* unless(
     "missing",
-    usingPath(yield* imagesRoot(images), imageFolders(path), (base) => statName(base, name)),
+    usingBase(place, (base) => statName(base, name)),
   );
   return there?.kind === "directory";
 }

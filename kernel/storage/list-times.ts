@@ -2,16 +2,15 @@
  * When the entries of a visible image were changed, in milliseconds. Each folder is opened once, and its files are looked at together.
  * The image's own folder has the latest time of all files (`file-times.ts`); other folders have none that means anything.
  */
-import { nameOf } from "../ids.ts";
 import { KIND_LINK, type PackedIndex, TIME_BYTES } from "../index/packed.ts";
 import { kindOf, sizeOf } from "../index/view.ts";
 import { TIMES_ENTRIES } from "../wire/limits.ts";
+import { usingTree } from "./base-directory.ts";
 import { FILES_AT_ONCE, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
-import { checkpoint, imagesRoot, stat, statName, unless, usingPath } from "./calls.ts";
+import { checkpoint, listMounts, stat, statName, unless, unlessMounted, usingPath } from "./calls.ts";
 import { loadIndex } from "./index-file.ts";
 import { entryName, type Folder, foldersIn, modeOf, topOf } from "./layout.ts";
 import { findNames, type NameFound, nthOf } from "./many-files.ts";
-import { imageFolders, imageName } from "./names.ts";
 import type { DiskRequest } from "./request.ts";
 
 /** Of the entries numbered `from` up to before `to`. */
@@ -25,8 +24,7 @@ export function* listTimes(
   const to = Math.min(index.entryCount, from + TIMES_ENTRIES);
   const bytes = new Uint8Array(Math.max(0, to - from) * TIME_BYTES);
   const times = { from, to, view: new DataView(bytes.buffer) };
-  const names = [...imageFolders(place.path), imageName(nameOf(place.path))];
-  yield* usingPath(yield* imagesRoot(place.root), names, (tree) => lookAtAll(tree, index, times));
+  yield* usingTree(place, null, (tree) => lookAtAll(tree, index, times));
   return bytes;
 }
 
@@ -42,7 +40,7 @@ function* lookIn(dir: Handle, index: PackedIndex, folder: Folder, times: Times):
   for (const inner of foldersIn(folder)) {
     if (inner.endBelow <= times.from || inner.first >= times.to) continue;
     const look = (handle: Handle): StorageProgram<void> => lookIn(handle, index, inner, times);
-    yield* unless("missing", usingPath(dir, [inner.name], look));
+    yield* unlessMounted(unless("missing", usingPath(dir, [inner.name], look)));
   }
 }
 
@@ -59,8 +57,9 @@ function* lookAt(
   for (const [nth, name] of names.entries()) {
     const found = many === null ? yield* unless("missing", statName(dir, name)) : nthOf(many, nth);
     if (found === null) continue;
-    if (isOther(found, index, from + nth)) throw new FsFailure("io", "stat_names", `${name} differs`);
-    put(times, from + nth, found.modifiedMs);
+    if (!isOther(found, index, from + nth)) put(times, from + nth, found.modifiedMs);
+    else if (!(yield* listMounts(dir)).some((path) => path === `/${name}`))
+      throw new FsFailure("io", "stat_names", `${name} differs`);
   }
   yield* checkpoint();
 }

@@ -1,9 +1,10 @@
 /** Many blocks of one tree in one request: what is asked together is read together. */
 import type { BlockHash } from "../ids.ts";
 import { type ByteString, toHex } from "../text.ts";
-import { readBlock, treeOf } from "./block.ts";
+import { usingTree } from "./base-directory.ts";
+import { readBlock } from "./block.ts";
 import { FsFailure, type Handle, type StorageProgram } from "./call.ts";
-import { imagesRoot, orElse, root, usingPath } from "./calls.ts";
+import { orElse, root } from "./calls.ts";
 import { inOneFolder, joined, readSmall } from "./many-files.ts";
 import { StorageRefusal } from "./refusal.ts";
 import type { Blocks, DiskRequest } from "./request.ts";
@@ -20,12 +21,10 @@ type BlockToRead = {
 export function* readBlocks(asked: DiskRequest<"read_blocks">): StorageProgram<Uint8Array> {
   const { place, stage } = asked;
   const readOne = (part: BlockToRead) => readBlock(place, stage, part);
-  const read = function* (): StorageProgram<Uint8Array> {
-    return yield* usingPath(yield* imagesRoot(place.root), treeOf(place, stage), (tree) =>
-      readByFolders(tree, { ...asked, hashes: NO_BYTES }, false, readOne),
-    );
-  };
-  return yield* orElse(NO_BYTES, read());
+  const read = usingTree(place, stage, (tree) =>
+    readByFolders(tree, { ...asked, hashes: NO_BYTES }, false, readOne),
+  );
+  return yield* orElse(NO_BYTES, read);
 }
 
 export function* readSources(asked: DiskRequest<"read_sources">): StorageProgram<Uint8Array> {

@@ -10,13 +10,13 @@ import { BLOCK_BYTES, type PackedIndex, SUM_BYTES } from "../index/packed.ts";
 import { findFile, firstBlockOf, pathOf, placeOfBlock, sizeOf } from "../index/view.ts";
 import type { ByteString } from "../text.ts";
 import { SUMS_BLOCKS } from "../wire/limits.ts";
+import { usingBase, usingTree } from "./base-directory.ts";
 import { inFolder, openOrCreate, usingFileAt, writeAll } from "./block.ts";
 import { FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
 import {
   checkpoint,
   digest,
   findBlock,
-  imagesRoot,
   orElse,
   read,
   root,
@@ -27,7 +27,7 @@ import {
 } from "./calls.ts";
 import { sameHash } from "./digest-range.ts";
 import { loadIndex } from "./index-file.ts";
-import { imageFolders, imageName, partsOfPath, stageName } from "./names.ts";
+import { partsOfPath, stageName } from "./names.ts";
 import { isStored, setStored } from "./prepared.ts";
 import type { DiskRequest, Movable, OlderFile } from "./request.ts";
 import { loadSources, openCandidate, type ReusedImage, type SourceImage } from "./reuse.ts";
@@ -130,7 +130,7 @@ export function* findMoved(db: RootName, asked: DiskRequest<"find_moved">): Stor
   const [source] = yield* loadSources(db, index, [older]);
   const from = source === undefined ? -1 : findFile(source.index, older.file);
   if (source === undefined || from < 0) return search.found;
-  yield* usingPath(yield* imagesRoot(place.root), imageFolders(place.path), function* (base) {
+  yield* usingBase(place, function* (base) {
     const old = yield* orElse(null, openCandidate(base, source, from));
     if (old === null) return;
     yield* using(opened(old), (file) =>
@@ -237,13 +237,9 @@ export function* sumCommitted(
   if (block >= index.blockCount) throw new FsFailure("io", "sum_blocks", "no such block");
   const { entry, offset } = placeOfBlock(index, block);
   const length = Math.min(SUMS_BLOCKS * index.blockBytes, sizeOf(index, entry) - offset);
-  const parts = [
-    ...imageFolders(place.path),
-    imageName(nameOf(place.path)),
-    ...partsOfPath(pathOf(index, entry)),
-  ];
-  return yield* usingFileAt(yield* imagesRoot(place.root), parts, (file) =>
-    sumRange(file, offset, length, index.blockBytes),
+  const parts = partsOfPath(pathOf(index, entry));
+  return yield* usingTree(place, null, (tree) =>
+    usingFileAt(tree, parts, (file) => sumRange(file, offset, length, index.blockBytes)),
   );
 }
 

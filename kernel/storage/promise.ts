@@ -10,7 +10,6 @@ import { type OwnFile, discard, readOwn, replaceFile } from "./own-file.ts";
 import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
 import { raiseFloor } from "./floor.ts";
 import {
-  imagesRoot,
   link,
   openFile,
   orElse,
@@ -25,7 +24,6 @@ import {
   usingPath,
 } from "./calls.ts";
 import {
-  imageFolders,
   imageName,
   promiseFile,
   parseTag,
@@ -38,6 +36,7 @@ import { dropRecord } from "./kept.ts";
 import { spareBelow, usingStates } from "./other-levels.ts";
 import { refuse } from "./refusal.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
+import { usingBase } from "./base-directory.ts";
 import type { DiskRequest, Mode, Place } from "./request.ts";
 
 /** 0.6.12 adds about 80 bytes at each upload and never trims the list. */
@@ -137,10 +136,9 @@ function* refuseOlder(dir: Handle, name: string, offered: SignedState): StorageP
 }
 
 function* standsAt(place: Place): StorageProgram<boolean> {
-  const top = yield* imagesRoot(place.root);
   const there = yield* unless(
     "missing",
-    usingPath(top, imageFolders(place.path), (dir) => statName(dir, imageName(nameOf(place.path)))),
+    usingBase(place, (dir) => statName(dir, imageName(nameOf(place.path)))),
   );
   return there !== null;
 }
@@ -204,9 +202,6 @@ export function* deleteOld(db: RootName, { place, stage }: DiskRequest<"delete_o
 
 function* discardStage(place: Place, stage: string): StorageProgram<void> {
   const name = nameOf(place.path);
-  const top = yield* imagesRoot(place.root);
-  const discarded = usingPath(top, imageFolders(place.path), (dir) =>
-    discard(dir, stageName(name, stage), name, stage),
-  );
+  const discarded = usingBase(place, (dir) => discard(dir, stageName(name, stage), name, stage));
   yield* unless("name_too_long", unless("missing", discarded)); // no stage is made where its other names do not fit
 }

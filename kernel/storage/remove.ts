@@ -14,12 +14,13 @@ import { type VPath, type ImageId, nameOf } from "../ids.ts";
 import { versionOf } from "../catalog/version.ts";
 import type { Floor, FloorFile } from "../wire/floor-file.ts";
 import { decodeState } from "../wire/state-file.ts";
+import { usingBase } from "./base-directory.ts";
 import { readOwn } from "./own-file.ts";
 import { FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
-import { orElse, imagesRoot, rename, root, statName, sync, unless, unlink, usingPath } from "./calls.ts";
+import { orElse, rename, root, statName, sync, unless, unlink, usingPath } from "./calls.ts";
 import { putFloor, putRemoved, readFloor } from "./floor.ts";
 import { STATE_BYTES_MAX, readPromise } from "./promise.ts";
-import { imageFolders, imageName, stageName, stateFile, stateFolders } from "./names.ts";
+import { imageName, stageName, stateFile, stateFolders } from "./names.ts";
 import { spareBelow } from "./other-levels.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
@@ -31,9 +32,8 @@ import type { DiskRequest } from "./request.ts";
  */
 export function* remove(db: RootName, { place, floor, stage }: DiskRequest<"remove">): StorageProgram<void> {
   const { path } = place;
-  const images = yield* imagesRoot(place.root);
   yield* usingPath(yield* root(db), stateFolders(path), (states) =>
-    usingPath(images, imageFolders(path), (base) => removeFrom(base, states, path, floor, stage)),
+    usingBase(place, (base) => removeFrom(base, states, path, floor, stage)),
   );
 }
 

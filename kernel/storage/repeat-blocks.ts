@@ -1,10 +1,9 @@
 /** U7: blocks that a stage has already are copied to the other places where the image has the same bytes. */
-import { nameOf } from "../ids.ts";
 import type { ByteString } from "../text.ts";
+import { usingTree } from "./base-directory.ts";
 import { hasHash, inFolder, readPart, usingFileAt, writeMarked } from "./block.ts";
 import type { Handle, StorageProgram } from "./call.ts";
-import { imagesRoot, usingPath } from "./calls.ts";
-import { imageFolders, partsOfPath, stageName } from "./names.ts";
+import { partsOfPath } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
 
@@ -12,8 +11,7 @@ type Repeat = DiskRequest<"repeat_blocks">;
 
 export function* repeatBlocks(asked: Repeat): StorageProgram<void> {
   const { place, stage } = asked;
-  const folders = [...imageFolders(place.path), stageName(nameOf(place.path), stage)];
-  yield* usingPath(yield* imagesRoot(place.root), folders, (dir) => repeatIn(dir, asked));
+  yield* usingTree(place, stage, (dir) => repeatIn(dir, asked));
 }
 
 /** One block at a time is in memory. It is compared with its hash again: the file may have changed since it was written. */

@@ -2,14 +2,18 @@
  * Reads a visible image against its index: bits that a disk has lost, and files that another program has changed. First
  * names, kinds, sizes, modes and links, then blocks, some at a time. Of the image nothing is changed; an index file that is
  * not what its name says is set aside, as whenever one is loaded.
+ *
+ * Volumes that are mounted inside the image are not damage, and are skipped. If the image itself is a mount point, the scrub fails.
  */
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
+import { usingBase } from "./base-directory.ts";
 import { FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
-import { imagesRoot, openDirectory, openFile, using, usingPath } from "./calls.ts";
+import { openDirectory, openFile, unlessMounted, using, usingPath } from "./calls.ts";
 import { digestRange, sameHash } from "./digest-range.ts";
 import { loadIndex } from "./index-file.ts";
-import { imageFolders, imageName, partsOfPath } from "./names.ts";
+import { outsideMounts } from "./mount-points.ts";
+import { imageName, partsOfPath } from "./names.ts";
 import { ownIndex } from "./parsed-indexes.ts";
 import type { DiskRequest, Place } from "./request.ts";
 import { shapeDifference } from "./verify.ts";
@@ -26,7 +30,9 @@ export function* scrubShape(
   { place, image }: DiskRequest<"scrub_shape">,
 ): StorageProgram<{ readonly wrong: Wrong; readonly index: PackedIndex }> {
   const index = yield* loadIndex(db, image);
-  const wrong = yield* inImage(place, (tree) => shapeDifference(tree, index));
+  const wrong = yield* inImage(place, (tree) =>
+    outsideMounts(tree, (mounts) => shapeDifference(tree, index, mounts)),
+  );
   return { wrong, index: ownIndex(index) };
 }
 
@@ -35,7 +41,7 @@ export function scrubBlocks(request: ScrubBlocks): StorageProgram<Wrong> {
 }
 
 function* inImage(place: Place, compare: (tree: Handle) => StorageProgram<Wrong>): StorageProgram<Wrong> {
-  return yield* usingPath(yield* imagesRoot(place.root), imageFolders(place.path), (base) =>
+  return yield* usingBase(place, (base) =>
     orWhyNot(using(openDirectory(base, imageName(nameOf(place.path))), compare)),
   );
 }
@@ -60,9 +66,15 @@ function* differenceOfBlocks(
     const parts = partsOfPath(file);
     const name = parts.at(-1);
     if (name === undefined) return `${file} has no name`;
-    const digests = yield* usingPath(tree, parts.slice(0, -1), (dir) =>
-      using(openFile(dir, name), (opened) => digestRange(opened, offset, length, blockBytes, hashName)),
+    const digests = yield* unlessMounted(
+      usingPath(tree, parts.slice(0, -1), (dir) =>
+        using(openFile(dir, name), (opened) => digestRange(opened, offset, length, blockBytes, hashName)),
+      ),
     );
+    if (digests === null) {
+      expected += Math.ceil(length / blockBytes);
+      continue;
+    }
     for (let block = 0; block < digests.length / 32; block++, expected++)
       if (!sameHash(digests, block, hashes, expected)) return `${file} has other bytes`;
   }

@@ -14,6 +14,7 @@
  */
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
+import { usingTree } from "./base-directory.ts";
 import { openMade } from "./block.ts";
 import {
   type FileName,
@@ -28,7 +29,6 @@ import {
   apart,
   checkpoint,
   close,
-  imagesRoot,
   list,
   listMounts,
   openDirectory,
@@ -52,7 +52,7 @@ import { folderBefore } from "./file-times.ts";
 import { knownIndex } from "./index-file.ts";
 import { dropRecord } from "./kept.ts";
 import { entryNames, type Folder, foldersIn, hasFolders, type InnerFolder, topOf } from "./layout.ts";
-import { imageFolders, stageName } from "./names.ts";
+import { stageName } from "./names.ts";
 import { type Prepared, setLinked } from "./prepared.ts";
 import { removeTree } from "./remove-tree.ts";
 import type { DiskRequest, Place } from "./request.ts";
@@ -81,9 +81,8 @@ export function* trimSpare(
   const { stamps } = spare;
   const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, noted: [] };
   const top = topOf(index);
-  const way = [...imageFolders(place.path), stageName(nameOf(place.path), spare.stage)];
   yield* dropRecord(db, place.path, spare.stage); // a start would take what is left for a kept version
-  yield* usingPath(yield* imagesRoot(place.root), way, (dir) => trimTree(dir, top, shared));
+  yield* usingTree(place, spare.stage, (dir) => trimTree(dir, top, shared));
   return withStamps(stamps, shared.noted);
 }
 

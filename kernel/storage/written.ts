@@ -5,16 +5,16 @@
  * Each file is looked at once, and read only where its times say that it was written. The server gives its files whole milliseconds, which
  * no write leaves and hardly any copy of a time; and a link that another image gets or loses changes the change time alone.
  */
-import { nameOf } from "../ids.ts";
 import { KIND_LINK, type PackedIndex } from "../index/packed.ts";
 import { kindOf, pathOf, sizeOf } from "../index/view.ts";
 import type { ByteString } from "../text.ts";
+import { usingTree } from "./base-directory.ts";
 import type { FileName, FileStat, Handle, RootName, StorageProgram } from "./call.ts";
-import { checkpoint, close, imagesRoot, list, statName, usingPath } from "./calls.ts";
+import { checkpoint, close, list, listMounts, statName, unlessMounted } from "./calls.ts";
 import { folderBefore } from "./file-times.ts";
 import { knownIndex } from "./index-file.ts";
 import { entryName, type Folder, foldersIn, modeOf, topOf } from "./layout.ts";
-import { imageFolders, imageName, stageName } from "./names.ts";
+import { isMounted, leadsToMount, type MountPoints } from "./mount-points.ts";
 import type { DiskRequest, Written } from "./request.ts";
 import { differs } from "./verify.ts";
 
@@ -29,13 +29,13 @@ export function* findWritten(
   { place, image, stage, since }: DiskRequest<"find_written">,
 ): StorageProgram<Written> {
   const index = yield* knownIndex(db, image);
-  const own = nameOf(place.path);
-  const name = stage === null ? imageName(own) : stageName(own, stage);
   const found: Found = { files: [], others: [] };
-  yield* usingPath(yield* imagesRoot(place.root), [...imageFolders(place.path), name], (tree) =>
-    lookIn(tree, index, topOf(index), since, found),
-  );
+  yield* unlessMounted(usingTree(place, stage, (tree) => lookInTree(tree, index, since, found)));
   return found;
+}
+
+function* lookInTree(tree: Handle, index: PackedIndex, since: number, found: Found): StorageProgram<void> {
+  yield* lookIn(tree, index, topOf(index), since, found, yield* listMounts(tree));
 }
 
 function* lookIn(
@@ -44,30 +44,35 @@ function* lookIn(
   folder: Folder,
   since: number,
   found: Found,
+  mounts: MountPoints,
 ): StorageProgram<void> {
   const names = new Set(yield* list(dir));
   for (let at = folder.first; at < folder.end && found.files.length < NAMED_MAX; at++) {
     if ((at - folder.first) % FILES_AT_ONCE === FILES_AT_ONCE - 1) yield* checkpoint();
     const name = entryName(index, at);
-    if (!names.delete(name) || (yield* isOther(dir, name, index, at, since)))
-      found.files.push(pathOf(index, at));
+    const isListed = names.delete(name);
+    if (isMounted(mounts, folder, name)) continue;
+    if (!isListed || (yield* isOther(dir, name, index, at, since))) found.files.push(pathOf(index, at));
   }
   for (const inner of foldersIn(folder)) {
     if (found.files.length >= NAMED_MAX) continue;
     names.delete(inner.name);
+    if (isMounted(mounts, folder, inner.name)) continue;
     const handle = yield* folderBefore(dir, inner.name);
     if (handle === null) {
       found.files.push(inner.prefix);
       continue;
     }
     try {
-      yield* lookIn(handle, index, inner, since, found);
+      yield* lookIn(handle, index, inner, since, found, mounts);
     } finally {
       yield* close(handle);
     }
   }
   if (found.files.length >= NAMED_MAX) return; // not all names of the image were looked at
-  for (const name of [...names].slice(0, NAMED_MAX - found.others.length))
+  for (const name of [...names]
+    .filter((each) => !leadsToMount(mounts, folder, each))
+    .slice(0, NAMED_MAX - found.others.length))
     found.others.push(`${folder.prefix}${name}` as ByteString);
 }
 

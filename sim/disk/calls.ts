@@ -202,7 +202,7 @@ export function createDiskCalls(
         const handle = open(
           roots.get(root) ?? fail("missing"),
           false,
-          { under: root, isConfined: false, mount: null },
+          { under: root, isConfined: !call.isPinned, mount: null },
           true,
         );
         held.set(key, handle);

@@ -12,6 +12,7 @@ import type { Event } from "../../kernel/event.ts";
 import type { ConnId, ImageId, MonoMs, Now, OpId } from "../../kernel/ids.ts";
 import type { FileName, Handle, RootName, StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
+import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
 import { contentOf, plantEntry } from "../disk/content.ts";
@@ -218,10 +219,10 @@ function* store(spec: NodeSpec, request: DiskRequest, bug: ToyBug): StorageProgr
 }
 
 function* publish(dir: Handle, name: FileName, offer: Offer, bug: ToyBug): StorageProgram<DiskResult> {
-  yield* calls.removeTree(dir, STAGE);
+  yield* removeTree(dir, STAGE);
   const there = yield* calls.unless("missing", calls.statName(dir, name));
   const target = bug === "in_place" ? name : STAGE;
-  if (bug === "in_place") yield* calls.removeTree(dir, name);
+  if (bug === "in_place") yield* removeTree(dir, name);
   yield* calls.makeDirectory(dir, target);
   for (const [path, entry] of contentOf(offer.content, offer.files, offer.bytes)) {
     const parts = path.split("/") as FileName[];
@@ -232,7 +233,7 @@ function* publish(dir: Handle, name: FileName, offer: Offer, bug: ToyBug): Stora
   if (bug !== "no_sync") yield* calls.syncFileSystem(dir);
   if (bug !== "in_place") yield* calls.rename(dir, STAGE, dir, name, there === null ? "keep" : "exchange");
   yield* calls.sync(dir);
-  yield* calls.removeTree(dir, STAGE);
+  yield* removeTree(dir, STAGE);
   return { ok: true, value: { kind: "done" } };
 }
 

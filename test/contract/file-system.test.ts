@@ -11,6 +11,7 @@ import {
   type StorageProgram,
 } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
+import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
 import { type ByteString, byteStringOfText, toHex } from "../../kernel/text.ts";
 import { createSimDisk } from "../../sim/disk/disk.ts";
@@ -275,8 +276,8 @@ describe.each(worlds)("$world", ({ make }) => {
         yield* calls.usingMadePath(tree, ["a", "b", "c"].map(name), (deep) => file(deep, "f", "y"));
         yield* calls.usingMadePath(tree, ["a", "z"].map(name), (deep) => file(deep, "g", "y"));
       });
-      yield* calls.removeTree(dir, name("t"));
-      yield* calls.removeTree(dir, name("t"));
+      yield* removeTree(dir, name("t"));
+      yield* removeTree(dir, name("t"));
       expect(yield* calls.list(dir)).toEqual(["outside"]);
       yield* calls.using(calls.openDirectory(dir, name("outside")), function* (outside) {
         expect(yield* calls.list(outside)).toEqual(["precious"]);

@@ -8,6 +8,7 @@ import {
   type StorageProgram,
 } from "../../kernel/storage/call.ts";
 import * as c from "../../kernel/storage/calls.ts";
+import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
 import { codeOf } from "./code-of.ts";
 
@@ -23,7 +24,7 @@ function inside<T>(fs: FileSystem, root: RootName, use: (dir: Handle) => Storage
       try {
         return yield* c.using(c.openDirectory(top, n("contract")), use);
       } finally {
-        yield* c.removeTree(top, n("contract"));
+        yield* removeTree(top, n("contract"));
       }
     })(),
   );

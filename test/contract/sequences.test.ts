@@ -10,6 +10,7 @@ import { afterAll, expect, test } from "vitest";
 import { createFileSystem } from "../../adapters/disk/file-system.ts";
 import type { FileName, FileSystem, Handle, RootName } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
+import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
 import { createSimDisk } from "../../sim/disk/disk.ts";
 import { anyStep, Side } from "./steps.ts";
@@ -40,7 +41,7 @@ function end(fs: FileSystem, root: RootName): void {
   runProgram(
     fs,
     (function* () {
-      yield* calls.removeTree(yield* calls.root(root), own);
+      yield* removeTree(yield* calls.root(root), own);
     })(),
   );
 }

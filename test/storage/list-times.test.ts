@@ -6,6 +6,7 @@ import { BLOCK_BYTES, KIND_DIRECTORY, type PackedIndex } from "../../kernel/inde
 import { kindOf, pathOf } from "../../kernel/index/view.ts";
 import * as calls from "../../kernel/storage/calls.ts";
 import type { FileName, Handle, StorageProgram } from "../../kernel/storage/call.ts";
+import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import { TIMES_ENTRIES } from "../../kernel/wire/limits.ts";
 import {
@@ -71,7 +72,7 @@ describe.each(worlds)("$world", ({ make }) => {
   test("what is missing has no time, and the others have theirs", () => {
     const whole = list();
     inImage(world, "/many/77", (dir, name) => calls.unlink(dir, name));
-    inImage(world, "/sub", (dir, name) => calls.removeTree(dir, name));
+    inImage(world, "/sub", (dir, name) => removeTree(dir, name));
     const isGone = (at: number): boolean => /^\/(many\/77|sub\/.*)$/.test(pathOf(index, at));
     const [, ...rest] = list(); // the folder itself has changed
     expect(rest).toEqual(whole.slice(1).map((time, at) => (isGone(at + 1) ? 0 : time)));
@@ -87,7 +88,7 @@ describe.each(worlds)("$world", ({ make }) => {
   });
 
   test("nothing is told of a tree that is not there", () => {
-    inImage(world, "", (dir, name) => calls.removeTree(dir, name));
+    inImage(world, "", (dir, name) => removeTree(dir, name));
     expect(run(world, requestFor(world, index.image))).toMatchObject({ ok: false, code: "missing" });
   });
 });

@@ -33,6 +33,7 @@ import type {
 } from "../../kernel/storage/request.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
 import { isStored } from "../../kernel/storage/prepared.ts";
+import { removeTree } from "../../kernel/storage/remove-tree.ts";
 import { type ByteString, byteString } from "../../kernel/text.ts";
 import type { SignedState } from "../../kernel/wire/signed-state.ts";
 import { type Below, type CrashModel, type SimDisk, createSimDisk } from "../../sim/disk/disk.ts";
@@ -234,7 +235,7 @@ export function plant(world: World, root: RootName, garden: Garden, below: reado
 function* planted(root: RootName, garden: Garden, below: readonly string[]): StorageProgram<void> {
   const top = yield* calls.root(root);
   yield* calls.usingMadePath(top, below.map(fileName), function* (dir) {
-    for (const name of yield* calls.list(dir)) yield* calls.removeTree(dir, name);
+    for (const name of yield* calls.list(dir)) yield* removeTree(dir, name);
     for (const [path, what] of Object.entries(garden)) {
       const parts = path.split("/").map(fileName);
       const own = parts.pop() ?? fileName("none");

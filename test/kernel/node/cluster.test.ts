@@ -4,6 +4,7 @@ import type { Address } from "../../../kernel/ids.ts";
 import type { Report } from "../../../kernel/report.ts";
 import type { FileName, RootName, StorageProgram } from "../../../kernel/storage/call.ts";
 import * as calls from "../../../kernel/storage/calls.ts";
+import { removeTree } from "../../../kernel/storage/remove-tree.ts";
 import { runProgram } from "../../../kernel/storage/run.ts";
 import { kernelCast } from "../../../sim/run/cast.ts";
 import { type Content, plantTree } from "../../../sim/disk/content.ts";
@@ -137,7 +138,7 @@ test("an image that its disk has lost is fetched again after a start", () => {
   runProgram(
     n2!.disk,
     (function* (): StorageProgram<void> {
-      yield* calls.removeTree(yield* calls.root(IMAGES), "current" as FileName);
+      yield* removeTree(yield* calls.root(IMAGES), "current" as FileName);
     })(),
   );
   expect(shown(n2!)).toEqual([]);
@@ -155,7 +156,7 @@ test("also when the disk refuses the promise at first", () => {
   runProgram(
     n2!.disk,
     (function* (): StorageProgram<void> {
-      yield* calls.removeTree(yield* calls.root(IMAGES), "current" as FileName);
+      yield* removeTree(yield* calls.root(IMAGES), "current" as FileName);
     })(),
   );
   n2?.disk.kill();

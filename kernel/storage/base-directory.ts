@@ -1,0 +1,29 @@
+/**
+ * Opens the base directory of an image, and the trees in it.
+ *
+ * Every directory from the configured one down to the base directory may be a mount point, and this is the only code that crosses
+ * them. All other opens below a directory of images stop at mount points (`MountPolicy`), including the open of a tree itself.
+ */
+import { nameOf } from "../ids.ts";
+import type { Handle, StorageProgram } from "./call.ts";
+import { imagesRoot, usingMadePath, usingPath } from "./calls.ts";
+import { imageFolders, imageName, stageName } from "./names.ts";
+import type { Place } from "./request.ts";
+
+type Use<T> = (dir: Handle) => StorageProgram<T>;
+
+export function* usingBase<T>({ root, path }: Place, use: Use<T>): StorageProgram<T> {
+  return yield* usingPath(yield* imagesRoot(root), imageFolders(path), use, "cross");
+}
+
+/** As `usingBase`, creating missing directories durably. */
+export function* usingMadeBase<T>({ root, path }: Place, use: Use<T>): StorageProgram<T> {
+  return yield* usingMadePath(yield* imagesRoot(root), imageFolders(path), use, "cross");
+}
+
+/** Uses the tree of a stage, or the committed tree if `stage` is null. */
+export function usingTree<T>(place: Place, stage: string | null, use: Use<T>): StorageProgram<T> {
+  const name = nameOf(place.path);
+  const tree = stage === null ? imageName(name) : stageName(name, stage);
+  return usingBase(place, (base) => usingPath(base, [tree], use));
+}

@@ -1,0 +1,45 @@
+/** Lets a comparison of a tree with its index skip mounted volumes. Their files belong to somebody else, and are not damage. */
+import type { ByteString } from "../text.ts";
+import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { listMounts } from "./calls.ts";
+import type { Folder } from "./layout.ts";
+
+/** Paths like `/a/b`, relative to the top of a tree. */
+export type MountPoints = readonly ByteString[];
+
+export const NO_MOUNTS: MountPoints = [];
+
+export function isMounted(mounts: MountPoints, { prefix }: Folder, name: FileName): boolean {
+  return mounts.length > 0 && mounts.includes(`${prefix}${name}` as ByteString);
+}
+
+/** Whether the name is a mount point or an ancestor of one. An operator has to create these if the image does not have them. */
+export function leadsToMount(mounts: MountPoints, { prefix }: Folder, name: FileName): boolean {
+  return mounts.some((path) => `${path}/`.startsWith(`${prefix}${name}/`));
+}
+
+/**
+ * Runs a comparison, which returns the first difference or null. If it finds one or fails, and the tree has mount points, it runs
+ * again without them. So the mount table is not read for a healthy tree.
+ */
+export function* outsideMounts(
+  tree: Handle,
+  compare: (mounts: MountPoints) => StorageProgram<string | null>,
+): StorageProgram<string | null> {
+  let outcome: string | FsFailure | null;
+  try {
+    outcome = yield* compare(NO_MOUNTS);
+  } catch (failure) {
+    // A failed sync reports its loss only once, so a second run would hide it.
+    if (!(failure instanceof FsFailure) || !LOOKUPS.includes(failure.call)) throw failure;
+    outcome = failure;
+  }
+  if (outcome === null) return null;
+  const mounts = yield* listMounts(tree);
+  if (mounts.length > 0) return yield* compare(mounts);
+  if (outcome instanceof FsFailure) throw outcome;
+  return outcome;
+}
+
+/** The calls that can be the first to touch a mount point. */
+const LOOKUPS: readonly FsFailure["call"][] = ["open_directory", "open_file", "stat_name"];
