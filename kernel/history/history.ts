@@ -162,7 +162,10 @@ export function makeRoom(node: NodeState, root: RootName | null): boolean {
     root === null || directory.root === root;
   if (forgetLineages(node, (directory) => isThere({ directory }))) return true;
   if (endGrace(node, isThere)) return true;
-  const kept = placedIn(node, isThere);
+  // A rollback that needs space for copies must not delete the version that it restores.
+  const isRestored = ({ path, version }: Placed): boolean =>
+    node.downloads.running.get(path)?.promised.image === version.image;
+  const kept = placedIn(node, (each) => isThere(each) && !isRestored(each));
   dropFirst(node, kept, Math.ceil(kept.length / 2));
   return endGrace(node, isThere);
 }
