@@ -293,8 +293,15 @@ export function blocksWritten(
   return true;
 }
 
-/** What a holder sent is not what was asked for. */
+/**
+ * Handles a block with the wrong content. 0.6.12 serves whatever is on its disk without checking it: holes while it is downloading, and
+ * the previous version before that. From such a peer a wrong block only means "not yet", until it claims to have the whole image.
+ */
 function refused(download: Download, holder: Holder, view: FetchView, out: FetchOut[]): void {
+  const source = download.sources.get(holder);
+  const isLegacyPeer = source !== undefined && !source.client && !source.announces && !view.takesMany(holder);
+  if (isLegacyPeer && source.mask !== MASK_WHOLE)
+    return sourceFailed(download.sources, holder, view, "not_yet");
   out.push(logLine("block_refused", { path: download.path, holder }));
   sourceFailed(download.sources, holder, view, "lie");
 }
