@@ -16,6 +16,7 @@ import { newcomersOf } from "./gossip/second-address.ts";
 import { countServers, heardThere, peersOf } from "./gossip/view.ts";
 import { historyPage } from "./history/page.ts";
 import { type VPath, compareVPath, parseVPath } from "./ids.ts";
+import { deletedImages } from "./peers/legacy-downloads.ts";
 import { silentPlaces, wallTime } from "./peers/silence.ts";
 import type { NodeState } from "./node/state.ts";
 import { isStalled } from "./standstill/paths.ts";
@@ -243,7 +244,8 @@ function configs(node: NodeState): Json {
 }
 
 function deleted(node: NodeState): Json {
-  return node.gossip.deleted.map(({ path, image }) => [path, image]);
+  const { awaited, deleted } = deletedImages(node);
+  return [...awaited, ...deleted];
 }
 
 function watching(node: NodeState): Json {

@@ -10,6 +10,7 @@ import { fetchOuts, fetchView, holderAnswered, holderFailed, indexSent } from ".
 import { watchSources } from "../downloads/lost-sources.ts";
 import { request } from "../serving/requests.ts";
 import { doubtDialects } from "../peers/dialect.ts";
+import { pushAnswered } from "../peers/legacy-push.ts";
 import { listingUnreadable } from "../problems/texts.ts";
 import { followed, followingClosed, followedFor, unfollowed } from "../downloads/following.ts";
 import { connectionEnded, declareImage } from "../receipts/watchers.ts";
@@ -69,6 +70,7 @@ export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
       answerCame(node, conn, bytes.length);
       const tag = answered(node.links, conn, message.id);
       if (tag?.kind === "listing") listingAnswered(node, tag.key, message.response);
+      else if (tag?.kind === "legacy_push") pushAnswered(node, conn, tag, message.response);
       else if (tag !== null) holderAnswered(node, tag, message.response);
       return;
     }
@@ -109,5 +111,5 @@ function notified(node: NodeState, conn: ConnId, notification: Notification): vo
 
 export function tagFailed(node: NodeState, tag: Tag, why: "refused" | "lost"): void {
   if (tag.kind === "listing") listingFailed(node, tag.key);
-  else holderFailed(node, tag, why);
+  else if (tag.kind !== "legacy_push") holderFailed(node, tag, why);
 }

@@ -40,6 +40,7 @@ import { configDigestHeard, configListHeard } from "../peers/config-lists.ts";
 import { sourcesNews } from "../downloads/downloads.ts";
 import { forgetDialect } from "../peers/dialect.ts";
 import { askIdentity, ownDatagramHeard } from "../peers/identity.ts";
+import { deletedImages, trackDownload } from "../peers/legacy-downloads.ts";
 import { machineMoved } from "../peers/twins.ts";
 import { canaryHeard } from "../canary/canary.ts";
 import { isOwing, reportOf } from "../hooks/owed.ts";
@@ -81,7 +82,7 @@ export function newsOf(node: NodeState): News {
   return {
     inProgress,
     watching: [...node.watch.paths.keys()],
-    deleted: node.gossip.deleted.map(({ path, image }) => [path, image]),
+    ...deletedImages(node),
     baseDirs: basesOf(node.catalog).flatMap((base) => {
       const digest = ownDigest(node, base);
       return digest === null ? [] : [[base, digest] as const];
@@ -185,6 +186,7 @@ function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: 
       ]);
       const known = peer.complete;
       replaceRecord(node.gossip.view, peer, message);
+      for (const [path, { image }] of peer.inProgress) trackDownload(node, peer, path, image);
       for (const [path, image] of message.complete) {
         // What its hooks have said comes with a `Complete`, in a moment: else a client would hear that it has checked nothing.
         const isEarly = known.get(path) !== image && speaksFeature(peer, "hooks");
@@ -203,6 +205,7 @@ function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: 
       if (peer === null || levelOf(message.path) < 1) return;
       const { path, image, mask, source } = message;
       downloadHeard(node.gossip.view, peer, path, { image, mask, source, stalled: false });
+      trackDownload(node, peer, path, image);
       addWatches(node, path, message.watches);
       if (hasNoSlice(mask)) offer(node, peer, path, image);
       return sourcesNews(node, [path]);

@@ -12,7 +12,7 @@ import type { HistoryState, HistoryWaiting } from "../history/state.ts";
 import type { Address, MonoMs, Now, VPath } from "../ids.ts";
 import { type FieldsOf, type LogEvent, logLine } from "../log-events.ts";
 import { operation, type Operations } from "../operations.ts";
-import type { PeersState, PeersWaiting } from "../peers/state.ts";
+import type { LegacyPushTag, PeersState, PeersWaiting } from "../peers/state.ts";
 import type { Prng } from "../prng.ts";
 import type { ProblemsState } from "../problems/state.ts";
 import type { PublishState, Ticket } from "../publish/state.ts";
@@ -72,7 +72,7 @@ export type Life = {
 };
 
 /** What waits for an answer over a link. */
-export type Tag = DownloadTag | { readonly kind: "listing"; readonly key: string };
+export type Tag = DownloadTag | LegacyPushTag | { readonly kind: "listing"; readonly key: string };
 
 /** What waits for the disk, a verification, a digest or a page. */
 export type Waiting =

@@ -1,5 +1,6 @@
 /** What a server has asked listed servers, or heard of them, besides what gossip says. */
-import type { Address, Digest, MachineId, MonoMs, Now } from "../ids.ts";
+import type { Rank } from "../catalog/version.ts";
+import type { Address, Digest, ImageId, MachineId, MonoMs, Now, VPath } from "../ids.ts";
 
 export type PeersState = {
   /** Of this start alone: by it a server knows its own status page. */
@@ -20,6 +21,30 @@ export type PeersState = {
   readonly excused: Set<Address>;
   /** When a page of another server has come last. */
   pageAt: MonoMs;
+  /** Recent downloads of 0.6.12 peers, keyed by address and path. */
+  readonly legacyDownloads: Map<string, LegacyDownload>;
+};
+
+/** The latest download that a 0.6.12 peer reported for a path. It may have ended since. */
+export type LegacyDownload = {
+  readonly address: Address;
+  readonly path: VPath;
+  image: ImageId;
+  /** When the peer last reported it as running. */
+  seenAt: MonoMs;
+  /** Since when this server has neither a copy nor a download of the image; null while it has. */
+  droppedAt: MonoMs | null;
+  /** Earliest time for the next attempt to push our version. */
+  pushAt: MonoMs;
+  /** Our newest version that needs no further push: the peer has it, has a newer one, or rejected it permanently. */
+  pushed: Rank | null;
+};
+
+/** `version` is the version being pushed; null for the listing request that precedes the push. */
+export type LegacyPushTag = {
+  readonly kind: "legacy_push";
+  readonly key: string;
+  readonly version: Rank | null;
 };
 
 /** A start of a server, by the random text on its status page, and from when to when that was read there. */
@@ -77,5 +102,6 @@ export function createPeers(now: Now, run: string): PeersState {
     silentFrom: "",
     excused: new Set(),
     pageAt: now.mono,
+    legacyDownloads: new Map(),
   };
 }

@@ -3,6 +3,7 @@
  * that image. A question for many names its image, which may also be a kept version: a client that has opened it reads on.
  */
 import { getEntry, readable } from "../catalog/catalog.ts";
+import { compareVersions } from "../catalog/version.ts";
 import { directoryAt } from "../config.ts";
 import { findHinted } from "../index/hint.ts";
 import { recentBytes } from "../fetch/recent.ts";
@@ -13,6 +14,7 @@ import { cacheIndex, cachedIndex } from "../index/cache.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { bitsOf, placesOf, wholeBlocks } from "../index/some-blocks.ts";
 import { pathOf, placeOfBlock } from "../index/view.ts";
+import { isStrandedOn } from "../peers/legacy-downloads.ts";
 import { answerBytesMax } from "../rpc/links.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { BLOCK_NOT_FOUND, NO_SUCH_BLOCK, type Request } from "../wire/message.ts";
@@ -76,7 +78,20 @@ function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] 
       download: null,
       kept: stage,
     })),
-  ].filter(({ image, kept }) => (question.kind === "one" ? kept === null : question.image === image));
+  ].filter(({ image, kept }) =>
+    question.kind === "one" ? kept === null || releasesPeer(node, path, image) : question.image === image,
+  );
+}
+
+/**
+ * A 0.6.12 peer that is stranded on a retained version may finish it, provided that we have a newer version to push afterwards. Otherwise
+ * the peer would go on serving a version that our check refused.
+ */
+function releasesPeer(node: NodeState, path: VPath, image: ImageId): boolean {
+  if (!isStrandedOn(node, path, image)) return false;
+  const { committed } = getEntry(node.catalog, path);
+  const retained = keptAt(node.history, path).find(({ version }) => version.image === image);
+  return committed !== null && retained !== undefined && compareVersions(committed, retained.version) > 0;
 }
 
 function loadFor(node: NodeState, image: ImageId, waiter: IndexWaiter): void {

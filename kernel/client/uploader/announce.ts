@@ -66,6 +66,8 @@ export function announce(state: UploaderState, transfer: Transfer, now: Now, out
     const line = state.links.conns.get(conn);
     if (transfer.conns.has(conn) || line?.open !== true) continue;
     if (now.mono < (transfer.occupied.get(line.address) ?? 0)) continue;
+    // 0.6.12 does not compare timestamps: a late retry would replace the newer upload.
+    if (transfer.overtakenAt !== null && transfer.occupied.has(line.address)) continue;
     const upload = { path: job.path, image, ...signed };
     if (signed.canary !== undefined && !speaks(state.links, conn, "canary")) {
       refuseCanary(transfer, line.address, out);
@@ -104,6 +106,11 @@ function refuseCanary(transfer: Transfer, host: Address, out: Effect[]): void {
   if (subject !== null) report(out, { type: "rejected", host, reason: NO_CANARY, fatal: true, ...subject });
 }
 
+/** 0.6.12 cannot cancel a download, so it rejects the stop of a release until its download of that release has ended. */
+function stopsRelease({ job }: Transfer): boolean {
+  return job.signedAt !== undefined && job.oldImage === null;
+}
+
 export function response(
   state: UploaderState,
   transfer: Transfer,
@@ -123,8 +130,8 @@ export function response(
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir") return;
   discoverHosts(transfer, address, message.hosts, message.details);
   const isWeak = transfer.job.mode === "append_weak";
-  if (isWeak && message.reason === ARRIVES) {
-    // Nothing is there yet: in a moment the other image is, or it was given up and ours is taken.
+  if (message.reason === ARRIVES && (isWeak || stopsRelease(transfer))) {
+    // The server is busy with another image. Retry until it has committed that image or given it up.
     if (!transfer.occupied.has(address))
       report(out, { type: "rejected", host: address, reason: ARRIVES, fatal: false, ...subject });
     transfer.occupied.set(address, (now.mono + OCCUPIED_MS) as MonoMs);
@@ -166,7 +173,8 @@ export function notification(
     if (subject === null || transfer.job.path !== message.path || address === undefined) continue;
     if (!knows(transfer, address)) continue;
     if (message.image !== subject.image) {
-      transfer.occupied.clear(); // what another client has uploaded is no receipt of ours, and ours may be asked for now
+      // Another client's image is no receipt for ours, but a weak append can get its answer now.
+      if (transfer.job.mode === "append_weak") transfer.occupied.clear();
       continue;
     }
     // A server that has not answered yet gives up an earlier upload of another client: the same image, signed before.

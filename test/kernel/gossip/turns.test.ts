@@ -22,6 +22,8 @@ function namedIn(rounds: number, paths: readonly VPath[]): ReadonlySet<VPath> {
     inProgress: [],
     watching: [],
     deleted: [],
+    awaited: [],
+    awaiting: [],
     baseDirs,
     complete: [],
     configs: new Set(),

@@ -1,0 +1,93 @@
+/**
+ * Tracks the downloads of 0.6.12 peers, and tells those peers which images this server no longer has.
+ *
+ * 0.6.12 cannot cancel a download, and rejects every other upload to the path while one runs. If the cluster drops the image (a stopped
+ * release, a failed canary, a refused check, a newer upload), the peer gives up only when it has had no block for two minutes and the
+ * latest packet of every other server lists the image as deleted or stalled. Otherwise it keeps trying for an hour.
+ *
+ * The report is derived from what the peer is downloading, not from our own history, so it is also right after a restart and on a server
+ * that never had the image. `legacy-push.ts` updates the peer once its download has ended.
+ */
+import { setNewest } from "../bounded.ts";
+import { getEntry } from "../catalog/catalog.ts";
+import { rareAt } from "../catalog/rare.ts";
+import { directoryAt } from "../config.ts";
+import type { News } from "../gossip/rounds.ts";
+import type { Peer } from "../gossip/view.ts";
+import type { ImageId, VPath } from "../ids.ts";
+import type { NodeState } from "../node/state.ts";
+import type { LegacyDownload } from "./state.ts";
+
+/** How long a download is tracked after it was last reported: 0.6.12 ignores a digest that it has compared for this long. */
+const TRACKING_MS = 300_000;
+const TRACKED_MAX = 1_024;
+/** 0.6.12 gives up after 120 s if it is going to. It is not when a server is down, or another 0.6.12 does not report the image. */
+const STRANDED_MS = 150_000;
+
+/** A peer that offers no feature is treated as 0.6.12. */
+export function isLegacy({ features }: Peer): boolean {
+  return features === null || features.length === 0;
+}
+
+/** Records that a peer reports a running download. Ignores peers that can cancel their downloads. */
+export function trackDownload(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
+  if (!isLegacy(peer) || directoryAt(node.config, path) === undefined) return;
+  const { address } = peer;
+  const { mono } = node.now;
+  const key = `${address} ${path}`;
+  const fresh = { address, path, image, seenAt: mono, droppedAt: null, pushAt: mono, pushed: null };
+  const tracked: LegacyDownload = node.peers.legacyDownloads.get(key) ?? fresh;
+  if (tracked.image !== image) tracked.droppedAt = null;
+  if (tracked.pushed?.image !== image) tracked.pushed = null;
+  tracked.image = image;
+  tracked.seenAt = mono;
+  setNewest(node.peers.legacyDownloads, key, tracked, TRACKED_MAX);
+}
+
+/** Called once per round, before the round's packets are built. */
+export function updateLegacyDownloads(node: NodeState): void {
+  for (const [key, tracked] of node.peers.legacyDownloads) {
+    const peer = peerOf(node, tracked);
+    const isExpired = node.now.mono - tracked.seenAt >= TRACKING_MS;
+    if (isExpired || peer === null || !isLegacy(peer) || directoryAt(node.config, tracked.path) === undefined)
+      node.peers.legacyDownloads.delete(key);
+    else if (hasImage(node, tracked.path, tracked.image)) tracked.droppedAt = null;
+    else tracked.droppedAt ??= node.now.mono;
+  }
+}
+
+export function peerOf({ gossip }: NodeState, { address }: LegacyDownload): Peer | null {
+  return gossip.view.listed.get(address)?.occupant ?? null;
+}
+
+/** What gossip and `/deleted/` report as deleted. An image that was uploaded again is left out. */
+export function deletedImages(node: NodeState): Pick<News, "awaited" | "awaiting" | "deleted"> {
+  const dropped = droppedDownloads(node).filter(({ path, image }) => !hasImage(node, path, image));
+  const awaited = new Map(dropped.map(({ path, image }) => [`${path} ${image}`, [path, image] as const]));
+  const deleted = node.gossip.deleted
+    .filter(({ path, image }) => !awaited.has(`${path} ${image}`) && !hasImage(node, path, image))
+    .map(({ path, image }) => [path, image] as const);
+  const awaiting = new Set(dropped.flatMap((tracked) => peerOf(node, tracked) ?? []));
+  return { awaited: [...awaited.values()], awaiting: [...awaiting], deleted };
+}
+
+/** Whether a peer is still downloading a dropped image long after it should have given up. Only its blocks can release the peer then. */
+export function isStrandedOn(node: NodeState, path: VPath, image: ImageId): boolean {
+  return droppedDownloads(node).some(
+    (tracked) =>
+      tracked.path === path &&
+      tracked.image === image &&
+      tracked.seenAt - (tracked.droppedAt ?? Infinity) >= STRANDED_MS,
+  );
+}
+
+function droppedDownloads({ peers }: NodeState): readonly LegacyDownload[] {
+  return [...peers.legacyDownloads.values()].filter(({ droppedAt }) => droppedAt !== null);
+}
+
+/** Whether this server is downloading the image, or has an intact copy at the path. */
+function hasImage({ catalog, scrub }: NodeState, path: VPath, image: ImageId): boolean {
+  const { committed, promised } = getEntry(catalog, path);
+  if (promised?.image === image) return true;
+  return committed?.image === image && !scrub.damaged.has(path) && !rareAt(catalog.rare, path).isMissing;
+}

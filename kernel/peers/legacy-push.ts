@@ -1,0 +1,103 @@
+/**
+ * Uploads our version of a path to a 0.6.12 peer that missed it because it was busy downloading another image.
+ *
+ *   download ended -> fetch its listing -> its version is older -> ReplaceDir or AppendDir with the original signatures
+ *
+ * 0.6.12 does not retry a version that it rejected during a download: it ignores our digest for five minutes. Without this push it would
+ * serve a stopped release for that long.
+ *
+ * 0.6.12 accepts a replace regardless of its timestamp. Every push must therefore follow a fresh listing, and name the listed image as
+ * `old_image`, or it could overwrite a newer upload.
+ */
+import { getEntry, resting } from "../catalog/catalog.ts";
+import { compareVersions, type Rank, type Version, versionOf } from "../catalog/version.ts";
+import type { Peer } from "../gossip/view.ts";
+import { type ConnId, type MonoMs, nameOf, parentOf, type VPath } from "../ids.ts";
+import type { NodeState } from "../node/state.ts";
+import { ask, awaitsAnswer, connectionTo } from "../rpc/links.ts";
+import type { Request, Response } from "../wire/message.ts";
+import { peerOf } from "./legacy-downloads.ts";
+import type { LegacyDownload, LegacyPushTag } from "./state.ts";
+
+/** An idle peer usually starts to download a new version by itself within this time. */
+const PUSH_DELAY_MS = 2_000;
+const RETRY_MS = 5_000;
+/** Rejections that mean the peer's state changed after its listing. Any other rejection is final. */
+const TRANSIENT: readonly (string | null)[] = [
+  "already_uploading_different_version",
+  "replace_doesnt_match_index",
+  "already_exists",
+];
+
+/** Called once per round. A request that fails needs no handling: the push starts again when `pushAt` passes. */
+export function pushToLegacyPeers(node: NodeState): void {
+  for (const [key, tracked] of node.peers.legacyDownloads) {
+    const peer = peerOf(node, tracked);
+    const base = parentOf(tracked.path);
+    if (peer === null || base === null) continue;
+    if (!mayBeBehind(node, peer, tracked)) postpone(node, tracked, PUSH_DELAY_MS);
+    else if (node.now.mono >= tracked.pushAt && !peer.inProgress.has(tracked.path))
+      request(node, tracked, { type: "GetBaseDir", path: base }, { kind: "legacy_push", key, version: null });
+  }
+}
+
+export function pushAnswered(node: NodeState, conn: ConnId, tag: LegacyPushTag, response: Response): void {
+  const tracked = node.peers.legacyDownloads.get(tag.key);
+  if (tracked === undefined) return;
+  postpone(node, tracked, RETRY_MS);
+  if (tag.version === null) return listingAnswered(node, tracked, tag, response);
+  if (response.type !== "ReplaceDir" && response.type !== "AppendDir") return;
+  if (response.accepted || !TRANSIENT.includes(response.reason)) tracked.pushed = tag.version;
+  // The peer treats an uploading connection as a client, and would gossip its watch of the path until it closes.
+  if (!awaitsAnswer(node.links, conn)) node.out.push({ kind: "close", conn });
+}
+
+function listingAnswered(
+  node: NodeState,
+  tracked: LegacyDownload,
+  tag: LegacyPushTag,
+  response: Response,
+): void {
+  const { path } = tracked;
+  const ours = settledVersion(node, path);
+  if (response.type !== "GetBaseDir" || ours === null) return;
+  const state = response.listing.find(([name]) => name === nameOf(path))?.[1];
+  const theirs = state === undefined ? null : versionOf(state);
+  const { image, timestamp, signatures } = ours;
+  const version: Rank = { image, timestamp };
+  if (theirs !== null && compareVersions(theirs, ours) >= 0) {
+    tracked.pushed = version;
+    return;
+  }
+  // The same image is pushed too: with its newer signature the peer does not take the dropped image from another 0.6.12.
+  const upload = { path, image, timestamp, signatures };
+  const push: Request =
+    theirs === null
+      ? { type: "AppendDir", ...upload }
+      : { type: "ReplaceDir", oldImage: theirs.image, ...upload };
+  request(node, tracked, push, { ...tag, version });
+}
+
+/** The peer's last download was of another image than ours, or it aborted that download. */
+function mayBeBehind(node: NodeState, peer: Peer, { path, image, pushed }: LegacyDownload): boolean {
+  const ours = settledVersion(node, path);
+  if (ours === null || (pushed !== null && compareVersions(pushed, ours) >= 0)) return false;
+  return ours.image !== image || peer.deleted.some((each) => each[0] === path && each[1] === image);
+}
+
+/** The committed version, unless a download, a repair or a removal is in progress at the path. */
+function settledVersion({ catalog }: NodeState, path: VPath): Version | null {
+  return resting(catalog, path) === null ? null : getEntry(catalog, path).committed;
+}
+
+function request(node: NodeState, tracked: LegacyDownload, message: Request, tag: LegacyPushTag): void {
+  const { requestMs } = node.config.limits;
+  const conn = connectionTo(node.links, tracked.address, node.now.mono, node.out);
+  const isSent =
+    conn !== null && ask(node.links, conn, message, (node.now.mono + requestMs) as MonoMs, tag, node.out);
+  postpone(node, tracked, isSent ? requestMs : RETRY_MS);
+}
+
+function postpone(node: NodeState, tracked: LegacyDownload, delayMs: number): void {
+  tracked.pushAt = (node.now.mono + delayMs) as MonoMs;
+}
