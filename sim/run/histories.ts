@@ -40,6 +40,8 @@ export function historyEnds(cluster: Cluster, host: Host): void {
 }
 
 export function historyBegins(cluster: Cluster, host: Host): void {
+  // A server that was reconfigured while it was down rightly omits the versions of paths that it no longer serves.
+  if (cluster.sites.get(host.name)?.isChanged === true) return;
   cluster.oracle.histories.recovered(host.name, keptBy(cluster, host));
 }
 
