@@ -40,8 +40,8 @@ export function keepReplaced(node: NodeState, { path, directory, promised }: Dow
     dropVersions(node, path, isBack);
   }
   const { committed } = getEntry(node.catalog, path);
-  // After a failed commit of something between them the replaced tree may be of that one.
-  const isSure = !node.chores.perhapsHere.has(path);
+  // The displaced tree may hold another image: one whose commit failed after the swap, or one from before a restore.
+  const isSure = !node.chores.perhapsHere.has(path) && !node.scrub.unidentified.has(path);
   const isThere = committed !== null && !rareAt(node.catalog.rare, path).isMissing;
   if (isThere && isSure && committed.image !== promised.image) {
     // What comes in its place may be newer than the way back.
