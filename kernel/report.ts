@@ -1,6 +1,7 @@
 /** Reports of an uploader to its user; the adapter that prints them chooses the words. */
 import type { Address, ImageId, MachineId, UnixMs, VPath } from "./ids.ts";
 import type { HookReport } from "./hook-report.ts";
+import type { WaitCause } from "./wait-cause.ts";
 import type { Problem, Silence } from "./client/server-page.ts";
 
 /** One upload is one source at one virtual path of one cluster. */
@@ -32,6 +33,15 @@ export type Report =
   /** Of a reader: how much of a directory it has. */
   | { readonly type: "fetching"; readonly path: VPath; readonly bytes: number; readonly bytesTotal: number }
   | ({ readonly type: "progress" } & Subject & Progress)
+  /** The cause of a wait has appeared or changed. */
+  | ({
+      readonly type: "waiting";
+      readonly servers: readonly Missing[];
+      /** The subset of `servers` whose cause has not been reported yet. */
+      readonly changed: readonly Missing[];
+      /** Set once when every known server has confirmed, and `--confirm` requires more. */
+      readonly shortfall: { readonly required: number; readonly confirmed: number } | null;
+    } & Subject)
   | ({ readonly type: "accepted"; readonly host: Address } & Subject)
   | ({
       readonly type: "rejected";
@@ -116,6 +126,10 @@ export type Missing = ServerName & {
   readonly silence: Silence | null;
   /** Of what is new to it, the part that it has, from 0 to 1; absent if that is not known. */
   readonly share?: number;
+  /** Absent if it has refused the upload. */
+  readonly cause?: WaitCause;
+  /** With the cause `canary`: the servers that must accept the version first. */
+  readonly waitsFor?: readonly string[];
 };
 
 /** Of the options `--early-*`. */
@@ -131,6 +145,8 @@ export type Progress = {
   /** Servers that hold the image, and those that lack it, each by one name in all of a run. */
   readonly holders?: readonly ServerName[];
   readonly missing?: readonly Missing[];
+  /** The holders that `--confirm` is still waiting for. */
+  readonly unconfirmed?: readonly Missing[];
   /** Rules that keep the upload from succeeding with the servers that have the image now. */
   readonly unmet?: readonly EarlyRule[];
   /** Percent of what is new that the servers have together; null before that is known. */

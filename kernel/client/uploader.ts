@@ -58,6 +58,7 @@ import {
 import { sumsRead } from "./uploader/sums.ts";
 import { beginTurn, endTurn, firstTurn, underWay } from "./uploader/turns.ts";
 import { judge, progressOf, tellEnd } from "./uploader/verdict.ts";
+import { createWaitLog, reportWait } from "./uploader/waiting.ts";
 import { type About, decodeFrame } from "../wire/frame.ts";
 import { INDEX_FRAME_BYTES_MAX } from "../wire/limits.ts";
 import { takeWaiting } from "../operations.ts";
@@ -189,6 +190,8 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     clocks: "alike",
     leftAsItIs: false,
     shares: new Map(),
+    polls: new Map(),
+    waitLog: createWaitLog(),
     percent: null,
     servedBytes: 0,
     meter: createMeter(),
@@ -294,6 +297,7 @@ function wake(state: UploaderState, now: Now, out: Effect[]): void {
     state.sharesAt = (now.mono + Math.min(SHARES_MS, state.config.progressMs)) as MonoMs;
     askShares(state, out);
   }
+  for (const transfer of underWay(state)) reportWait(state, transfer, now, out);
   if (now.mono < state.progressAt) return;
   state.progressAt = (now.mono + state.config.progressMs) as MonoMs;
   for (const source of state.sources.values()) if (source.phase === "digesting") reportScan(source, out);

@@ -25,6 +25,8 @@ export type UploadFacts = {
   /** The same servers by address and host name, also those that lack the image and that the upload does not wait for. */
   holders: readonly ServerName[];
   missing: readonly Missing[];
+  /** The holders that `--confirm` is still waiting for. */
+  unconfirmed: readonly Missing[];
   unmet: readonly EarlyRule[];
   /** Addresses of servers that say themselves that they hold it; how many servers these are. */
   readonly confirmed: string[];
@@ -91,6 +93,7 @@ export function learn(facts: Facts, report: Report): UploadFacts | null {
     case "confirmed":
       upload.confirmed.push(report.host);
       upload.servers = report.servers;
+      upload.unconfirmed = upload.unconfirmed.filter(({ address }) => address !== report.host);
       break;
     case "whole":
       upload.whole.add(report.address);
@@ -109,11 +112,17 @@ export function learn(facts: Facts, report: Report): UploadFacts | null {
       upload.waitingFor = report.waitingFor;
       upload.holders = report.holders ?? [];
       upload.missing = report.missing ?? [];
+      upload.unconfirmed = report.unconfirmed ?? [];
       upload.unmet = report.unmet ?? [];
       if (report.type === "finished") upload.finished = report;
       break;
   }
   return upload;
+}
+
+/** The servers that a result names as missing. Once an upload has succeeded, a receipt without a confirmation is not a finding. */
+export function outstandingOf({ missing, unconfirmed, finished }: UploadFacts): readonly Missing[] {
+  return finished === null || finished.why === "deadline" ? [...missing, ...unconfirmed] : missing;
 }
 
 function factsOf(
@@ -139,6 +148,7 @@ function factsOf(
     waitingFor: [],
     holders: [],
     missing: [],
+    unconfirmed: [],
     unmet: [],
     confirmed: [],
     whole: new Set(),

@@ -2,7 +2,7 @@
 import { unreachable } from "../../../kernel/assert.ts";
 import type { Report } from "../../../kernel/report.ts";
 import { EXIT } from "../exit.ts";
-import { createFacts, type Facts, learn, tellOnce, type UploadFacts } from "./facts.ts";
+import { createFacts, type Facts, learn, outstandingOf, tellOnce, type UploadFacts } from "./facts.ts";
 import { type JsonObject, jsonObject, lineOfObject, type Members, type Part } from "./objects.ts";
 import type { Output } from "./output.ts";
 import { type Reason, type WARNING_REASONS, wordsOf } from "./reasons.ts";
@@ -16,6 +16,7 @@ import {
 } from "./sentences.ts";
 import { missingObject } from "./servers.ts";
 import { type ErrorDetails, type Voice, withFail } from "./voice.ts";
+import { waitingSentences } from "./waiting.ts";
 
 export type JsonOptions = {
   readonly version: string;
@@ -96,6 +97,10 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
         remaining_ms: remainingMs,
       };
       return jsonObject("progress", { ...rest, ...measured, waiting_for: waitingFor });
+    }
+    case "waiting": {
+      const message = waitingSentences(report, report.servers).join("\n");
+      return jsonObject("waiting", { ...report, servers: report.servers.map(missingObject), message });
     }
     case "received": {
       const { machine, waitingFor, ...rest } = report;
@@ -189,7 +194,7 @@ function uploadOf(upload: UploadFacts): Part<"upload"> {
       hostname,
       hooks: upload.hooks.get(machine ?? "") ?? null,
     })),
-    missing: upload.missing.map(missingObject),
+    missing: outstandingOf(upload).map(missingObject),
     servers: finished?.known ?? received.length,
     elapsed_ms: finished?.elapsedMs ?? null,
   };

@@ -21,6 +21,7 @@ import {
   unreachableSentence,
 } from "./sentences.ts";
 import { type Voice, withFail } from "./voice.ts";
+import { createOutageFilter, waitingSentences } from "./waiting.ts";
 
 export type LineOptions = {
   readonly version: string;
@@ -33,6 +34,7 @@ export type LineOptions = {
 
 export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: LineOptions): Voice {
   const facts = createFacts();
+  const withoutRepeats = createOutageFilter();
   let publicKeys: readonly string[] = [];
   const say = (sentence: string) => stderr.write(`${escaped(sentence)}\n`);
   return withFail({
@@ -53,6 +55,9 @@ export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: 
         }
         case "progress":
           if (upload !== null) say(progressSentence(upload));
+          return;
+        case "waiting":
+          for (const sentence of waitingSentences(report, withoutRepeats(report))) say(sentence);
           return;
         case "rejected":
         case "aborted":

@@ -30,6 +30,7 @@ export const PARTS = {
     address: "string or null",
     hostname: "string or null",
     "reason?": "string",
+    "cause?": "string",
     "percent?": "number",
     ...SILENCE,
     "problems?": "problem[]",
@@ -95,6 +96,7 @@ export const OBJECTS = {
     received: "string[]",
     waiting_for: "string[]",
   },
+  waiting: { ...SUBJECT, servers: "missing[]", message: "string" },
   received: {
     ...SUBJECT,
     host: "string",

@@ -1,8 +1,11 @@
 /** What a terminal shows of uploads that run: lines that fit its width, made of facts alone. */
 import type { Report } from "../../../kernel/report.ts";
+import { WAIT_CAUSES } from "../../../kernel/wait-cause.ts";
 import type { UploadFacts } from "./facts.ts";
-import { expectedOf, holdersOf, nameOf, shareOf } from "./sentences.ts";
+import { holdersOf, nameOf, shareOf } from "./sentences.ts";
+import { nameOfServer } from "./servers.ts";
 import { formatBytes, formatClock, formatPart, printable } from "./text.ts";
+import { CAUSE_LABELS } from "./waiting.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };
 
@@ -73,7 +76,7 @@ type Group = { readonly about: string; readonly names: readonly string[]; readon
 function drawHosts(upload: UploadFacts, screen: Screen): string {
   const groups: readonly Group[] = [
     { about: "has it", names: holdersOf(upload), color: GREEN },
-    { about: "fetching", names: expectedOf(upload), color: YELLOW },
+    ...waitingGroups(upload),
     { about: "gave up", names: [...upload.aborted.keys()], color: RED },
     { about: "refused", names: [...upload.rejected.keys()], color: RED },
   ];
@@ -84,13 +87,30 @@ function drawHosts(upload: UploadFacts, screen: Screen): string {
   }
   let room = screen.columns - 3;
   const parts: string[] = [];
-  for (const { about, names, color } of filled) {
-    const text = groupText(about, names, room);
+  for (const [at, { about, names, color }] of filled.entries()) {
+    // Leave room to count the later groups: an unreachable server matters more than the name of another holder.
+    const later = filled
+      .slice(at + 1)
+      .reduce((sum, each) => sum + widthOf(`; ${each.about}: ${each.names.length}`), 0);
+    const text = groupText(about, names, room - later) ?? groupText(about, names, room);
     if (text === null) break;
     parts.push(paint(text, color, screen));
     room -= widthOf(text) + 2;
   }
   return parts.length === 0 ? "" : `  ${parts.join("; ")}`;
+}
+
+/** One group for each cause. Before the first progress report only the names of the servers are known. */
+function waitingGroups({ missing, unconfirmed, waitingFor }: UploadFacts): readonly Group[] {
+  const open = [...missing.filter(({ refusal }) => refusal === null), ...unconfirmed];
+  return WAIT_CAUSES.map((cause) => ({
+    about: CAUSE_LABELS[cause],
+    names:
+      cause === "pending" && missing.length === 0
+        ? waitingFor
+        : open.filter((server) => (server.cause ?? "pending") === cause).map(nameOfServer),
+    color: cause === "unreachable" ? RED : YELLOW,
+  }));
 }
 
 /** As many names as there is room for, then the number of the others; null when not even the number fits. */

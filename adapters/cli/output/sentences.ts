@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { failedEvent } from "../../../kernel/hook-report.ts";
 import type { Report } from "../../../kernel/report.ts";
 import { labelOf } from "../words/entry-points.ts";
-import type { Facts, UploadFacts } from "./facts.ts";
+import { type Facts, outstandingOf, type UploadFacts } from "./facts.ts";
 import { WHY_WORDS, wordsOf, wordsOfSource } from "./reasons.ts";
 import { missingSentence, nameOfServer } from "./servers.ts";
 import { formatBytes, formatClock, formatElapsed, formatPart, printable, quoted } from "./text.ts";
@@ -152,12 +152,14 @@ const MISSING_MAX = 10;
 
 /** Printed at the end, also after a signal: each server that lacks the image, and why. */
 export function missingSentences(upload: UploadFacts): readonly string[] {
-  const { missing } = upload;
+  const missing = outstandingOf(upload);
   const isRefused = isRefusedByAll(upload);
-  const more = missing.length - MISSING_MAX;
+  const more = missing.slice(MISSING_MAX).map(nameOfServer);
   return [
     ...missing.slice(0, MISSING_MAX).map((server) => missingSentence(server, isRefused)),
-    ...(more > 0 ? [`missing: ${more} more servers, which --json lists`] : []),
+    ...(more.length > 0
+      ? [`missing: ${more.length} more servers, which --json lists: ${more.join(", ")}`]
+      : []),
   ];
 }
 
@@ -175,7 +177,7 @@ export function holdersOf({ holders, received }: UploadFacts): readonly string[]
   return holders.length === 0 ? received : holders.map(nameOfServer);
 }
 
-export function expectedOf({ missing, waitingFor }: UploadFacts): readonly string[] {
+function expectedOf({ missing, waitingFor }: UploadFacts): readonly string[] {
   const open = missing.filter(({ refusal }) => refusal === null);
   return missing.length === 0 ? waitingFor : open.map(nameOfServer);
 }

@@ -1,4 +1,5 @@
 /** Servers of a cluster in words and as JSON: their names, why one does not answer, and why it lacks an image. */
+import { unreachable } from "../../../kernel/assert.ts";
 import { contactWords } from "../../../kernel/contact.ts";
 import type { Missing, ServerName } from "../../../kernel/report.ts";
 import type { Problem, Surveyed } from "../../../kernel/client/survey.ts";
@@ -24,24 +25,59 @@ export function nameOfServer({ address, hostname }: Pick<ServerName, "address" |
  * @param isRefused  all servers that were offered the image have refused it, or given it up
  */
 export function missingSentence(server: Missing, isRefused = false): string {
-  const { refusal, problems, share } = server;
+  return `missing: ${nameOfServer(server)}: ${explainServer(server, isRefused)}`;
+}
+
+/** The part of `missingSentence` that follows the name of the server. */
+export function explainServer(server: Missing, isRefused = false): string {
+  const { refusal, problems, share, cause } = server;
   const denial = refusalAt(server.address);
+  const silence =
+    silenceSentence(server) ?? (cause === "unreachable" ? contactWords("unreachable", server.address) : "");
   const why = [
     refusal === null ? "" : `it did not take the image: ${printable(refusal)}`,
-    denial === null ? (silenceSentence(server) ?? "") : denialWords(denial),
+    denial === null ? silence : denialWords(denial),
     problemsSentence(problems),
   ].filter((each) => each !== "");
+  const activity = activityOf(server);
   if (isRefused && refusal === null)
     why.unshift("no server has taken the upload, so none passes it on to this one");
+  else if (activity !== null) why.unshift(activity);
   else if (share === 1 && refusal === null)
     why.unshift("it has all that is new, and has not confirmed the image yet");
   else if (share !== undefined && refusal === null) {
-    const isFetching = share > 0 && why.length === 0;
+    const isFetching = share > 0 && why.length === 0 && cause !== "pending";
     why.push(`it has ${percentOf(share)}% of what is new${isFetching ? ", and fetches the rest" : ""}`);
   }
   const unknown = server.isUnread === true ? "; `ciruela status` may say why" : ", and reports no problem";
-  const all = why.length === 0 ? `it has not confirmed the image${unknown}` : why.join("; ");
-  return `missing: ${nameOfServer(server)}: ${all}`;
+  return why.length === 0 ? `it has not confirmed the image${unknown}` : why.join("; ");
+}
+
+/** Null for a cause that the server's share or silence describes. */
+function activityOf({ cause, share = 0, waitsFor = [] }: Missing): string | null {
+  switch (cause) {
+    case "no_response":
+      return "it has not responded to the upload request";
+    case "no_source":
+      return `it has ${percentOf(share)}% of what is new, and no source for the rest`;
+    case "check":
+      return "its `check` hook is running";
+    case "after":
+      return "it has the image, and its `after` hook has not finished";
+    case "canary": {
+      const names = waitsFor.slice(0, NAMES_MAX).map(printable).join(", ");
+      return `it is waiting for the canary servers (${names}${waitsFor.length > NAMES_MAX ? ", ..." : ""})`;
+    }
+    case "unconfirmed":
+      return "it has sent a receipt, but has not confirmed the image to this client";
+    case "unreachable":
+    case "fetching":
+    case "pending":
+    case undefined:
+      return null;
+    default:
+      return unreachable(cause);
+  }
 }
 
 function percentOf(share: number): number {
@@ -49,12 +85,13 @@ function percentOf(share: number): number {
 }
 
 export function missingObject(server: Missing): Part<"missing"> {
-  const { machine, address, hostname, refusal, problems, share } = server;
+  const { machine, address, hostname, refusal, problems, share, cause } = server;
   return {
     machine_id: machine,
     address,
     hostname,
     ...(refusal === null ? {} : { reason: refusal }),
+    ...(cause === undefined ? {} : { cause }),
     ...(share === undefined ? {} : { percent: percentOf(share) }),
     ...silenceObject(server),
     ...(problems.length === 0 ? {} : { problems }),

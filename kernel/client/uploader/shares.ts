@@ -8,8 +8,16 @@ import { operation } from "../../operations.ts";
 import { isPage, type Page, pageOf, textIn } from "../../page.ts";
 import type { Missing, Progress } from "../../report.ts";
 import { MASK_WHOLE } from "../../wire/packet.ts";
+import { arrivingIn } from "../arriving.ts";
 import { missingOf } from "./servers.ts";
 import { report, subjectOf, type Transfer, type UploaderState, type Waiting } from "./state.ts";
+
+export type Poll = {
+  /** Consecutive requests that had no valid response. */
+  readonly failures: number;
+  /** The state of its download of the image; null if it has none. */
+  readonly download: Pick<Missing, "cause" | "waitsFor"> | null;
+};
 
 /** Of a large cluster a few servers at a time, in turn. */
 const ASKED_MAX = 16;
@@ -47,9 +55,14 @@ export function shareCame(
   out: Effect[],
 ): void {
   const page = pageOf(body);
-  if (page === null) return;
   for (const transfer of transfers) {
     if (transfer.cluster !== cluster) continue;
+    if (page === null) {
+      const failures = (transfer.polls.get(address)?.failures ?? 0) + 1;
+      transfer.polls.set(address, { failures, download: null });
+      continue;
+    }
+    transfer.polls.set(address, { failures: 0, download: downloadIn(page, transfer) });
     const before = transfer.shares.get(address) ?? 0;
     const now = shareIn(page, transfer.job.path, transfer.source.index?.image ?? null);
     // The page has no line of a download that has ended, or has not begun.
@@ -59,6 +72,16 @@ export function shareCame(
     const subject = subjectOf(transfer);
     if (share === 1 && before < 1 && subject !== null) report(out, { type: "whole", address, ...subject });
   }
+}
+
+function downloadIn(page: Page, { job, source }: Transfer): Poll["download"] {
+  const arriving = arrivingIn(page, job.path);
+  if (arriving === null || arriving.image !== source.index?.image) return null;
+  const { hold, hasSource } = arriving;
+  if (hold?.isChecked === true) return { cause: "check" };
+  const isComplete = shareIn(page, job.path, arriving.image) === 1;
+  if (!hasSource && !isComplete) return { cause: "no_source" };
+  return hold === null ? { cause: "fetching" } : { cause: "canary", waitsFor: hold.waitsFor };
 }
 
 /** Null where it does not fetch this image. */
@@ -77,13 +100,6 @@ function isCount(value: unknown): value is number {
   return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
 }
 
-export function withShares({ shares }: Transfer, missing: readonly Missing[]): readonly Missing[] {
-  return missing.map((each) => {
-    const share = each.address === null ? undefined : shares.get(each.address);
-    return share === undefined ? each : { ...each, share };
-  });
-}
-
 /**
  * Percent of what is new that the servers have together; null before one of them has said what it lacks. Servers that do not answer, or
  * have refused the image, do not count. It never falls when another server turns up.
@@ -92,7 +108,9 @@ export function percentOf(
   transfer: Transfer,
   { holders = [], missing = [] }: Partial<Progress>,
 ): number | null {
-  const open = missing.filter(({ refusal, silence }) => refusal === null && silence === null);
+  const open = missing.filter(
+    ({ refusal, silence, cause }) => refusal === null && silence === null && cause !== "unreachable",
+  );
   const known = open.flatMap(({ share }) => share ?? []);
   if (known.length === 0 && (open.length > 0 || holders.length === 0)) return transfer.percent;
   const mean = known.reduce((sum, share) => sum + share, 0) / Math.max(1, known.length);

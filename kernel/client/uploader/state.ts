@@ -19,6 +19,8 @@ import type { Surveyed, SurveyState } from "../survey.ts";
 import type { ToldName } from "../told-name.ts";
 import type { AddressBook } from "./addresses.ts";
 import type { Meter } from "./meter.ts";
+import type { Poll } from "./shares.ts";
+import type { WaitLog } from "./waiting.ts";
 
 export type UploadMode = "append" | "append_weak" | "replace";
 
@@ -228,6 +230,9 @@ export type Transfer = {
   leftAsItIs: boolean;
   /** Of what is new to each server, the part that it has: from 0 to 1. */
   readonly shares: Map<Address, number>;
+  /** The result of the latest requests for `/downloading/`. */
+  readonly polls: Map<Address, Poll>;
+  readonly waitLog: WaitLog;
   /** Percent of that which all servers have together, as it was told last; null before it is known. */
   percent: number | null;
   servedBytes: number;

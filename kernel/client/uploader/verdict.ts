@@ -10,8 +10,9 @@ import { reportBehind } from "./behind.ts";
 import { isConfirmed, isLost, isSettled, isUnconfirmable } from "./confirm.ts";
 import { bytesPerSecond, remainingMs } from "./meter.ts";
 import { countAccepting, holdersOf, missingOf } from "./servers.ts";
-import { percentOf, withShares } from "./shares.ts";
+import { percentOf } from "./shares.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
+import { explainMissing, unconfirmedOf } from "./waiting.ts";
 
 /** The upload ends after no server could be reached for this long. */
 const HOPELESS_MS = 3_000;
@@ -56,9 +57,10 @@ export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out:
   });
 }
 
-export function progressOf({ config }: UploaderState, transfer: Transfer): Progress {
+export function progressOf(state: UploaderState, transfer: Transfer): Progress {
+  const { config } = state;
   const bytesTotal = transfer.source.index?.totalBytes ?? 0;
-  const servers = { holders: holdersOf(transfer), missing: withShares(transfer, missingOf(transfer)) };
+  const servers = { holders: holdersOf(transfer), missing: explainMissing(state, transfer) };
   const held = percentOf(transfer, servers);
   return {
     bytes: transfer.servedBytes,
@@ -67,6 +69,7 @@ export function progressOf({ config }: UploaderState, transfer: Transfer): Progr
     received: [...transfer.done.values()],
     waitingFor: waitingFor(transfer),
     ...servers,
+    unconfirmed: unconfirmedOf(state, transfer),
     unmet: unmetRules(config, transfer.done.size, knownServers(transfer)),
     held,
     bytesPerSecond: bytesPerSecond(transfer.meter),

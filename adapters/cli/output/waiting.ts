@@ -1,0 +1,57 @@
+/** Messages about a wait: which servers an upload is waiting for and why, and which have joined or left the cluster. */
+import type { Missing, Report } from "../../../kernel/report.ts";
+import { WAIT_CAUSES, type WaitCause } from "../../../kernel/wait-cause.ts";
+import { nameOf } from "./sentences.ts";
+import { explainServer, nameOfServer } from "./servers.ts";
+
+type Waiting = Extract<Report, { type: "waiting" }>;
+
+/** Short enough for the status line of a terminal. */
+export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
+  unreachable: "unreachable",
+  no_response: "no response",
+  fetching: "fetching",
+  no_source: "no source",
+  check: "running check",
+  canary: "waiting for canaries",
+  after: "running after",
+  unconfirmed: "not confirmed",
+  pending: "waiting for",
+};
+
+/** More servers with the same cause share one line. */
+const DETAILED_MAX = 3;
+const NAMES_MAX = 10;
+
+export function waitingSentences(report: Waiting, servers: readonly Missing[]): readonly string[] {
+  const lines = WAIT_CAUSES.flatMap((cause) => {
+    const group = servers.filter((server) => server.cause === cause);
+    if (group.length <= DETAILED_MAX)
+      return group.map((server) => `waiting for ${nameOfServer(server)}: ${explainServer(server)}`);
+    const names = group.slice(0, NAMES_MAX).map(nameOfServer).join(", ");
+    const label = cause === "pending" ? "no receipt yet" : CAUSE_LABELS[cause];
+    return [
+      `waiting for ${group.length} servers (${label}): ${names}${group.length > NAMES_MAX ? ", ..." : ""}`,
+    ];
+  });
+  if (report.shortfall !== null) {
+    const { required, confirmed } = report.shortfall;
+    lines.push(
+      `waiting for more servers: --confirm requires ${required}, but only ${confirmed} are known; add a server, or lower --confirm`,
+    );
+  }
+  return lines.map((line) => `${nameOf(report)}: ${line}`);
+}
+
+/** Filters the reports of a command with many uploads, so that an unreachable server is reported once and not for each path. */
+export function createOutageFilter(): (report: Waiting) => readonly Missing[] {
+  const unreachable = new Set<string>();
+  return ({ cluster, changed }) =>
+    changed.filter(({ address, cause }) => {
+      const key = `${cluster} ${address}`;
+      if (cause !== "unreachable") unreachable.delete(key);
+      else if (unreachable.has(key)) return false;
+      else unreachable.add(key);
+      return true;
+    });
+}

@@ -1,0 +1,177 @@
+/**
+ * Explains a wait: determines why each outstanding server has not finished, and reports that when a cause appears or changes.
+ *
+ * Nothing here affects the verdict. A cause is reported once it has held for two consecutive evaluations, and the interval between
+ * reports grows, so that a flapping server or a large cluster cannot flood a log.
+ */
+import type { Effect } from "../../effect.ts";
+import type { Address, MachineId, MonoMs, Now } from "../../ids.ts";
+import type { Missing } from "../../report.ts";
+import type { WaitCause } from "../../wait-cause.ts";
+import { addressesOf, identifiedAt, machineAtAddress } from "./addresses.ts";
+import { serversConfirmed } from "./confirm.ts";
+import { holdersOf, missingOf } from "./servers.ts";
+import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
+import { seenAt } from "./surveys.ts";
+
+export type WaitLog = {
+  /** The cause of each server at the previous evaluation. */
+  previous: ReadonlyMap<string, WaitCause>;
+  /** The cause that was last reported for each server. */
+  readonly reported: Map<string, WaitCause>;
+  isShortfallReported: boolean;
+  reports: number;
+  servedBytes: number;
+  evaluateAt: MonoMs;
+  reportAt: MonoMs;
+};
+
+/** Most uploads finish before this, and report no wait. */
+const FIRST_EVALUATION_MS = 2_000;
+const EVALUATION_INTERVAL_MS = 1_000;
+const REPORT_INTERVAL_MS_MAX = 30_000;
+
+export function createWaitLog(): WaitLog {
+  const never = 0 as MonoMs;
+  return {
+    previous: new Map(),
+    reported: new Map(),
+    isShortfallReported: false,
+    reports: 0,
+    servedBytes: 0,
+    evaluateAt: never,
+    reportAt: never,
+  };
+}
+
+export function reportWait(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
+  const { waitLog: log, begunAt, finished } = transfer;
+  const subject = subjectOf(transfer);
+  if (subject === null || begunAt === null || finished !== null) return;
+  if (now.mono < Math.max(begunAt + FIRST_EVALUATION_MS, log.evaluateAt)) return;
+  log.evaluateAt = (now.mono + EVALUATION_INTERVAL_MS) as MonoMs;
+  const isSending = transfer.servedBytes > log.servedBytes;
+  log.servedBytes = transfer.servedBytes;
+
+  const awaited = awaitedServers(state, transfer);
+  const stable = awaited.filter((server) => log.previous.get(keyOf(server)) === server.cause);
+  log.previous = new Map(awaited.map((server) => [keyOf(server), server.cause ?? "pending"]));
+  // While the client sends blocks, its progress report already explains a server that is merely not done.
+  const changed = stable.filter(
+    ({ cause, ...server }) =>
+      log.reported.get(keyOf(server)) !== cause &&
+      !(isSending && (cause === "fetching" || cause === "pending")),
+  );
+  const shortfall = log.isShortfallReported ? null : shortfallOf(state, transfer, awaited);
+  if ((changed.length === 0 && shortfall === null) || now.mono < log.reportAt) return;
+
+  for (const server of changed) log.reported.set(keyOf(server), server.cause ?? "pending");
+  log.isShortfallReported ||= shortfall !== null;
+  log.reports += 1;
+  log.reportAt = (now.mono +
+    Math.min(REPORT_INTERVAL_MS_MAX, log.reports * EVALUATION_INTERVAL_MS)) as MonoMs;
+  report(out, { type: "waiting", servers: awaited, changed, shortfall, ...subject });
+}
+
+function keyOf({ machine, address }: Pick<Missing, "machine" | "address">): string {
+  return address ?? machine ?? "";
+}
+
+/** The servers that can delay the verdict. Without `--confirm`, one that no peer has ever seen does not. */
+function awaitedServers(state: UploaderState, transfer: Transfer): readonly Missing[] {
+  const isAwaited = ({ machine, address, cause }: Missing): boolean =>
+    cause !== undefined &&
+    (state.config.confirm !== null ||
+      transfer.discovered.has(machine as MachineId) ||
+      (address !== null &&
+        (transfer.accepted.has(address) || unansweredAt(state, transfer).includes(address))));
+  return [...explainMissing(state, transfer).filter(isAwaited), ...unconfirmedOf(state, transfer)];
+}
+
+/** `--confirm N` cannot succeed until a server is added: all known servers have confirmed, and they are too few. */
+function shortfallOf(
+  { config: { confirm } }: UploaderState,
+  transfer: Transfer,
+  awaited: readonly Missing[],
+): { readonly required: number; readonly confirmed: number } | null {
+  if (typeof confirm !== "number" || awaited.length > 0) return null;
+  const confirmed = serversConfirmed(transfer);
+  return confirmed > 0 && confirmed < confirm ? { required: confirm, confirmed } : null;
+}
+
+/** The servers that have sent no receipt. Each one that has not refused the upload has a cause. */
+export function explainMissing(state: UploaderState, transfer: Transfer): readonly Missing[] {
+  const missing = [...missingOf(transfer)];
+  const unanswered = unansweredAt(state, transfer);
+  // No other source knows an entry point before its first response.
+  for (const address of unanswered) {
+    const machine = machineAtAddress(transfer, address);
+    const isKnown = (each: Missing): boolean =>
+      each.address === address || (machine !== null && each.machine === machine);
+    if (missing.some(isKnown) || (machine !== null && transfer.done.has(machine))) continue;
+    if (seenAt(transfer, address) !== null) continue;
+    missing.push({
+      machine,
+      address,
+      hostname: null,
+      refusal: null,
+      problems: [],
+      silence: null,
+      isUnread: true,
+    });
+  }
+  return missing.map((server) =>
+    server.refusal === null ? { ...server, ...explain(transfer, server, unanswered) } : server,
+  );
+}
+
+function explain(
+  transfer: Transfer,
+  { address }: Missing,
+  unanswered: readonly Address[],
+): Pick<Missing, "cause" | "share" | "waitsFor"> {
+  if (address === null) return { cause: "pending" };
+  const poll = transfer.polls.get(address);
+  // What an unreachable server last reported may no longer be true, so it has no share.
+  if (isUnreachable(transfer, address)) return { cause: "unreachable" };
+  const share = transfer.shares.get(address);
+  const progress = share === undefined ? {} : { share };
+  if (poll !== undefined && poll.download !== null) return { ...poll.download, ...progress };
+  return { cause: unanswered.includes(address) ? "no_response" : "pending", ...progress };
+}
+
+/** Consecutive failed polls after which a server counts as unreachable. One response may merely be late. */
+const POLL_FAILURES_MAX = 2;
+
+function isUnreachable(transfer: Transfer, address: Address): boolean {
+  if (seenAt(transfer, address)?.answered === false) return true;
+  return (transfer.polls.get(address)?.failures ?? 0) >= POLL_FAILURES_MAX;
+}
+
+/** Addresses at which the upload request is in flight. */
+function unansweredAt({ links }: UploaderState, { conns }: Transfer): readonly Address[] {
+  return [...conns].flatMap(([conn, phase]) =>
+    phase === "asked" ? (links.conns.get(conn)?.address ?? []) : [],
+  );
+}
+
+/** With `--confirm`, the servers that have a receipt but have not confirmed the image themselves. */
+export function unconfirmedOf({ config }: UploaderState, transfer: Transfer): readonly Missing[] {
+  const { confirmed, discovered, cluster, job } = transfer;
+  if (config.confirm === null || transfer.leftAsItIs) return [];
+  const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
+  const identified = new Set([...confirmed].map((address) => identifiedAt(transfer, address)));
+  return holdersOf(transfer).flatMap((name) => {
+    const machine = name.machine as MachineId;
+    if (!discovered.has(machine)) return [];
+    const known = byMachine?.get(machine);
+    const seen = known?.isCopy === true && name.address !== null ? seenAt(transfer, name.address) : known;
+    const own = seen?.isCopy === true ? [] : addressesOf(transfer, machine);
+    const addresses = [name.address ?? [], seen?.addresses ?? [], own].flat();
+    if (addresses.some((address) => confirmed.has(address))) return [];
+    if (seen?.isCopy !== true && identified.has(machine)) return [];
+    const { problems = [], silence = null } = seen ?? {};
+    const unread = seen?.answered === true ? {} : ({ isUnread: true } as const);
+    return [{ ...name, refusal: null, problems, silence, cause: "unconfirmed" as const, ...unread }];
+  });
+}
