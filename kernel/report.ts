@@ -42,6 +42,13 @@ export type Report =
       /** Set once when every known server has confirmed, and `--confirm` requires more. */
       readonly shortfall: { readonly required: number; readonly confirmed: number } | null;
     } & Subject)
+  /** The set of servers that the uploads to a cluster wait for has changed. */
+  | {
+      readonly type: "membership";
+      readonly cluster: string;
+      readonly change: "joined" | "left";
+      readonly server: ServerName;
+    }
   | ({ readonly type: "accepted"; readonly host: Address } & Subject)
   | ({
       readonly type: "rejected";

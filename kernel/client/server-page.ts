@@ -47,6 +47,9 @@ export type Silence = {
 /** `target_closed`: it wants a proof of the user's keys, and the relay was contacted in plain. */
 export type RelayObstacle = "relay_too_old" | "target_too_old" | "target_closed";
 
+/** A visible version whose `after` hook has not finished. */
+export type PendingHook = { readonly path: string; readonly image: string };
+
 export type ServerPage = {
   /** False: a server of 0.6.12. */
   readonly isOurs: boolean;
@@ -62,7 +65,12 @@ export type ServerPage = {
   readonly silent: readonly SilentPeer[] | null;
   /** It has heard no other server since its start. */
   readonly knowsNone: boolean;
+  /** The number of peers that it has seen; null if the release does not report it. */
+  readonly knownPeers: number | null;
   readonly copies: readonly CopiedPeer[];
+  /** Whether every name in its peers.txt has an address; null if the release does not report it. */
+  readonly isListResolved: boolean | null;
+  readonly afterPending: readonly PendingHook[];
   /** Names of what it speaks beyond 0.6.12, also those that are not known here. */
   readonly features: readonly string[];
 };
@@ -79,7 +87,7 @@ export function hostnameIn(text: string | null): string | null {
 export function serverPage(page: Page): ServerPage {
   const { problems, features } = page;
   const [peers, process] = [page["peers"], page["process"]].map((each) => (isPage(each) ? each : {}));
-  const { silent, copies, known } = peers ?? {};
+  const { silent, copies, known, resolved } = peers ?? {};
   const [startedAt, at] = [process?.["start_time"], process?.["timestamp"]].map((each) =>
     typeof each === "number" ? each : null,
   );
@@ -103,6 +111,12 @@ export function serverPage(page: Page): ServerPage {
         })
       : null,
     knowsNone: known === 0,
+    knownPeers: typeof known === "number" ? known : null,
+    isListResolved: typeof resolved === "boolean" ? resolved : null,
+    afterPending: rowsOf(page["after_pending"]).flatMap((row) => {
+      const [path, image] = [textIn(row, "path"), textIn(row, "image")];
+      return path === null || image === null ? [] : [{ path, image }];
+    }),
     copies: rowsOf(copies).flatMap((row) => {
       const addr = textIn(row, "addr");
       if (addr === null) return [];

@@ -29,6 +29,7 @@ import {
 import { createSurveys, surveyWhenDue, surveyAnswered } from "./uploader/surveys.ts";
 import { confirm, confirmed } from "./uploader/confirm.ts";
 import { indexOfKnown } from "./uploader/known-image.ts";
+import { createMembership } from "./uploader/membership.ts";
 import { createMeter, measure } from "./uploader/meter.ts";
 import { lookedUp, resolve, resolved } from "./uploader/names.ts";
 import { isLooking, look, looked, verified } from "./uploader/newest.ts";
@@ -108,6 +109,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
       answeredAt: null,
       surveys: createSurveys(now),
       book: createAddressBook(),
+      membership: createMembership(),
       sharesFrom: 0,
     }),
   );

@@ -48,7 +48,7 @@ const changes = members({ ...unchanged("last", "later"), changes: rows });
 
 /** Pages with names of this server's directories alone. */
 const OF_HERE: ReadonlyMap<string, Narrow> = new Map([
-  ["/status/", members(OF_SERVER)],
+  ["/status/", members({ ...OF_SERVER, after_pending: rows })],
   ["/downloading/", byPath],
   ["/base-dirs/", byPath],
   [NEWEST, byPath],

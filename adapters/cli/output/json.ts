@@ -16,7 +16,7 @@ import {
 } from "./sentences.ts";
 import { missingObject } from "./servers.ts";
 import { type ErrorDetails, type Voice, withFail } from "./voice.ts";
-import { waitingSentences } from "./waiting.ts";
+import { membershipSentence, waitingSentences } from "./waiting.ts";
 
 export type JsonOptions = {
   readonly version: string;
@@ -101,6 +101,11 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
     case "waiting": {
       const message = waitingSentences(report, report.servers).join("\n");
       return jsonObject("waiting", { ...report, servers: report.servers.map(missingObject), message });
+    }
+    case "membership": {
+      const { machine, address, hostname } = report.server;
+      const message = membershipSentence(report);
+      return jsonObject("membership", { ...report, machine_id: machine, address, hostname, message });
     }
     case "received": {
       const { machine, waitingFor, ...rest } = report;

@@ -21,7 +21,7 @@ import {
   unreachableSentence,
 } from "./sentences.ts";
 import { type Voice, withFail } from "./voice.ts";
-import { createOutageFilter, waitingSentences } from "./waiting.ts";
+import { createOutageFilter, membershipSentence, waitingSentences } from "./waiting.ts";
 
 export type LineOptions = {
   readonly version: string;
@@ -59,6 +59,8 @@ export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: 
         case "waiting":
           for (const sentence of waitingSentences(report, withoutRepeats(report))) say(sentence);
           return;
+        case "membership":
+          return say(`note: ${membershipSentence(report)}`);
         case "rejected":
         case "aborted":
           say(rejectedSentence(report, publicKeys));

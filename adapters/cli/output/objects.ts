@@ -97,6 +97,14 @@ export const OBJECTS = {
     waiting_for: "string[]",
   },
   waiting: { ...SUBJECT, servers: "missing[]", message: "string" },
+  membership: {
+    cluster: "string",
+    change: "string",
+    machine_id: "string or null",
+    address: "string or null",
+    hostname: "string or null",
+    message: "string",
+  },
   received: {
     ...SUBJECT,
     host: "string",

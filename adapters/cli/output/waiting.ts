@@ -1,8 +1,10 @@
 /** Messages about a wait: which servers an upload is waiting for and why, and which have joined or left the cluster. */
 import type { Missing, Report } from "../../../kernel/report.ts";
 import { WAIT_CAUSES, type WaitCause } from "../../../kernel/wait-cause.ts";
+import { labelOf } from "../words/entry-points.ts";
 import { nameOf } from "./sentences.ts";
 import { explainServer, nameOfServer } from "./servers.ts";
+import { printable } from "./text.ts";
 
 type Waiting = Extract<Report, { type: "waiting" }>;
 
@@ -41,6 +43,18 @@ export function waitingSentences(report: Waiting, servers: readonly Missing[]): 
     );
   }
   return lines.map((line) => `${nameOf(report)}: ${line}`);
+}
+
+export function membershipSentence({
+  cluster,
+  change,
+  server,
+}: Extract<Report, { type: "membership" }>): string {
+  const what =
+    change === "left"
+      ? "is no longer in the peer list of any server; no longer waiting for it"
+      : "has joined the cluster; waiting for it too";
+  return `${printable(labelOf(cluster))}: ${nameOfServer(server)} ${what}`;
 }
 
 /** Filters the reports of a command with many uploads, so that an unreachable server is reported once and not for each path. */

@@ -122,6 +122,7 @@ function rowOf(
     features: answered ? (page?.features ?? []) : [],
     silence: silenceOf(state, server),
     isHeard: isMostlyHeard(state, server),
+    ...(answered && page !== null && page.afterPending.length > 0 ? { afterPending: page.afterPending } : {}),
     ...routeOf(state, server),
   };
 }

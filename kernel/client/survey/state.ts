@@ -4,7 +4,7 @@ import type { Page } from "../../page.ts";
 import type { PageResponse, RelayTarget } from "../../relay.ts";
 import type { Hold } from "../arriving.ts";
 import type { ListedVersion, RefusedVersion } from "./versions.ts";
-import type { Problem, ServerPage, Silence } from "../server-page.ts";
+import type { PendingHook, Problem, ServerPage, Silence } from "../server-page.ts";
 
 export type SurveyConfig = {
   /** An image, or a base directory; null for everything. */
@@ -59,6 +59,8 @@ export type Surveyed = {
   readonly isHeard: boolean;
   /** Another server has its machine id: only its address tells it apart. */
   readonly isCopy: boolean;
+  /** Versions whose `after` hook has not finished; absent if it reports none. */
+  readonly afterPending?: readonly PendingHook[];
   /** The server through which its pages came; absent if they came directly, or not at all. */
   readonly relayedBy?: Address;
   /** By page, the error status that it has returned through a relay; absent if there was none. */

@@ -1,12 +1,13 @@
 /** Which servers there are, and what their names lead to: of the entry points, and of those that servers tell. */
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId } from "../../ids.ts";
-import { withoutNear } from "../near.ts";
+import { isIpAndPort, withoutNear } from "../near.ts";
 import { operation } from "../../operations.ts";
 import { resolveTold, toldBy, type ToldName } from "../told-name.ts";
 import type { HostDetails } from "../../wire/host-details.ts";
 import type { Hosts } from "../../wire/message.ts";
 import { isSharedName, recordDetails, SERVERS_MAX } from "./addresses.ts";
+import { recordListing } from "./membership.ts";
 import { type Cluster, report, type Transfer, type UploaderState, type Waiting } from "./state.ts";
 
 /** Names that are tried until enough servers have taken an upload. */
@@ -27,6 +28,8 @@ export function discoverHosts(
     const name = qualifiedName(cluster, teller, text);
     if (!discover(transfer, machine, name)) return;
     setName(transfer, machine, name);
+    const address = cluster.book.listedAt.get(machine) ?? addressOfName(name);
+    recordListing(cluster.membership, details?.machine ?? teller, { machine, address, name: text });
     if (!cluster.candidates.has(name) && cluster.candidates.size < CANDIDATES_MAX)
       cluster.candidates.set(name, null);
   }
@@ -42,6 +45,11 @@ export function discover(transfer: Transfer, machine: MachineId, name: ToldName)
   }
   setName(transfer, machine, name);
   return true;
+}
+
+/** The address of a name that is an IP address. */
+function addressOfName(name: ToldName): string | null {
+  return isIpAndPort(name) ? name : null;
 }
 
 /** Adds the port to a name that the server at `sender` has reported. */

@@ -7,10 +7,12 @@ import type { Address, VPath } from "../../ids.ts";
 import { operation } from "../../operations.ts";
 import { isPage, type Page, pageOf, textIn } from "../../page.ts";
 import type { Missing, Progress } from "../../report.ts";
+import { parseRelayResponse, printRelayRequest } from "../../relay.ts";
 import { MASK_WHOLE } from "../../wire/packet.ts";
 import { arrivingIn } from "../arriving.ts";
 import { missingOf } from "./servers.ts";
 import { report, subjectOf, type Transfer, type UploaderState, type Waiting } from "./state.ts";
+import { seenAt } from "./surveys.ts";
 
 export type Poll = {
   /** Consecutive requests that had no valid response. */
@@ -23,6 +25,7 @@ export type Poll = {
 const ASKED_MAX = 16;
 /** Parts of an image in a mask, beside the bit for its index. */
 const SLICES = 15;
+const PAGE = "/downloading/";
 
 export function askShares(state: UploaderState, out: Effect[]): void {
   const open = new Set<Address>();
@@ -42,19 +45,23 @@ export function askShares(state: UploaderState, out: Effect[]): void {
     cluster.sharesFrom = all.length === 0 ? 0 : (sharesFrom + next.length) % all.length;
     for (const address of next.filter((each) => !open.has(each))) {
       const taken = transfers.filter(({ accepted }) => accepted.has(address));
-      const op = operation(state, { kind: "share", cluster, address, taken });
-      out.push({ kind: "http_get", op, address, path: "/downloading/" });
+      const [seen] = transfers.slice(0, 1).map((transfer) => seenAt(transfer, address));
+      const route = seen?.relayedBy === undefined ? undefined : seen.relayRoute;
+      const op = operation(state, { kind: "share", cluster, address, taken, isRelayed: route !== undefined });
+      const path =
+        route === undefined ? PAGE : printRelayRequest({ ...route.target, pages: [PAGE], isRetry: false });
+      out.push({ kind: "http_get", op, address: route?.relay ?? address, path });
     }
   }
 }
 
 export function shareCame(
   { transfers }: UploaderState,
-  { cluster, address, taken }: Extract<Waiting, { kind: "share" }>,
+  { cluster, address, taken, isRelayed }: Extract<Waiting, { kind: "share" }>,
   body: Uint8Array | null,
   out: Effect[],
 ): void {
-  const page = pageOf(body);
+  const page = isRelayed ? (parseRelayResponse(pageOf(body), 1)?.[0]?.page ?? null) : pageOf(body);
   for (const transfer of transfers) {
     if (transfer.cluster !== cluster) continue;
     if (page === null) {

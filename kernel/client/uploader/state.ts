@@ -18,6 +18,7 @@ import type { ByteString } from "../../text.ts";
 import type { Surveyed, SurveyState } from "../survey.ts";
 import type { ToldName } from "../told-name.ts";
 import type { AddressBook } from "./addresses.ts";
+import type { Membership } from "./membership.ts";
 import type { Meter } from "./meter.ts";
 import type { Poll } from "./shares.ts";
 import type { WaitLog } from "./waiting.ts";
@@ -126,6 +127,10 @@ export type Surveys = {
   /** Finished ones. */
   looks: number;
   nextAt: MonoMs;
+  /** The running survey was started early, to confirm that a server has been removed. */
+  isFollowUp: boolean;
+  /** No entry point responded to the last survey, so the next one also starts from the servers that have the upload. */
+  areEntryPointsDown: boolean;
   /** Of the last one, by the paths that are uploaded. */
   readonly seen: Map<VPath, Seen>;
 };
@@ -150,6 +155,7 @@ export type Cluster = {
   answeredAt: MonoMs | null;
   readonly surveys: Surveys;
   readonly book: AddressBook;
+  readonly membership: Membership;
   /** Of the servers that lack an image, the one from which on they are asked next how much they have. */
   sharesFrom: number;
 };
@@ -295,6 +301,7 @@ export type Waiting =
       readonly cluster: Cluster;
       readonly address: Address;
       readonly taken: readonly Transfer[];
+      readonly isRelayed: boolean;
     }
   | { readonly kind: "sign"; readonly transfers: readonly Transfer[] }
   | {

@@ -18,14 +18,18 @@ import {
   type SurveyState,
   wakeAt,
 } from "../survey.ts";
-import type { ToldName } from "../told-name.ts";
 import { tellClocks } from "./clocks.ts";
-import { discover, sharedNames } from "./names.ts";
+import { addJoinedServers, currentMembers, discoverAt, dropDepartedServers } from "./membership-changes.ts";
+import { sharedNames } from "./names.ts";
 import type { Surveys, Cluster, Transfer, UploaderState, Waiting } from "./state.ts";
 
 const LOOK_MS = 10_000;
 const AGAIN_MS = 1_000;
+/** The longest pause grows with the cluster: a survey sends requests to every server. */
+const AGAIN_MS_PER_SERVER = 100;
+const AGAIN_MS_SMALL_CLUSTER = 4_000;
 const AGAIN_MS_MAX = 30_000;
+const FALLBACK_ENTRY_POINTS_MAX = 8;
 /** Shorter uploads start no survey. */
 const CURIOUS_MS = 2_000;
 /** So long a server that has taken an upload alone may hold up its end, until it has said which others it does not hear. */
@@ -36,7 +40,14 @@ const FAILED_MS = 2_000;
 const LOOKS_MIN = 3;
 
 export function createSurveys(now: Now): Surveys {
-  return { survey: null, looks: 0, nextAt: now.mono, seen: new Map() };
+  return {
+    survey: null,
+    looks: 0,
+    nextAt: now.mono,
+    isFollowUp: false,
+    areEntryPointsDown: false,
+    seen: new Map(),
+  };
 }
 
 export function surveyWhenDue(state: UploaderState, cluster: Cluster, now: Now, out: Effect[]): void {
@@ -51,7 +62,12 @@ export function surveyWhenDue(state: UploaderState, cluster: Cluster, now: Now, 
 
 function begin(state: UploaderState, cluster: Cluster, now: Now, out: Effect[]): void {
   const { surveys, job } = cluster;
-  const config = { path: null, entryPoints: job.entryPoints, deadlineMs: LOOK_MS, holdings: false };
+  const accepting = surveys.areEntryPointsDown
+    ? state.transfers.flatMap((each) => (each.cluster === cluster ? [...each.accepted] : []))
+    : [];
+  const fallback = [...new Set(accepting)].filter((address) => !cluster.initial.has(address));
+  const entryPoints = [...job.entryPoints, ...fallback.slice(-FALLBACK_ENTRY_POINTS_MAX)];
+  const config = { path: null, entryPoints, deadlineMs: LOOK_MS, holdings: false };
   surveys.survey = createSurvey(config, now);
   feed(state, cluster, { kind: "wake" }, now, out);
 }
@@ -124,9 +140,13 @@ function ended(state: UploaderState, cluster: Cluster, survey: SurveyState, now:
   const { surveys } = cluster;
   surveys.survey = null;
   surveys.looks += 1;
-  const rest = Math.min(AGAIN_MS_MAX, AGAIN_MS * 2 ** Math.min(surveys.looks - 1, 16));
-  surveys.nextAt = (now.mono + rest) as MonoMs;
+  surveys.areEntryPointsDown = ![...cluster.initial].some((each) => survey.servers.get(each)?.hasAnswered);
+  surveys.isFollowUp = dropDepartedServers(state, cluster, survey, now, out) && !surveys.isFollowUp;
+  const longest = Math.max(AGAIN_MS_SMALL_CLUSTER, AGAIN_MS_PER_SERVER * survey.servers.size);
+  const pause = Math.min(AGAIN_MS_MAX, longest, AGAIN_MS * 2 ** Math.min(surveys.looks - 1, 16));
+  surveys.nextAt = (now.mono + (surveys.isFollowUp ? 0 : pause)) as MonoMs;
   note(state, cluster, survey);
+  addJoinedServers(state, cluster, survey, out);
   for (const transfer of state.transfers) {
     if (transfer.cluster !== cluster) continue;
     const machines = surveys.seen.get(transfer.job.path)?.machines ?? [];
@@ -149,7 +169,13 @@ function note(state: UploaderState, { surveys }: Cluster, survey: SurveyState): 
   for (const { job, cluster } of state.transfers) {
     if (cluster.surveys !== surveys) continue;
     const { path } = job;
-    const machines = surveyed(survey, path).filter(({ isConfigured }) => isConfigured !== false);
+    const members = currentMembers(
+      cluster,
+      survey,
+      surveyed(survey, path),
+      surveys.seen.get(path)?.machines ?? [],
+    );
+    const machines = members.filter(({ isConfigured }) => isConfigured !== false);
     const byMachine = new Map(
       machines.flatMap((each) => (each.machine === null ? [] : [[each.machine, each]])),
     );
@@ -172,10 +198,7 @@ function meet(transfer: Transfer, machines: readonly Surveyed[]): void {
         machineAt.set(address, machine as MachineId);
       continue;
     }
-    const name = address as string as ToldName; // it leads to itself
-    if (!discover(transfer, machine as MachineId, name)) return;
-    cluster.candidates.set(name, [address]);
-    cluster.named.add(address);
+    if (!discoverAt(transfer, machine as MachineId, address)) return;
   }
 }
 

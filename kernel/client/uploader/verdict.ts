@@ -70,7 +70,7 @@ export function progressOf(state: UploaderState, transfer: Transfer): Progress {
     waitingFor: waitingFor(transfer),
     ...servers,
     unconfirmed: unconfirmedOf(state, transfer),
-    unmet: unmetRules(config, transfer.done.size, knownServers(transfer)),
+    unmet: unmetRules(config, countReceipts(transfer), knownServers(transfer)),
     held,
     bytesPerSecond: bytesPerSecond(transfer.meter),
     remainingMs: remainingMs(transfer.meter, bytesTotal, held),
@@ -107,6 +107,13 @@ export function waitingFor(transfer: Transfer): readonly string[] {
 
 function refused({ rejected }: Transfer): boolean {
   return [...rejected.values()].some(({ fatal }) => fatal);
+}
+
+/** The receipt of a server that has left the cluster does not count. */
+function countReceipts({ done, discovered }: Transfer): number {
+  let count = 0;
+  for (const machine of done.keys()) if (discovered.has(machine)) count += 1;
+  return count;
 }
 
 /** Servers of the cluster that are known to be configured for the path. */
@@ -151,7 +158,7 @@ function isReceived({ config }: UploaderState, transfer: Transfer, elapsed: numb
   if (elapsed < config.earlyMs) return false;
   const known = knownServers(transfer);
   const isAnyNeeded = known > 0 && Math.max(config.earlyHosts, config.earlyShare) > 0;
-  return isAnyNeeded && unmetCounts(config, transfer.done.size, known).length === 0;
+  return isAnyNeeded && unmetCounts(config, countReceipts(transfer), known).length === 0;
 }
 
 function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null {

@@ -8,9 +8,12 @@ import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, MonoMs, Now } from "../../ids.ts";
 import type { Missing } from "../../report.ts";
 import type { WaitCause } from "../../wait-cause.ts";
+import type { PendingHook } from "../server-page.ts";
+import type { Surveyed } from "../survey.ts";
 import { addressesOf, identifiedAt, machineAtAddress } from "./addresses.ts";
 import { serversConfirmed } from "./confirm.ts";
 import { holdersOf, missingOf } from "./servers.ts";
+import type { Poll } from "./shares.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 import { seenAt } from "./surveys.ts";
 
@@ -132,20 +135,25 @@ function explain(
 ): Pick<Missing, "cause" | "share" | "waitsFor"> {
   if (address === null) return { cause: "pending" };
   const poll = transfer.polls.get(address);
+  const seen = seenAt(transfer, address);
   // What an unreachable server last reported may no longer be true, so it has no share.
-  if (isUnreachable(transfer, address)) return { cause: "unreachable" };
+  if (isUnreachable(seen, poll)) return { cause: "unreachable" };
   const share = transfer.shares.get(address);
   const progress = share === undefined ? {} : { share };
   if (poll !== undefined && poll.download !== null) return { ...poll.download, ...progress };
-  return { cause: unanswered.includes(address) ? "no_response" : "pending", ...progress };
+  if (unanswered.includes(address)) return { cause: "no_response", ...progress };
+  const isOurs = ({ path, image }: PendingHook): boolean =>
+    path === transfer.job.path && image === transfer.source.index?.image;
+  return { cause: seen?.afterPending?.some(isOurs) === true ? "after" : "pending", ...progress };
 }
 
 /** Consecutive failed polls after which a server counts as unreachable. One response may merely be late. */
 const POLL_FAILURES_MAX = 2;
 
-function isUnreachable(transfer: Transfer, address: Address): boolean {
-  if (seenAt(transfer, address)?.answered === false) return true;
-  return (transfer.polls.get(address)?.failures ?? 0) >= POLL_FAILURES_MAX;
+function isUnreachable(seen: Surveyed | null, poll: Poll | undefined): boolean {
+  if (seen?.answered === false) return true;
+  // Until a survey has tried to reach it through a relay, a failure may only mean that this client has no route to it.
+  return seen !== null && (poll?.failures ?? 0) >= POLL_FAILURES_MAX;
 }
 
 /** Addresses at which the upload request is in flight. */

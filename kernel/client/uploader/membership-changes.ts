@@ -1,0 +1,189 @@
+/**
+ * Applies the membership that `membership.ts` tracks to the running uploads, so that they wait for the same servers as an upload that
+ * starts now: servers that have left are dropped, new ones are added, and one that has moved gets its new address.
+ *
+ * The receipt or refusal of a server that has left stays on record. No server would forward the receipt again if it came back.
+ */
+import type { Effect } from "../../effect.ts";
+import { type Address, hostOf, type MachineId, type Now } from "../../ids.ts";
+import type { ServerName } from "../../report.ts";
+import type { Surveyed, SurveyState } from "../survey.ts";
+import type { ToldName } from "../told-name.ts";
+import { addressesOf, identifiedAt, recordListed } from "./addresses.ts";
+import { type Member, updateMembership } from "./membership.ts";
+import { discover, setName } from "./names.ts";
+import { nameOf } from "./servers.ts";
+import { type Cluster, report, type Transfer, type UploaderState } from "./state.ts";
+
+function runningOn({ transfers }: UploaderState, cluster: Cluster): readonly Transfer[] {
+  return transfers.filter((each) => each.cluster === cluster && each.finished === null);
+}
+
+/** Call this while `surveys.seen` still holds the previous survey. Returns whether another survey should follow at once. */
+export function dropDepartedServers(
+  state: UploaderState,
+  cluster: Cluster,
+  survey: SurveyState,
+  now: Now,
+  out: Effect[],
+): boolean {
+  const transfers = runningOn(state, cluster);
+  const machineAt = (address: Address): MachineId | null =>
+    transfers.flatMap((transfer) => identifiedAt(transfer, address) ?? [])[0] ?? null;
+  const { left, isUndecided } = updateMembership(cluster.membership, survey, machineAt, now);
+  const reported = new Set<string | null>();
+  for (const member of left) {
+    const [server] = transfers.flatMap((transfer) => knownNameOf(transfer, member) ?? []);
+    if (server === undefined || reported.has(server.address)) continue;
+    reported.add(server.address);
+    report(out, { type: "membership", cluster: cluster.job.name, change: "left", server });
+  }
+  // This is repeated after each survey, because a delayed receipt can discover a server again.
+  for (const member of cluster.membership.members.values())
+    if (member.hasLeft) for (const transfer of transfers) drop(state, transfer, member, survey, out);
+  followMoves(state, cluster, survey);
+  return isUndecided;
+}
+
+/** Null for a server that the upload was not waiting for. */
+function knownNameOf(transfer: Transfer, { machine, addresses }: Member): ServerName | null {
+  if (machine !== null && transfer.discovered.has(machine)) return nameOf(transfer, machine);
+  const rows = transfer.cluster.surveys.seen.get(transfer.job.path)?.machines ?? [];
+  const row = rows.find(({ address }) => addresses.has(address));
+  return row === undefined ? null : { machine: row.machine, address: row.address, hostname: row.hostname };
+}
+
+function drop(
+  state: UploaderState,
+  transfer: Transfer,
+  member: Member,
+  survey: SurveyState,
+  out: Effect[],
+): void {
+  const { machine } = member;
+  const { cluster } = transfer;
+  const connected = [...transfer.machineAt, ...cluster.book.machineAt].flatMap(([address, each]) =>
+    each === machine ? [address] : [],
+  );
+  const named = machine !== null && transfer.discovered.has(machine) ? addressesOf(transfer, machine) : [];
+  // Another server may have taken over an address, or share it behind a load balancer.
+  const vacated = [...member.addresses, ...named, ...connected].filter((each) => !isInUse(survey, each));
+  for (const address of vacated) member.addresses.add(address);
+  const obsolete = new Set([...vacated, ...connected] as Address[]);
+  for (const address of obsolete) {
+    for (const each of [transfer.accepted, transfer.doneAt, transfer.confirmed, transfer.unreadable])
+      each.delete(address);
+    transfer.machineAt.delete(address);
+  }
+  for (const conn of transfer.conns.keys()) {
+    const address = state.links.conns.get(conn)?.address;
+    if (address === undefined || !obsolete.has(address)) continue;
+    transfer.conns.delete(conn);
+    out.push({ kind: "close", conn });
+  }
+  forgetAddresses(cluster, vacated);
+  if (machine !== null) setName(transfer, machine, null);
+}
+
+function isInUse({ told, servers }: SurveyState, address: string): boolean {
+  return told.has(address) || servers.get(address as Address)?.hasAnswered === true;
+}
+
+function forgetAddresses({ candidates }: Cluster, addresses: readonly string[]): void {
+  for (const [name, resolved] of candidates)
+    if (resolved?.some((address) => addresses.includes(address)) === true)
+      candidates.set(
+        name,
+        resolved.filter((address) => !addresses.includes(address)),
+      );
+}
+
+/** A rescheduled container keeps its machine id and gets a new address. */
+function followMoves(state: UploaderState, cluster: Cluster, survey: SurveyState): void {
+  const { book } = cluster;
+  for (const [address, { machine }] of survey.heard) {
+    if (machine === null) continue;
+    const before = book.listedAt.get(machine);
+    if (before !== undefined && isInUse(survey, before)) continue;
+    recordListed(cluster, machine, address);
+    if (before === undefined) continue;
+    // A server with several addresses may still be reachable at the previous one.
+    if ([...state.links.conns.values()].some((conn) => conn.open && conn.address === before)) continue;
+    forgetAddresses(cluster, [before]);
+    if (book.shownAt.get(machine) === before) book.shownAt.delete(machine);
+    if (book.machineAt.get(before) === machine) book.machineAt.delete(before);
+    for (const transfer of runningOn(state, cluster)) {
+      if (transfer.doneAt.has(before)) continue;
+      transfer.accepted.delete(before);
+      transfer.machineAt.delete(before);
+    }
+  }
+}
+
+/**
+ * The servers of a new survey, corrected by what is known of the membership. An entry point that has left is removed. A member is kept,
+ * as unreachable, if the survey missed it because the servers that list it did not respond.
+ */
+export function currentMembers(
+  { membership: { members } }: Cluster,
+  survey: SurveyState,
+  found: readonly Surveyed[],
+  previous: readonly Surveyed[],
+): readonly Surveyed[] {
+  const vacated = new Set(
+    [...members.values()].flatMap(({ hasLeft, addresses }) => (hasLeft ? [...addresses] : [])),
+  );
+  const hasLeft = ({ answered, address }: Surveyed): boolean =>
+    !answered && vacated.has(address) && !survey.told.has(address);
+  const machines = new Set(found.map(({ machine }) => machine));
+  const isMissed = ({ machine, address, addresses }: Surveyed): boolean =>
+    members.get((machine as MachineId | null) ?? address)?.hasLeft === false &&
+    (machine === null || !machines.has(machine)) &&
+    !addresses.some((each) => survey.servers.has(each));
+  const missed = previous.filter(isMissed).map((row) => ({ ...row, answered: false, problems: [] }));
+  return [...found.filter((row) => !hasLeft(row)), ...missed];
+}
+
+/**
+ * Waits for servers that a server with the upload has seen since its response. Only its peers count, because it forwards the receipts.
+ * Like that response, this includes a peer on another port only while the peer is reachable.
+ */
+export function addJoinedServers(
+  state: UploaderState,
+  cluster: Cluster,
+  survey: SurveyState,
+  out: Effect[],
+): void {
+  const joined = new Map<MachineId, ServerName>();
+  for (const transfer of runningOn(state, cluster)) {
+    const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine;
+    for (const sender of transfer.accepted) {
+      const port = String(cluster.book.listenPort.get(sender) ?? portOf(sender));
+      const server =
+        survey.servers.get(sender) ?? survey.runners.get(identifiedAt(transfer, sender) as MachineId);
+      for (const machine of server?.peers ?? []) {
+        const row = seen?.get(machine);
+        if (transfer.discovered.has(machine) || row?.isConfigured !== true) continue;
+        if (!row.answered && portOf(row.address) !== port) continue;
+        if (!discoverAt(transfer, machine, row.address)) break;
+        // The first survey only completes the initial picture.
+        if (cluster.surveys.looks > 1) joined.set(machine, nameOf(transfer, machine));
+      }
+    }
+  }
+  for (const server of joined.values())
+    report(out, { type: "membership", cluster: cluster.job.name, change: "joined", server });
+}
+
+/** Adds a server under its address as its name. False if there are too many servers. */
+export function discoverAt(transfer: Transfer, machine: MachineId, address: Address): boolean {
+  const name = address as string as ToldName;
+  if (!discover(transfer, machine, name)) return false;
+  transfer.cluster.candidates.set(name, [address]);
+  transfer.cluster.named.add(address);
+  return true;
+}
+
+function portOf(address: Address): string {
+  return address.slice(hostOf(address).length + 1);
+}

@@ -1,0 +1,214 @@
+/**
+ * Follows the peer lists of a cluster while an upload waits, and decides when a server has left.
+ *
+ * A server that is down remains a member as long as any server lists it. It has left when all of these hold:
+ *
+ *   - the latest survey found it in no peer list, and it did not respond at an entry point
+ *   - every server that listed it has since omitted it in two surveys, or is leaving too
+ *   - at least one of these servers also reports the listed peers that it has never seen, which older releases do not
+ *
+ * So a late or failed response removes nobody, and when lists disagree the longer one wins. An omission counts only once the server has
+ * resolved its peers.txt. It must occur twice because a list is read from two pages, and a peer can move between them.
+ */
+import type { Address, MachineId, MonoMs, Now } from "../../ids.ts";
+import type { ServerPage } from "../server-page.ts";
+import type { Server, SurveyState } from "../survey/state.ts";
+import { SERVERS_MAX } from "./addresses.ts";
+
+/** A machine id, or an address where the machine is not known. */
+export type MemberKey = MachineId | Address;
+
+export type Member = {
+  /** Null for an address at which no server has been seen. */
+  readonly machine: MachineId | null;
+  /** The addresses at which peers list it. */
+  readonly addresses: Set<string>;
+  /** Its line in peers.txt. */
+  name: string | null;
+  /** The servers that have listed it, each with the number of surveys in which it has since omitted it. */
+  readonly listers: Map<MemberKey, number>;
+  /** A server with a complete list has removed it. */
+  isRemoved: boolean;
+  hasLeft: boolean;
+};
+
+export type Membership = {
+  readonly members: Map<MemberKey, Member>;
+  /** By responding address: the server's process, and when this client first saw it. */
+  readonly runs: Map<Address, { readonly run: string | null; readonly since: MonoMs }>;
+};
+
+export type MembershipUpdate = {
+  /** Members that left with this survey. */
+  readonly left: readonly Member[];
+  /** An omission awaits its second survey. */
+  readonly isUndecided: boolean;
+};
+
+const OMISSIONS_REQUIRED = 2;
+/** Bounds the state in a large cluster. Beyond this limit, a lister still counts in each survey to which it responds. */
+const LISTERS_MAX = 16;
+/** After this uptime a server reports each name that it could not resolve as a problem. */
+const RESOLVED_AFTER_MS = 15_000;
+
+export function createMembership(): Membership {
+  return { members: new Map(), runs: new Map() };
+}
+
+/** Records that `lister` has a server in its peer list. */
+export function recordListing(
+  { members }: Membership,
+  lister: MemberKey,
+  listed: {
+    readonly machine: MachineId | null;
+    readonly address: string | null;
+    readonly name: string | null;
+  },
+): void {
+  const { machine, address, name } = listed;
+  const key = machine ?? (address as Address | null);
+  if (key === null || (!members.has(key) && members.size >= 2 * SERVERS_MAX)) return;
+  const member: Member = members.get(key) ?? {
+    machine,
+    addresses: new Set(),
+    name,
+    listers: new Map(),
+    isRemoved: false,
+    hasLeft: false,
+  };
+  members.set(key, member);
+  member.name = name ?? member.name;
+  if (address !== null && member.addresses.size < LISTERS_MAX) member.addresses.add(address);
+  if (member.listers.size < LISTERS_MAX || member.listers.has(lister)) member.listers.set(lister, 0);
+  member.isRemoved = false;
+  member.hasLeft = false;
+}
+
+/** The peer list of one server in one survey. */
+type PeerList = {
+  readonly server: Server;
+  readonly page: ServerPage;
+  /** Addresses and names that it lists without having a peer there, and machines whose id is shared. */
+  readonly others: ReadonlySet<string>;
+  readonly isResolved: boolean;
+};
+
+/** @param machineAt  the machine that identified itself at a dialled address, for listers that are known only by that address */
+export function updateMembership(
+  membership: Membership,
+  survey: SurveyState,
+  machineAt: (address: Address) => MachineId | null,
+  now: Now,
+): MembershipUpdate {
+  const lists = [...survey.servers.values()].flatMap((server) => peerListOf(membership, server, now) ?? []);
+  const listOf = new Map<MemberKey | null, PeerList>();
+  for (const list of lists)
+    listOf.set(list.server.address, list).set(list.page.machine ?? list.server.address, list);
+  // Once a server has been seen at an address, its machine id stands for it.
+  for (const address of survey.heard.keys()) membership.members.delete(address as Address);
+
+  let isUndecided = false;
+  for (const member of membership.members.values())
+    for (const [lister, before] of member.listers) {
+      const list = listOf.get(lister) ?? listOf.get(machineAt(lister as Address));
+      if (list === undefined) continue;
+      if (hasMember(list, member)) member.listers.set(lister, 0);
+      else if (list.isResolved && before + 1 < OMISSIONS_REQUIRED) {
+        member.listers.set(lister, before + 1);
+        isUndecided = true;
+      } else if (list.isResolved) {
+        member.listers.delete(lister);
+        member.isRemoved ||= canProveRemoval(list.page, member);
+      }
+    }
+  recordListings(membership, survey, lists);
+  return { left: markDepartures(membership, presentIn(membership, survey), machineAt), isUndecided };
+}
+
+/** Older releases do not report silent peers, or no count against which `/peers/` can be checked. */
+function canProveRemoval({ silent, knownPeers }: ServerPage, { machine }: Member): boolean {
+  return silent !== null && (machine === null || knownPeers !== null);
+}
+
+function peerListOf({ runs }: Membership, server: Server, now: Now): PeerList | null {
+  const { page, address } = server;
+  if (server.phase !== "done" || page === null) return null;
+  if (server.peers.size + page.copies.length < (page.knownPeers ?? 0)) return null; // the two pages disagree
+  const before = runs.get(address);
+  const since = before?.run === page.run ? before.since : now.mono;
+  if (runs.size < SERVERS_MAX || before !== undefined) runs.set(address, { run: page.run, since });
+  const unresolved = page.problems.flatMap(({ about }) => /^peer (.*)$/.exec(about)?.[1] ?? []);
+  // An older server names its peers without their addresses, so a member may be known by its name alone.
+  const silent = (page.silent ?? []).flatMap(({ addr, name }) => [addr, silentName(name)]);
+  const copies = page.copies.flatMap(({ addr, machine }) => [addr, machine ?? addr]);
+  // A closed cluster hides these problems from most users, and then any member may be behind the unresolved name.
+  const namesUnresolved = page.isListResolved === null || unresolved.length > 0;
+  const isStarted = (page.upMs ?? now.mono - since) >= RESOLVED_AFTER_MS;
+  // A release that reports neither its uptime nor its process cannot be caught restarting.
+  const isResolved = page.isListResolved === true || (namesUnresolved && (isStarted || page.run === null));
+  return { server, page, others: new Set([...silent, ...copies, ...unresolved]), isResolved };
+}
+
+function silentName(name: string): string {
+  return `silent ${name}`;
+}
+
+function hasMember({ server, others }: PeerList, { machine, addresses, name }: Member): boolean {
+  if (machine !== null && (server.peers.has(machine) || others.has(machine))) return true;
+  if (name !== null && addresses.size === 0 && others.has(silentName(name))) return true;
+  return (name !== null && others.has(name)) || [...addresses].some((address) => others.has(address));
+}
+
+function recordListings(membership: Membership, survey: SurveyState, lists: readonly PeerList[]): void {
+  const heard = new Map(
+    [...survey.heard].map(([address, { machine, name }]) => [machine, { address, name }]),
+  );
+  const machinesAt = new Map<string, MachineId>();
+  for (const { machine, addresses } of membership.members.values())
+    if (machine !== null) for (const address of addresses) machinesAt.set(address, machine);
+  for (const { server, page } of lists) {
+    const lister = page.machine ?? server.address;
+    for (const machine of server.peers)
+      recordListing(membership, lister, { machine, address: null, name: null, ...heard.get(machine) });
+    // A server that has restarted knows a peer that is down only by its address.
+    for (const { addr: address, name } of page.silent ?? [])
+      recordListing(membership, lister, { machine: machinesAt.get(address) ?? null, address, name });
+  }
+}
+
+/** The machines and addresses that responded to the survey or occur in a peer list, even in an incomplete one. */
+function presentIn({ members }: Membership, { servers, heard, silent }: SurveyState): ReadonlySet<string> {
+  const present = new Set<string>(silent.keys());
+  for (const { machine } of heard.values()) if (machine !== null) present.add(machine);
+  for (const { page, address, hasAnswered } of servers.values()) {
+    if (hasAnswered) present.add(page?.machine ?? address);
+    // A server that has just started may respond at an address that is known only as a silent one.
+    if (hasAnswered && members.has(address)) present.add(address);
+  }
+  return present;
+}
+
+function markDepartures(
+  { members }: Membership,
+  present: ReadonlySet<string>,
+  machineAt: (address: Address) => MachineId | null,
+): readonly Member[] {
+  const leaving = new Set<Member>();
+  for (const [key, member] of members) {
+    if (present.has(key) || [...member.addresses].some((address) => present.has(address)))
+      member.hasLeft = false;
+    else if (member.isRemoved) leaving.add(member);
+  }
+  const isLeaving = (lister: MemberKey): boolean => {
+    const member = members.get(machineAt(lister as Address) ?? lister);
+    return member !== undefined && leaving.has(member);
+  };
+  // Servers that are removed together still list each other. A lister that stays keeps everything that it lists.
+  for (let size = -1; size !== leaving.size; ) {
+    size = leaving.size;
+    for (const member of leaving) if (![...member.listers.keys()].every(isLeaving)) leaving.delete(member);
+  }
+  const left = [...leaving].filter(({ hasLeft }) => !hasLeft);
+  for (const member of left) member.hasLeft = true;
+  return left;
+}
