@@ -35,7 +35,9 @@ export function healSecurity(cluster: Cluster): void {
   if (last === undefined) return;
   const all = [...cluster.nodes.values()].map(({ security = OPEN }) => security);
   if (all.every((a) => all.every((b) => understands(a, b)))) return;
-  secure(cluster, { ...last, host: "*" });
+  // The operator sets a mode. Only a new server without one follows the others.
+  const { follows: _, ...explicit } = last;
+  secure(cluster, { ...explicit, host: "*" });
 }
 
 function understands(a: Security, b: Security): boolean {
