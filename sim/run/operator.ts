@@ -136,10 +136,11 @@ export function freeSpace(cluster: Cluster, host: Host): void {
   host.feed({ kind: "space", places: space });
 }
 
+/** Repeats for the whole run, as in the server program: a download that waits for freed space needs a later measurement. */
 function tellSpace(cluster: Cluster, host: Host): void {
   const places = cluster.nodes.get(host.name)?.space ?? [];
-  if (cluster.healed || places.length === 0) return;
-  cluster.oracle.disturbed(host.name); // an upload may be refused for it
+  if (places.length === 0) return;
+  if (!cluster.healed) cluster.oracle.disturbed(host.name); // an upload may be refused for it
   const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
   host.feed({ kind: "space", places: places.map((place) => ({ ...place, ...frozen })) });
   cluster.world.timeline.after(LOOK, () => tellSpace(cluster, host));
