@@ -138,6 +138,8 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
 
   /** By server, directories that others have put on its disk. */
   const foreign = new Map<string, readonly Foreign[]>();
+  /** By server, all foreign directories that its disk ever had. Restoring a backup can bring any of them back. */
+  const everForeign = new Map<string, readonly Foreign[]>();
   /** How many uploads there were when a server was looked at last. */
   const reviewed = new Map<string, number>();
   const times = createTimes();
@@ -151,6 +153,11 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
 
   function foreignAt(host: string): readonly Foreign[] {
     return foreign.get(host) ?? [];
+  }
+
+  function addForeign(host: string, added: readonly Foreign[]): void {
+    foreign.set(host, [...foreignAt(host), ...added]);
+    everForeign.set(host, [...(everForeign.get(host) ?? []), ...added]);
   }
 
   function leadsToPut(site: Site, inside: string): boolean {
@@ -354,9 +361,7 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
           (entry) => entry.kind === "file" && entry.inode === inode,
         );
       }),
-    put(site, path) {
-      foreign.set(site.host, [...foreignAt(site.host), { host: site.host, path }]);
-    },
+    put: ({ host }, path) => addForeign(host, [{ host, path }]),
     isBlocked(site, path) {
       const subtree = site.disk.subtree(site.root, insideOf(site, path));
       return subtree !== null && isPut(site, path, subtree);
@@ -383,7 +388,7 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
     },
     copied(from, to) {
       adopted.add(to);
-      foreign.set(to, [...foreignAt(to), ...foreignAt(from)]);
+      addForeign(to, foreignAt(from));
       for (const each of damages)
         if (each.startsWith(`${from} `)) damages.add(`${to}${each.slice(from.length)}`);
       if (unreadable.has(from)) unreadable.add(to);
@@ -409,7 +414,7 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
       // Where an image was and an older copy of the disk has such a directory, the server takes that for its damaged image.
       const hadImage = (at: string): boolean =>
         ledger.uploadsAt(at).some(({ id }) => ledger.accepted.get(id)?.has(host) === true);
-      const kept = foreignAt(host)
+      const kept = (everForeign.get(host) ?? [])
         .filter((each) => hasForeign(disk, root, each.host, each.path))
         .map((each) => ({ ...each, mayGo: hadImage(each.path) }));
       foreign.set(host, kept);
