@@ -28,6 +28,8 @@ type Life = {
   errorMs: number | null;
   /** The mark and path of each image that it has found damaged or missing, and not fetched since. */
   readonly found: Set<string>;
+  /** Paths whose running download has met a disk error. */
+  readonly failing: Set<string>;
   /** Its start is over, which may resume a repair. */
   isUp: boolean;
   /** By row, since when its cause is sure. */
@@ -216,16 +218,27 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
 
   return {
     started: ({ name }) =>
-      void lives.set(name, { errorMs: null, isUp: false, found: new Set(), since: new Map() }),
+      void lives.set(name, {
+        errorMs: null,
+        isUp: false,
+        found: new Set(),
+        failing: new Set(),
+        since: new Map(),
+      }),
     said({ name }, { mark, fields, path, image }) {
       const life = lives.get(name);
       const found = life?.found;
       if (mark === "recovered" && life !== undefined) life.isUp = true;
       const isRepair = mark === "download_started" && imageAt(cluster, name, path) === image;
       const isTold = ["image_damaged", "image_missing"].some((each) => found?.has(`${each} ${path}`));
-      if (isRepair && life?.isUp === true && !isTold && !has(name, "reload", "fail"))
+      // A commit that fails on lost writes may have displaced the present image, so a rollback fetches that again.
+      const mayBeDisplaced = has(name, "lose") && life?.failing.has(path) === true;
+      if (isRepair && life?.isUp === true && !isTold && !mayBeDisplaced && !has(name, "reload", "fail"))
         throw new Violation("problem_untold", `${name} fetches ${path} again, and has not said why`);
       if (mark === "image_damaged" || mark === "image_missing") found?.add(`${mark} ${path}`);
+      if (mark === "download_resting" && fields["code"] === "io") life?.failing.add(path);
+      if (["download_started", "download_done", "download_aborted"].includes(mark))
+        life?.failing.delete(path);
       if (MENDED.includes(mark)) found?.delete(`image_damaged ${path}`);
       if ([...MENDED, "download_aborted", "disk_failed"].includes(mark))
         found?.delete(`image_missing ${path}`);
