@@ -420,6 +420,7 @@ export function createOracle(options: OracleOptions): Oracle {
       damage.happened(site.host, clock());
       if (from !== null) trees.copied(from, site.host); // before they are looked at
       forget(site);
+      retention.diskReplaced(site);
       if (from !== null) all("copied")(from, site.host);
     },
     check: (site) => trees.review(site, false),

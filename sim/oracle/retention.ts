@@ -24,13 +24,15 @@ import {
   type Signed,
 } from "./ledger.ts";
 import type { Judge } from "./judge.ts";
-import type { Site } from "./trees.ts";
+import { insideOf, type Site } from "./trees.ts";
 import { isOpen, isUnclear, mayStay, mustStay, type ToldList } from "./named.ts";
 import { Violation } from "./violation.ts";
 
 export type Retention = Judge<
   "started" | "disturbed" | "clockSet" | "stepped" | "shows" | "forget" | "copied"
 > & {
+  /** A disk was replaced, so the images and the database may be from different times. */
+  diskReplaced(site: Site): void;
   /** A process has read what is on its disk. */
   recovered(host: string): void;
   /** Its configuration has changed. Where it gets or loses a keep list, what an earlier one protected counts no more. */
@@ -96,6 +98,17 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
   const floors = new Map<string, Signed>();
   const everRemoved = new Map<string, Signed>();
   const stolen = new Set<string>();
+  /** By server, the paths that had a tree and no state when one of its disks was last replaced. */
+  const restoredWithoutState = new Map<string, ReadonlySet<string>>();
+
+  function hasState({ disk }: Site, path: string): boolean {
+    return disk.tree(db).has(`signatures${byteStringOfText(path)}.state`);
+  }
+
+  /** A backup has brought the tree back without its state. It is foreign to the server, which neither counts nor deletes it. */
+  function isUnmanaged(site: Site, path: string): boolean {
+    return restoredWithoutState.get(site.host)?.has(path) === true && !hasState(site, path);
+  }
 
   function shownAt(host: string, time: number): ReadonlyMap<string, readonly number[]> {
     const shown = new Map<string, readonly number[]>();
@@ -169,19 +182,15 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     return oldest > wall - rules.recent / 1000 && newer < rules.max;
   }
 
-  function goes(
-    { host, clean }: Site,
-    path: string,
-    ids: readonly number[],
-    time: number,
-    wall: number,
-  ): boolean {
-    if (clean === null) return false;
+  function goes(site: Site, path: string, ids: readonly number[], time: number, wall: number): boolean {
+    const { host, clean } = site;
+    if (clean === null || isUnmanaged(site, path)) return false;
     if (clean.list && mayStay(listsOf(host), path, time)) return false;
     const latest = Math.max(...imagesOf(ids).map((image) => youngest(host, path, image, time)));
     if (latest > wall - clean.recent / 1000 - 1_000) return false;
     let newer = 0;
     for (const [other, shown] of others(host, path, time)) {
+      if (isUnmanaged(site, other)) continue;
       const images = imagesOf(shown);
       if (Math.min(...images.flatMap((each) => signings(other, each))) > latest) newer += 1;
     }
@@ -304,6 +313,11 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
         const [host = "", path = ""] = place.split(" ");
         if (host === site.host && !isWritten(site, path, image)) asked.delete(place);
       }
+    },
+    diskReplaced(site) {
+      const isStateless = (path: string): boolean =>
+        site.disk.subtree(site.root, insideOf(site, path)) !== null && !hasState(site, path);
+      restoredWithoutState.set(site.host, new Set(ledger.pathsBelow(site.key).filter(isStateless)));
     },
     recovered(host) {
       const life = lives.get(host);
