@@ -3,6 +3,7 @@ import { keptAt } from "./state.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import type { Version } from "../catalog/version.ts";
 import { sparesAt } from "../chores/spares.ts";
+import { hooksAt } from "../hooks/owed.ts";
 import type { ImageId, VPath } from "../ids.ts";
 import { BLOCK_BYTES } from "../index/packed.ts";
 import type { NodeState } from "../node/state.ts";
@@ -25,8 +26,13 @@ export function withKept(node: NodeState, path: VPath, request: DiskRequest): Di
   const old = node.chores.oldTrees.filter((each) => each.path === path);
   const hidden = [...[...all, ...old].map(({ stage }) => stage), ...sparesAt(node, path)];
   if (request.kind === "prepare_stage")
-    return { ...request, kept, hidden, ...(isLarge(node, path) ? { isKeptTrusted: true } : {}) };
+    return { ...request, kept, hidden, ...(mayLinkUnread(node, path) ? { isKeptTrusted: true } : {}) };
   return { ...request, comeback: { kept, hidden } };
+}
+
+/** A `check` hook must not be shown a damaged file: it would refuse a valid version. So with one, the tree is always read first. */
+function mayLinkUnread(node: NodeState, path: VPath): boolean {
+  return isLarge(node, path) && hooksAt(node, path).check === null;
 }
 
 /** The image that comes to a path has more than a server reads while an uploader waits. */
