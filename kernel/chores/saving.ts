@@ -37,6 +37,7 @@ function isChange({ kind }: Waiting): boolean {
     case "store":
     case "fetch":
     case "restore":
+    case "revert_records":
     case "remove":
     case "cleanup":
     case "drop_index":

@@ -94,6 +94,7 @@ export type Removing = Removal & {
 };
 
 export type ChoresWaiting =
+  | { readonly kind: "revert_records"; readonly path: VPath }
   | Removing
   | {
       readonly kind: "cleanup";

@@ -28,6 +28,7 @@ import { forgetMissing } from "../node/facts.ts";
 import { tellFound } from "./scans.ts";
 import type { Failure } from "./state.ts";
 import { aboutImages, tellStart } from "../problems/texts.ts";
+import { scheduleRevert } from "../publish/record-revert.ts";
 import { tellAborted } from "../receipts/receipts.ts";
 import { type NodeState, type Waiting, disk, enter, trace } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
@@ -186,5 +187,6 @@ export function restored(
   trace(node, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
   abortPromise(node.catalog, path, promised.stage);
   forgetMissing(node, path);
+  scheduleRevert(node, path, { stage: promised.stage }, result);
   tellAborted(node, path, promised.image, result.code);
 }

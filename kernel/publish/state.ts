@@ -3,9 +3,9 @@ import type { CanaryPlan } from "../canary-plan.ts";
 import type { Promised } from "../catalog/catalog.ts";
 import type { Version } from "../catalog/version.ts";
 import type { DirectoryConfig } from "../config.ts";
-import type { Address, ConnId, ImageId, VPath } from "../ids.ts";
+import type { Address, ConnId, ImageId, MonoMs, VPath } from "../ids.ts";
 import type { PublicKey } from "../signature/public-key.ts";
-import type { Mode } from "../storage/request.ts";
+import type { DiskResult, Mode } from "../storage/request.ts";
 
 /** The sender of an upload: a client, which gets an answer, or reconciliation, which goes on with its listing. */
 export type Origin =
@@ -48,16 +48,41 @@ export type Storing =
   /** The image is here or on its way: at most its signatures change. */
   | { readonly kind: "signatures"; readonly version: Version; readonly at: "committed" | "promised" };
 
+export type DiskFailure = Extract<DiskResult, { readonly ok: false }>;
+
+/** A path whose files in the database may differ from the catalog after a failed write: see `record-revert.ts`. */
+export type PendingRevert = {
+  /** Stages of refused uploads, whose upload records may be on the disk. */
+  readonly refusedStages: string[];
+  /** Images for which a refused signature may be on the disk. */
+  readonly resignedImages: ImageId[];
+  /** The latest disk error at this path; null if the write succeeded and the upload was refused afterwards. */
+  failure: DiskFailure | null;
+  attempts: number;
+  retryAt: MonoMs;
+  isRunning: boolean;
+  /** Another write has failed since the running attempt was built. */
+  isOutdated: boolean;
+};
+
 export type PublishState = {
   readonly uploads: Map<Ticket, PendingUpload>;
   /** The verified uploads of each path; only the first is judged and stored. */
   readonly turns: Map<VPath, Ticket[]>;
   readonly storing: Map<Ticket, Storing>;
+  readonly reverts: Map<VPath, PendingRevert>;
   /** Keys that have signed uploads, the last one first. */
   signers: readonly PublicKey[];
   nextTicket: Ticket;
 };
 
 export function createPublish(): PublishState {
-  return { uploads: new Map(), turns: new Map(), storing: new Map(), signers: [], nextTicket: 1 };
+  return {
+    uploads: new Map(),
+    turns: new Map(),
+    storing: new Map(),
+    reverts: new Map(),
+    signers: [],
+    nextTicket: 1,
+  };
 }

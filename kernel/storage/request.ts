@@ -61,6 +61,17 @@ type Members = {
     /** Of the same version, while it is tried. */
     canary?: CanaryPlan;
   };
+  /** Undoes failed `put_promise` and `put_state` requests. `committed`, `pending` and `published` are what the catalog has. */
+  revert_records: {
+    place: Place;
+    committed: { readonly state: SignedState; readonly canary?: CanaryPlan } | null;
+    pending: Readonly<Omit<Members["put_promise"], "place">> | null;
+    published: Floor | null;
+    /** Stages of refused uploads, whose upload records are deleted. */
+    refusedStages: readonly string[];
+    /** Images whose signatures are reset if they are later than those in the catalog. */
+    resignedImages: readonly ImageId[];
+  };
   /** U4: checks an index against its id, parses it, and makes it durable. `like`: a stored one, to which only the difference is parsed. */
   store_index: { image: ImageId; text: Uint8Array; like?: ImageId };
   /** `orSumsOf`: where it is missing, answers with the `sums` of the sections of another one, if that has so many bytes. */

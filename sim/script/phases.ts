@@ -51,7 +51,7 @@ export type Activity = {
 
 const REQUESTS_OF: { readonly [Each in Phase]?: readonly RequestKind[] } = {
   recovering: ["recover"],
-  promising: ["put_promise", "put_state"],
+  promising: ["put_promise", "put_state", "revert_records"],
   indexing: ["store_index", "load_index"],
   preparing: ["prepare_stage"],
   fetching: ["write_block", "write_blocks", "repeat_blocks", "find_moved"],

@@ -17,7 +17,7 @@ done store_index; open; done put_promise; open; done prepare_stage missing=all; 
   open: write_blocks /site/a
 
 # an upload record that cannot be written ends the download, and nothing of it is on the disk
-early; done check_index image=A blocks=104; fail put_promise no_space; done store_index; page /status/ downloads; open
+early; done check_index image=A blocks=104; fail put_promise no_space; done store_index revert_records; page /status/ downloads; open
 ----
   /status/ downloads=0
   open: nothing

@@ -27,6 +27,7 @@ const MEMBERS = {
   adopt: ["root"],
   put_promise: ["mode", "canary"],
   put_state: ["supersedes", "canary", "state"],
+  revert_records: ["committed", "pending", "published", "refusedStages", "resignedImages"],
   load_index: [],
   read_index: ["sums"],
   join_index: ["like"],

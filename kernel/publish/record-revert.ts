@@ -1,0 +1,143 @@
+/**
+ * Makes the database agree with the catalog again after a write of an upload record or a state has failed.
+ *
+ *   write fails -> upload refused, catalog unchanged -> `revert_records`, with backoff until it succeeds
+ *
+ * A failed write may have been applied in part or in full: a sync can fail after its rename. If that stayed, a running download
+ * could not commit without its upload record, and the signature of a refused upload would keep out versions that the catalog accepts.
+ *
+ * Each attempt is built from the catalog at that moment. It must not start while a write is in flight whose result the catalog
+ * does not have yet, or it would undo that write. Later writes queue behind it on the lock of the path.
+ */
+import { planOf } from "../canary/plans.ts";
+import { getEntry } from "../catalog/catalog.ts";
+import { rareAt } from "../catalog/rare.ts";
+import { compareVersions, type Rank, stateOf } from "../catalog/version.ts";
+import { againAt } from "../chores/cleaning.ts";
+import { directoryFor } from "../config.ts";
+import type { ImageId, VPath } from "../ids.ts";
+import { disk, type NodeState, trace } from "../node/state.ts";
+import type { DiskRequest, DiskResult, Place } from "../storage/request.ts";
+import type { DiskFailure, PendingRevert } from "./state.ts";
+
+/** Beyond this many paths, the next start reconciles the catalog with the database. */
+const PENDING_REVERTS_MAX = 10_000;
+/** Refused stages and images that are remembered for one path. */
+const REFUSED_MAX = 64;
+/** Refusals that a storage program makes before its first write. */
+const CODES_WITHOUT_WRITE: readonly string[] = [
+  "already_exists",
+  "older_than_present",
+  "images_of_other_levels",
+];
+
+/** The upload record of a new download, or further signatures of an image that is committed or being downloaded. */
+export type FailedWrite = { readonly stage: string } | { readonly resignedImage: ImageId };
+
+export function scheduleRevert(
+  node: NodeState,
+  path: VPath,
+  write: FailedWrite,
+  failure: DiskFailure | null,
+): void {
+  const { reverts } = node.publish;
+  const before = reverts.get(path);
+  if (failure !== null && CODES_WITHOUT_WRITE.includes(failure.code)) return;
+  if (before === undefined && reverts.size >= PENDING_REVERTS_MAX) return;
+  const revert = before ?? createRevert(node, failure);
+  if ("stage" in write) remember(revert.refusedStages, write.stage);
+  else remember(revert.resignedImages, write.resignedImage);
+  revert.isOutdated = revert.isRunning;
+  revert.retryAt = node.now.mono;
+  reverts.set(path, revert);
+  startRevert(node, path, revert);
+}
+
+function createRevert({ now }: NodeState, failure: DiskFailure | null): PendingRevert {
+  const progress = { failure, attempts: 0, retryAt: now.mono, isRunning: false, isOutdated: false };
+  return { refusedStages: [], resignedImages: [], ...progress };
+}
+
+function remember<Item>(items: Item[], item: Item): void {
+  if (!items.includes(item)) items.push(item);
+  if (items.length > REFUSED_MAX) items.shift();
+}
+
+/** Runs once a round. */
+export function retryReverts(node: NodeState): void {
+  for (const [path, revert] of node.publish.reverts) startRevert(node, path, revert);
+}
+
+function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void {
+  if (revert.isRunning || revert.retryAt > node.now.mono || isWriteInFlight(node, path)) return;
+  const directory = directoryFor(node.config, path);
+  if (typeof directory === "string") {
+    // If the directory is configured again, its catalog entries are loaded from the database.
+    node.publish.reverts.delete(path);
+    return;
+  }
+  revert.isRunning = true;
+  disk(node, { kind: "revert_records", path }, buildRequest(node, { path, root: directory.root }, revert));
+}
+
+function isWriteInFlight({ catalog, publish }: NodeState, path: VPath): boolean {
+  const { work } = getEntry(catalog, path);
+  const [ticket] = publish.turns.get(path) ?? [];
+  return (
+    work === "committing" || work === "removing" || (ticket !== undefined && publish.storing.has(ticket))
+  );
+}
+
+function buildRequest(node: NodeState, place: Place, revert: PendingRevert): DiskRequest {
+  const { path } = place;
+  const { committed, promised } = getEntry(node.catalog, path);
+  const { published, floor } = rareAt(node.catalog.rare, path);
+  return {
+    kind: "revert_records",
+    place,
+    committed: committed && { state: stateOf(committed), ...planOf(node, path, committed) },
+    pending: promised && {
+      state: stateOf(promised),
+      stage: promised.stage,
+      mode: promised.mode,
+      ...planOf(node, path, promised),
+    },
+    published: newestOf([committed, published, floor]),
+    refusedStages: [...revert.refusedStages],
+    resignedImages: [...revert.resignedImages],
+  };
+}
+
+function newestOf(versions: readonly (Rank | null)[]): Rank | null {
+  const newest = versions
+    .filter((version) => version !== null)
+    .toSorted(compareVersions)
+    .at(-1);
+  return newest === undefined ? null : { timestamp: newest.timestamp, image: newest.image };
+}
+
+export function revertFinished(node: NodeState, path: VPath, result: DiskResult): void {
+  const revert = node.publish.reverts.get(path);
+  if (revert === undefined) return;
+  const { isOutdated } = revert;
+  revert.isRunning = false;
+  revert.isOutdated = false;
+  if (!result.ok) {
+    const { code, detail } = result;
+    if (revert.attempts === 0) trace(node, "disk_failed", { what: "revert_records", path, code, detail });
+    revert.failure = result;
+    revert.retryAt = againAt(revert.attempts++, node.now);
+  } else if (isOutdated) startRevert(node, path, revert);
+  else node.publish.reverts.delete(path);
+}
+
+/**
+ * A commit that does not find its upload record reports `stage_incomplete`, and a few of those abort the download. While a revert
+ * is pending, the cause is the disk error, after which a download keeps retrying. Returns the result with that cause.
+ */
+export function attributeToPendingRevert(node: NodeState, path: VPath, result: DiskResult): DiskResult {
+  const revert = result.ok || result.code !== "stage_incomplete" ? undefined : node.publish.reverts.get(path);
+  if (revert === undefined) return result;
+  revert.retryAt = node.now.mono;
+  return revert.failure ?? result;
+}

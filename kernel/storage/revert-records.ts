@@ -1,0 +1,94 @@
+/**
+ * Undoes what a failed `put_promise` or `put_state` left in the database (see `publish/record-revert.ts`).
+ *
+ * Each file is compared before it is written, so the program is idempotent and needs no free space when nothing was changed. It
+ * leaves alone whatever the failed writes cannot have caused: the database may hold records that the catalog never loaded.
+ *
+ * The upload record is restored first and the floor last. After a power cut in between, the files are therefore in a state that the
+ * failed write itself could have left.
+ */
+import { compareVersions, type Rank, versionOf } from "../catalog/version.ts";
+import { type ImageId, nameOf, type VPath } from "../ids.ts";
+import type { SignedState } from "../wire/signed-state.ts";
+import { decodeState, encodeState } from "../wire/state-file.ts";
+import type { Handle, RootName, StorageProgram } from "./call.ts";
+import { root, sync, unless, unlink, usingPath } from "./calls.ts";
+import { putFloor, readFloor } from "./floor.ts";
+import { promiseFile, stateFile, stateFolders } from "./names.ts";
+import { readOwn, replaceFile } from "./own-file.ts";
+import { encodePromise, readPromise, STATE_BYTES_MAX } from "./promise.ts";
+import type { DiskRequest } from "./request.ts";
+
+type RevertRequest = DiskRequest<"revert_records">;
+
+const TEMPORARY_TAG = "revert";
+
+export function* revertRecords(db: RootName, request: RevertRequest): StorageProgram<void> {
+  const { path } = request.place;
+  const revert = usingPath(yield* root(db), stateFolders(path), function* (states) {
+    const stored = yield* readState(states, nameOf(path));
+    yield* revertUploadRecord(states, path, stored, request);
+    yield* revertState(states, path, stored, request);
+    yield* revertFloor(states, nameOf(path), request);
+    // The failed write may have renamed the old record back without a sync.
+    yield* sync(states);
+  });
+  // The failed write cannot have created files in a directory that is missing, or under a name that is too long.
+  yield* unless("name_too_long", unless("missing", revert));
+}
+
+function* readState(states: Handle, name: string): StorageProgram<SignedState | null> {
+  const file = yield* readOwn(states, stateFile(name), STATE_BYTES_MAX);
+  const state = file.kind === "bytes" ? decodeState(file.bytes) : null;
+  return state?.ok === true ? state.value : null;
+}
+
+function* revertUploadRecord(
+  states: Handle,
+  path: VPath,
+  stored: SignedState | null,
+  { committed, pending, refusedStages }: RevertRequest,
+): StorageProgram<void> {
+  const name = nameOf(path);
+  const record = yield* readPromise(states, name);
+  // A commit that failed in its last sync has already renamed the record to the state.
+  const isRenamed = stored?.image === pending?.state.image && stored?.image !== committed?.state.image;
+  if (pending !== null && !isRenamed) {
+    if (record !== null && record.stage === pending.stage && !isSignedLater(record.state, pending.state))
+      return;
+    const bytes = encodePromise(path, pending.state, pending.stage, pending.mode, pending.canary);
+    yield* replaceFile(states, promiseFile(name), bytes, TEMPORARY_TAG);
+  } else if (refusedStages.some((stage) => stage === record?.stage)) yield* unlink(states, promiseFile(name));
+}
+
+function* revertState(
+  states: Handle,
+  path: VPath,
+  stored: SignedState | null,
+  { committed, resignedImages }: RevertRequest,
+): StorageProgram<void> {
+  if (committed === null || stored?.image !== committed.state.image) return;
+  if (!resignedImages.includes(stored.image) || !isSignedLater(stored, committed.state)) return;
+  const bytes = encodeState(path, committed.state, null, committed.canary);
+  yield* replaceFile(states, stateFile(nameOf(path)), bytes, TEMPORARY_TAG);
+}
+
+/** This is the only place that lowers a floor. The version that it forgets was refused, so it was never announced. */
+function* revertFloor(
+  states: Handle,
+  name: string,
+  { published, resignedImages }: RevertRequest,
+): StorageProgram<void> {
+  if (published === null || resignedImages.length === 0) return;
+  const floor = yield* readFloor(states, name);
+  if (isRefusedFloor(floor.published, published, resignedImages))
+    yield* putFloor(states, name, { ...floor, published });
+}
+
+function isRefusedFloor(stored: Rank | null, published: Rank, resignedImages: readonly ImageId[]): boolean {
+  return stored !== null && resignedImages.includes(stored.image) && compareVersions(stored, published) > 0;
+}
+
+function isSignedLater(state: SignedState, than: SignedState): boolean {
+  return (versionOf(state)?.timestamp ?? 0) > (versionOf(than)?.timestamp ?? 0);
+}

@@ -1,0 +1,95 @@
+import { expect, test } from "vitest";
+import type { ImageId } from "../../kernel/ids.ts";
+import type { DiskRequest } from "../../kernel/storage/request.ts";
+import { done, failing, placeAt, put, run, type SimWorld, simWorld, started, stateOf } from "./world.ts";
+
+const PENDING_IMAGE = "ab".repeat(32) as ImageId;
+const REFUSED_IMAGE = "cd".repeat(32) as ImageId;
+const PENDING = { state: stateOf(PENDING_IMAGE, 8), stage: "s2", mode: "replace" } as const;
+
+/** A committed image signed at time 7, optionally with a download signed at time 8. */
+function setUp(hasDownload: boolean) {
+  const world = simWorld("weak");
+  const { image } = put(world, { file: "1" }).index;
+  const place = placeAt(world);
+  if (hasDownload) done(world, "done", { kind: "put_promise", place, ...PENDING });
+  const revert: DiskRequest<"revert_records"> = {
+    kind: "revert_records",
+    place,
+    committed: { state: stateOf(image, 7) },
+    pending: hasDownload ? PENDING : null,
+    published: { timestamp: 7, image },
+    refusedStages: ["s3"],
+    resignedImages: [image, PENDING_IMAGE],
+  };
+  return { world, image, place, revert };
+}
+
+function recordsAfterPowerCut(world: SimWorld) {
+  world.disk.crash(() => 0);
+  return started(world).found.map(({ committed, promised, published }) => ({
+    committed,
+    promised,
+    published,
+  }));
+}
+
+const WRITES: Record<string, (fixture: ReturnType<typeof setUp>) => DiskRequest> = {
+  "a new signature of the committed image": ({ place, image }) => ({
+    kind: "put_state",
+    place,
+    state: stateOf(image, 9),
+    supersedes: "s2",
+  }),
+  "an upload of another image": ({ place }) => ({
+    kind: "put_promise",
+    place,
+    state: stateOf(REFUSED_IMAGE, 9),
+    stage: "s3",
+    mode: "replace",
+  }),
+  "a new signature of the download": ({ place, revert }) => ({
+    kind: "put_promise",
+    place,
+    state: stateOf(PENDING_IMAGE, 9),
+    stage: revert.pending?.stage ?? "s3",
+    mode: "replace",
+  }),
+};
+
+const CASES = Object.entries(WRITES).flatMap(([name, write]) =>
+  [true, false].map((hasDownload) => ({ name, write, hasDownload })),
+);
+
+test.each(CASES)("reverts $name wherever it failed (download: $hasDownload)", ({ write, hasDownload }) => {
+  const expected = recordsAfterPowerCut(setUp(hasDownload).world);
+  let failures = 0;
+  for (let firstFailing = 0; ; firstFailing++) {
+    const fixture = setUp(hasDownload);
+    let calls = 0;
+    // The disk keeps failing, so the program cannot clean up after itself.
+    const broken = failing(fixture.world, ({ call }) => call !== "close" && calls++ >= firstFailing);
+    if (run(broken, write(fixture)).ok) break;
+    failures += 1;
+    done(fixture.world, "done", fixture.revert);
+    expect(recordsAfterPowerCut(fixture.world), `failing from call ${firstFailing}`).toEqual(expected);
+  }
+  expect(failures).toBeGreaterThan(5);
+});
+
+test("leaves records alone that no refused upload wrote", () => {
+  const { world, image, place, revert } = setUp(false);
+  done(world, "done", { kind: "put_state", place, state: stateOf(image, 9), supersedes: null });
+  done(world, "done", { kind: "put_promise", place, ...PENDING, state: stateOf(PENDING_IMAGE, 10) });
+  done(world, "done", { ...revert, resignedImages: [REFUSED_IMAGE] });
+  expect(recordsAfterPowerCut(world)).toMatchObject([
+    { committed: stateOf(image, 9), promised: { stage: "s2" }, published: { timestamp: 9 } },
+  ]);
+});
+
+test("does not recreate an upload record that a commit has renamed to the state", () => {
+  const { world, revert } = setUp(false);
+  const { image } = put(world, { file: "2" }, { timestamp: 8, stage: "s2" }).index;
+  done(world, "done", { ...revert, pending: { ...PENDING, state: stateOf(image, 8) } });
+  expect([...world.tree(world.roots.db).keys()].filter((name) => name.endsWith(".new.state"))).toEqual([]);
+});
