@@ -7,6 +7,7 @@ import type { ResponseInfo } from "./relay.ts";
 import type { FsCode, RootName } from "./storage/call.ts";
 import type { DiskResult } from "./storage/request.ts";
 import type { Proof, Seal, Security } from "./security.ts";
+import type { ByteString } from "./text.ts";
 
 export type Event =
   /** `seal`: it was sealed with a key of the cluster, and `bytes` is what was in it. Absent: it came in plain. */
@@ -100,6 +101,8 @@ export type Space = {
   readonly identity?: string;
   /** A try to write there has waited for a minute. */
   readonly isFrozen?: true;
+  /** The mount points below a directory of images, as paths like `/a/b`. */
+  readonly mounts?: readonly ByteString[];
   /** Why the server cannot write there. */
   readonly refusal?: { readonly code: FsCode; readonly detail: string };
 };

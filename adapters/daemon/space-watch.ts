@@ -1,7 +1,9 @@
 /** Looks how much room some folders have, and whether they can be written. One look at a time: a disk may hang. */
-import { stat, statfs } from "node:fs/promises";
+import { constants, open, readFile, realpath, stat, statfs } from "node:fs/promises";
 import type { Space } from "../../kernel/event.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
+import type { ByteString } from "../../kernel/text.ts";
+import { type Mount, MOUNT_TABLE, mountPointsBelow, parseMountTable } from "../disk/mount-table.ts";
 import { deviceName, refusalBy, refusalOf, refusalOfStopped, stoppedDevices } from "../disk/refusal.ts";
 import { createFreezeWatch, type FreezeWatch } from "./freeze-watch.ts";
 
@@ -41,7 +43,8 @@ export function createSpaceWatch({
     looking = true;
     const wanted = [null, ...new Set(roots())];
     const stopped = await stoppedDevices();
-    last = await Promise.all(wanted.map((root) => placeOf(root, root ?? db, stopped)));
+    const table = parseMountTable(await readFile(MOUNT_TABLE, "latin1").catch(() => ""));
+    last = await Promise.all(wanted.map((root) => placeOf(root, root ?? db, stopped, table)));
     looking = false;
     if (!closed) found(last.map(withFrozen));
   }
@@ -57,15 +60,39 @@ export function createSpaceWatch({
   };
 }
 
-async function placeOf(root: RootName | null, path: string, stopped: ReadonlySet<string>): Promise<Space> {
+async function placeOf(
+  root: RootName | null,
+  path: string,
+  stopped: ReadonlySet<string>,
+  table: readonly Mount[],
+): Promise<Space> {
   try {
     const { bsize, blocks, bavail } = await statfs(path);
     const { dev, ino } = await stat(path, { bigint: true });
     const isStopped = stopped.has(deviceName(dev));
     const refusal = isStopped ? refusalOfStopped() : await refusalOf(path);
     const room = { totalBytes: blocks * bsize, freeBytes: bavail * bsize };
-    return { root, ...room, identity: `${dev}:${ino}`, ...(refusal === null ? {} : { refusal }) };
+    const mounts = root === null ? [] : await mountPointsAt(path, table).catch(() => []);
+    return {
+      root,
+      ...room,
+      identity: `${dev}:${ino}`,
+      ...(refusal === null ? {} : { refusal }),
+      ...(mounts.length === 0 ? {} : { mounts }),
+    };
   } catch (error) {
     return { root, totalBytes: 0, freeBytes: 0, refusal: refusalBy(error) };
+  }
+}
+
+/** Opens the directory only if something is mounted below it: an open descriptor would make an `umount` of its disk fail. */
+async function mountPointsAt(path: string, table: readonly Mount[]): Promise<readonly ByteString[]> {
+  const prefix = `${await realpath(path, "latin1")}/`;
+  if (!table.some((mount) => mount.path.startsWith(prefix))) return [];
+  const directory = await open(path, constants.O_RDONLY | constants.O_DIRECTORY);
+  try {
+    return mountPointsBelow(directory.fd, table) as readonly ByteString[];
+  } finally {
+    await directory.close();
   }
 }
