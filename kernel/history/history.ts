@@ -67,6 +67,17 @@ export function keepUnreleased(node: NodeState, { path, directory, promised, pha
   limit(node, path, committed);
 }
 
+/**
+ * The `check` hook has refused a version, or failed. If this was a rollback, the kept version stays as it is: nobody has taken it
+ * back, and that mark would make it the first to be deleted and hide it from the next rollback.
+ */
+export function keepAfterCheck(node: NodeState, download: Download): void {
+  const isRollback = keptAt(node.history, download.path).some(
+    ({ version, isTakenBack }) => version.image === download.promised.image && !isTakenBack,
+  );
+  if (!isRollback) keepUnreleased(node, download);
+}
+
 function keep(node: NodeState, path: VPath, kept: KeptVersion): void {
   const isKnown = keptAt(node.history, path).some(({ version }) => version.image === kept.version.image);
   if (isKnown || versionsMax(node, path, null) === 0) return;

@@ -27,7 +27,13 @@ import { endFollowing } from "../downloads/following.ts";
 import { commitOf, type Download, placeOf } from "../fetch/state.ts";
 import { sendWave } from "../gossip/rounds.ts";
 import { forgetDeleted, tellDeleted } from "../gossip/state.ts";
-import { dropVersions, forgetVersions, keepReplaced, keepUnreleased } from "../history/history.ts";
+import {
+  dropVersions,
+  forgetVersions,
+  keepAfterCheck,
+  keepReplaced,
+  keepUnreleased,
+} from "../history/history.ts";
 import { isKept } from "../history/state.ts";
 import { CANARY_FAILED, canaryGivenUp, canaryOf } from "../canary/plans.ts";
 import { CHECK_FAILED, CHECK_REFUSED } from "../hook-report.ts";
@@ -147,9 +153,6 @@ function dropDownload(node: NodeState, download: Download): void {
   tellAborted(node, path, promised.image, GONE);
 }
 
-/** Reasons that may pass: the complete tree stays, so that the version can be released again without its uploader. */
-const RELEASED_AGAIN: readonly string[] = [CANARY_FAILED, CHECK_REFUSED, CHECK_FAILED];
-
 /** Before the hooks and the catalog: what is known of the version that was replaced is known there. */
 function history(
   node: NodeState,
@@ -159,7 +162,9 @@ function history(
     case "committed":
       return keepReplaced(node, fact.download);
     case "given_up":
-      if (RELEASED_AGAIN.includes(fact.reason)) keepUnreleased(node, fact.download);
+      // These causes may be temporary. The complete tree stays, so that it can be released again without its uploader.
+      if (fact.reason === CANARY_FAILED) keepUnreleased(node, fact.download);
+      if (fact.reason === CHECK_REFUSED || fact.reason === CHECK_FAILED) keepAfterCheck(node, fact.download);
       return;
     case "superseded":
       if (takesBack(fact.by, fact.download.promised)) keepUnreleased(node, fact.download);

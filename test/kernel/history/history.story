@@ -102,3 +102,12 @@ keeps 5; three; skip 3s; space totalBytes=64MiB freeBytes=3MiB
 upload a A@40; done put_promise; done load_index blocks=256; done prepare_stage pendingBytes=8MiB; versions
 ----
   /history/site/a versions.image=[C A]
+
+# a rollback that the check hook refuses leaves the kept version unmarked, so later refusals do not evict it
+define rejected: upload a $*; done put_promise load_index prepare_stage ready_stage list_changes; fail run_hook; done find_written put_mark abort
+begin keepVersions=2 check=lint; has a C@30
+done recover adopt kept=[B@20{stage=w} A@10{stage=x}]; wait 1s; done read_marks; skip 70s
+rejected B@40; marked; rejected Z@50; marked
+----
+  /history/site/a versions.image=[C B A] versions.taken_back=[false false false]
+  /history/site/a versions.image=[C Z B A] versions.taken_back=[false true false false]
