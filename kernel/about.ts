@@ -95,8 +95,8 @@ export const PROBLEMS = {
     "follow the message; mostly another server brings the image again",
   ],
   "download PATH": [
-    "an image cannot be stored here, or nothing of it has arrived for five minutes",
-    "see Disk codes; the server retries automatically",
+    "an image cannot be stored here, neither the client nor a server has its data, or nothing of it has arrived for five minutes",
+    "follow the message, and see Disk codes; the server retries automatically",
   ],
   "removal of PATH": [
     "the disk does not let the server delete an old image",

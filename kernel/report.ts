@@ -77,6 +77,8 @@ export type Report =
       readonly hooks?: HookReport | null;
       /** The file of the source that it is about, as an index spells it. */
       readonly file?: string;
+      /** The server's own explanation. */
+      readonly detail?: string;
     } & Subject)
   /** A server that is known to have it also says what its hooks have said: another one has told of it first, without that. */
   | ({ readonly type: "hooks"; readonly machine: MachineId; readonly hooks: HookReport } & Subject)

@@ -10,9 +10,12 @@ import type { DownloadsState } from "./state.ts";
 
 const AVOID_MS = 120_000; // 0.6.12's
 const AVOID_UNFIT_MS = 3_600_000; // it stays so until an operator moves the directory; a client is answered at once
+/** After an early abort (`shortage.ts`), another uploader may still complete the version on a peer. */
+const AVOID_SHORTAGE_MS = 5_000;
 
 export function avoid(downloads: DownloadsState, download: Download, reason: string, now: Now): void {
-  const restMs = UNFIT.includes(reason) ? AVOID_UNFIT_MS : AVOID_MS;
+  const isEarly = download.shortage?.isAborting === true;
+  const restMs = UNFIT.includes(reason) ? AVOID_UNFIT_MS : isEarly ? AVOID_SHORTAGE_MS : AVOID_MS;
   avoidFor(downloads, download.path, download.promised, (now.mono + restMs) as MonoMs);
 }
 

@@ -67,6 +67,7 @@ import { allTakeBytes, askDialects, wordsOfNoText } from "../peers/dialect.ts";
 import { endFollowing, followAgain, followNeighbours, tellIndex, tellStored } from "./following.ts";
 import { type NodeState, type Tag, disk, sweepBy } from "../node/state.ts";
 import { watchSources } from "./lost-sources.ts";
+import { checkShortage, hasSupplyingClient, noteDamagedBlock, noteRefusal } from "./shortage.ts";
 import { downloadInto, type DownloadTag, shareLines } from "./state.ts";
 
 export const SWEEP_MS = 250;
@@ -294,7 +295,11 @@ export function cancelDownload(node: NodeState, path: VPath, stage: string, by: 
 export function sweepDownloads(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     followAgain(node, download);
-    fetchOuts(node, tick(download, fetchView(node)));
+    const reason = checkShortage(node, download);
+    fetchOuts(
+      node,
+      reason === null ? tick(download, fetchView(node)) : [{ kind: "aborted", download, reason }],
+    );
   }
   shareLines(node.downloads, node.now);
   watchSources(node);
@@ -309,6 +314,8 @@ export function diskAnswered(
   result: DiskResult,
 ): void {
   heirAnswered(node, download, result);
+  if (purpose.kind === "write" && !result.ok && result.code === "block_hash_mismatch")
+    noteDamagedBlock(node, download, purpose);
   const stage = result.ok && result.value.kind === "stage" ? result.value : null;
   if (stage === null) updateReservation(node, download, purpose, result);
   const granted = stage === null ? "now" : grant(node, download, stage);
@@ -351,6 +358,7 @@ export function holderAnswered(node: NodeState, tag: DownloadTag, message: Respo
   const wanted = purpose.kind === "index" ? "GetIndex" : isNumbered ? "GetBlocks" : "GetBlock";
   if (message.type !== wanted || !("data" in message) || message.data === null) {
     const isBusy = message.type === "Error" && message.text === BUSY;
+    if (!isBusy) noteRefusal(node, download, purpose, message);
     return holderFailed(node, tag, isBusy ? "lost" : "refused");
   }
   requestEnded(node, purpose, message.data.length);
@@ -400,7 +408,7 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
         const mask = progressMask(each.download);
         if (mask === each.download.toldMask || node.downloads.running.get(path) !== each.download) break;
         each.download.toldMask = mask;
-        const source = servers(node.watch, promised.image).length > 0;
+        const source = hasSupplyingClient(node, each.download);
         const watches = [
           ...(node.watch.paths.has(path) ? [node.config.machine] : []),
           ...watchersOf(node.gossip.view, path).map((peer) => peer.machine),

@@ -45,6 +45,7 @@ import { machineMoved } from "../peers/twins.ts";
 import { canaryHeard } from "../canary/canary.ts";
 import { isOwing, reportOf } from "../hooks/owed.ts";
 import { completeOf } from "../hooks/telling.ts";
+import { hasSupplyingClient } from "../downloads/shortage.ts";
 import { forwardReceipt, forwardRefusal, type Said } from "../receipts/receipts.ts";
 import { isStalled } from "../standstill/paths.ts";
 import { packetOf } from "../trust/incoming.ts";
@@ -68,7 +69,7 @@ export function newsOf(node: NodeState): News {
         {
           image: download.promised.image,
           mask: progressMask(download),
-          source: servers(node.watch, download.promised.image).length > 0,
+          source: hasSupplyingClient(node, download),
           stalled: isStalled(node, download),
         },
       ] as const,

@@ -24,10 +24,16 @@ function tell(node: NodeState, conn: ConnId, told: Told, hooks: HookReport | nul
   send(node.links, conn, { kind: "notification", notification }, node.out);
 }
 
+/** For these reasons the problem `download PATH` states the details: the size that does not fit, or the file without a source. */
+const EXPLAINED: readonly string[] = ["no_space", "cluster_abort_no_file_source", "cant_fetch_index"];
+
 export function tellAborted(node: NodeState, path: VPath, image: ImageId, reason: string): void {
   const hooks = reportOf(node, path, image);
-  for (const conn of servers(node.watch, image))
-    tell(node, conn, { type: "AbortedImage", ...receiptOf(node, path, image), reason }, hooks);
+  const problem = EXPLAINED.includes(reason) ? node.problems.list.get(`download ${path}`) : undefined;
+  for (const conn of servers(node.watch, image)) {
+    const detail = problem !== undefined && speaks(node.links, conn, "hooks") ? { detail: problem } : {};
+    tell(node, conn, { type: "AbortedImage", ...receiptOf(node, path, image), reason, ...detail }, hooks);
+  }
 }
 
 /** An image whose hooks have not ended is not received yet. */

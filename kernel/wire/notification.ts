@@ -5,7 +5,7 @@ import { fromHex } from "../text.ts";
 import { cborOfPlan, readPlan } from "./canary-plan.ts";
 import type { Cbor } from "./cbor.ts";
 import { cborOfHooks, readHooks } from "./hook-report.ts";
-import { INDEX_SENT_BYTES_MAX, PARTS_MAX } from "./limits.ts";
+import { DETAIL_LENGTH_MAX, INDEX_SENT_BYTES_MAX, PARTS_MAX } from "./limits.ts";
 import type { Have, Notification, Part, Receipt } from "./message.ts";
 import {
   type Members,
@@ -63,7 +63,14 @@ export function readNotification(type: string, members: Members): Notification |
   };
   if (type === "ReceivedImage") return { type, ...receipt };
   const reason = readText(members.get("reason"));
-  return reason === null ? "bad_field" : { type, ...receipt, reason: short(reason) };
+  if (reason === null) return "bad_field";
+  const detail = readText(members.get("detail"));
+  return {
+    type,
+    ...receipt,
+    reason: short(reason),
+    ...(detail === null ? {} : { detail: short(detail, DETAIL_LENGTH_MAX) }),
+  };
 }
 
 /** Null without the member, undefined when it is invalid. */
@@ -152,5 +159,8 @@ function cborOfReceipt(
     ["forwarded", notification.forwarded],
     ...(notification.hooks === undefined ? [] : [["hooks", cborOfHooks(notification.hooks)] as const]),
     ...(notification.type === "AbortedImage" ? ([["reason", notification.reason]] as const) : []),
+    ...("detail" in notification && notification.detail !== undefined
+      ? [["detail", notification.detail] as const]
+      : []),
   ]);
 }

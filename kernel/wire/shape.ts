@@ -63,9 +63,9 @@ export function readText(value: unknown): string | null {
 }
 
 /** Free text, or its beginning: copied, since a part that V8 cuts out of a text keeps the whole of it. */
-export function short(text: string): string {
-  if (text.length <= TEXT_LENGTH_MAX) return text;
-  return utf8Decode(utf8Encode(text.slice(0, TEXT_LENGTH_MAX))) ?? "";
+export function short(text: string, lengthMax = TEXT_LENGTH_MAX): string {
+  if (text.length <= lengthMax) return text;
+  return utf8Decode(utf8Encode(text.slice(0, lengthMax))) ?? "";
 }
 
 /** A byte string of any length, or text, which 0.6.12 reads here too. */

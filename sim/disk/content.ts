@@ -45,7 +45,12 @@ export const ALIKE_FROM = 900;
 /** Trees with numbers from here on are versions of one: each bit of the rest of the number changes one thing. */
 export const SMALL_CHANGES = { from: 600, bits: 8 } as const;
 
+/** Trees with these numbers have the same files, in a directory that is named after the number. */
+export const RENAMED = { from: 860, count: 40 } as const;
+
 export function contentOf(number: number, files: number, bytesMax: number): Content {
+  if (number >= RENAMED.from && number < RENAMED.from + RENAMED.count)
+    return renamedTree(number, files, bytesMax);
   const bits = number - SMALL_CHANGES.from;
   if (bits >= 0 && bits < 2 ** SMALL_CHANGES.bits) return withChanges(bits, files, bytesMax);
   const content = new Map<string, ContentEntry>();
@@ -82,6 +87,16 @@ export function contentOf(number: number, files: number, bytesMax: number): Cont
     bytes: bytesOf(byteStringOfText(String(number))),
     executable: false,
   });
+  return content;
+}
+
+function renamedTree(number: number, files: number, bytesMax: number): Content {
+  const content = new Map<string, ContentEntry>([[`named${number}`, { kind: "directory" }]]);
+  for (let file = 0; file < files; file++) {
+    const stream = keyed("renamed", String(file));
+    const bytes = someBytes(stream, 1 + below(stream, bytesMax + 1));
+    content.set(`named${number}/file${file}`, { kind: "file", bytes, executable: false });
+  }
   return content;
 }
 

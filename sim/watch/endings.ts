@@ -4,10 +4,14 @@
  */
 import { UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
+import { SHORTAGE_ABORT_MS } from "../../kernel/downloads/shortage.ts";
+import type { VPath } from "../../kernel/ids.ts";
+import type { NodeState } from "../../kernel/node.ts";
 import type { Report } from "../../kernel/report.ts";
 import { Violation } from "../oracle/oracle.ts";
 import type { ClientSpec } from "../run/participants.ts";
 import { imageAt } from "../run/histories.ts";
+import type { Verb } from "../script/script.ts";
 import type { Host } from "../world/host-types.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 import {
@@ -15,6 +19,8 @@ import {
   entryAt,
   failsAfter,
   type Has,
+  hasOnly,
+  signersOf,
   OF_DISK,
   OF_LIES,
   type Watched,
@@ -27,6 +33,19 @@ const LASTING = /newer|older|taken_back|canary|signature|removed|append_only|fut
 const UNCONFIRMABLE: readonly Cause[] = ["leave", "join", "peers", "names", "speak", "clone", ...OF_DISK];
 /** Of a bound of time: clocks may be fast. */
 const SHARE = 0.9;
+const NO_SOURCE: readonly string[] = ["cluster_abort_no_file_source", "cant_fetch_index"];
+/** Time in which a server finds that no source has the data, if all its peers respond. */
+const SOURCELESS_MS = 15_000;
+const HARMLESS_TO_NETWORK: readonly Verb["kind"][] = [
+  "upload",
+  "read",
+  "look",
+  "rot",
+  "edit",
+  "restart",
+  "reload",
+  "run",
+];
 
 /** What a client has told its user of its servers. */
 type Told = {
@@ -54,6 +73,16 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
   /** Each server has one address and one machine id. */
   const areKnown = !has("*", "clone", "names", "speak");
 
+  const isResponsive =
+    hasOnly(script, HARMLESS_TO_NETWORK) &&
+    script.cluster.uploadRate === undefined &&
+    script.cluster.downloadRate === undefined &&
+    nodes.size <= 3;
+  const lastRestartAt = Math.max(
+    0,
+    ...script.lines.filter(({ verb }) => verb.kind === "restart").map(({ at }) => at),
+  );
+
   /** @param ms  since the download began */
   function isFounded(host: string, reason: string, ms: number): boolean {
     if (reason === "cluster_abort_no_file_source") return ms >= abandonMs * SHARE;
@@ -63,6 +92,27 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     if (reason.startsWith("check_")) return script.cluster.hooks !== undefined;
     if (reason === "canary_failed" || reason === "index_not_text") return true;
     return has(host, ...OF_DISK, "space", "config", "reload");
+  }
+
+  /** Clients that upload an image without having all of its files. */
+  function partialUploaders(path: string, image: string): readonly ClientSpec[] {
+    return signersOf(cluster, path, image).filter(({ known, part }) => known !== null || part !== null);
+  }
+
+  /** A server may abort early if the uploader relies on data of the servers, and none of them has an intact copy of the image. */
+  function isShortage(path: string, image: string, reason: string, ms: number): boolean {
+    if (!NO_SOURCE.includes(reason) || ms < SHORTAGE_ABORT_MS * SHARE) return false;
+    const holders = [...nodes.keys()].filter((server) => {
+      const state: Partial<NodeState> | null = world.host(server)?.inspect() ?? null;
+      const retained = state?.history?.kept.get(path as VPath) ?? [];
+      return (
+        entryAt(state, path).committed === image || retained.some(({ version }) => version.image === image)
+      );
+    });
+    return (
+      partialUploaders(path, image).length > 0 &&
+      holders.every((server) => has(server, ...OF_DISK, "config", "reload", "disable"))
+    );
   }
 
   function serverOf(report: Report): string | undefined {
@@ -113,16 +163,34 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
             `${host.name} accepts an image for ${path}, and neither has nor fetches it`,
           );
     },
-    said({ name }, { mark, path, reason }) {
+    said({ name }, { mark, path, image, reason }) {
       const [place, now] = [`${name} ${path}`, world.timeline.now()];
       if (mark === "download_started") startedAt.set(place, now);
       if (mark !== "download_aborted") return;
       const ms = (now - (startedAt.get(place) ?? 0)) / MILLISECOND;
-      if (!isFounded(name, reason, ms))
+      if (!isFounded(name, reason, ms) && !isShortage(path, image, reason, ms))
         throw new Violation(
           "gave_up_early",
           `${name} gives ${path} up as ${reason}, after ${Math.round(ms)} ms`,
         );
+    },
+    // Where all servers respond, a client that cannot supply the data gets its result soon.
+    looked({ name }, state) {
+      if (!isResponsive) return;
+      for (const { path, promised, phase } of state.downloads.running.values()) {
+        const since = Math.max(startedAt.get(`${name} ${path}`) ?? Infinity, lastRestartAt);
+        const ms = (world.timeline.now() - since) / MILLISECOND;
+        if (ms < SOURCELESS_MS || (phase.kind !== "blocks" && phase.kind !== "asking")) continue;
+        const client = partialUploaders(path, promised.image).find((each) => {
+          const conns = state.watch.images.get(promised.image)?.size ?? 0;
+          return conns > 0 && world.host(each.name)?.state() === "running";
+        });
+        if (client !== undefined)
+          throw new Violation(
+            "end_untold",
+            `${client.name} has waited ${Math.round(ms)} ms for ${name}, which has no source for ${path}`,
+          );
+      }
     },
     // It asks each server at least twice a minute.
     rests() {

@@ -1,10 +1,13 @@
 /**
  * The reserve of a disk stays free, and an image that fits is taken. A disk of a script says the same at each look, whatever was
- * written: so the downloads between two looks share what is free beyond the reserve.
+ * written: so the downloads between two looks share what is free beyond the reserve. Their use is measured on the disk, as the size
+ * of new inodes, so that it includes the copies that a server does not report.
  */
 import { type Content, contentBytes } from "../disk/content.ts";
+import { IMAGES } from "../network/addresses.ts";
 import { Violation } from "../oracle/oracle.ts";
 import { imageAt } from "../run/histories.ts";
+import type { Host } from "../world/host-types.ts";
 import { contentAt, type Has, OF_DISK, type Watched, type Watcher } from "./watcher.ts";
 
 const RESERVE_BYTES = 256 * 2 ** 20;
@@ -13,6 +16,8 @@ const PAGE_BYTES = 4_096;
 type Download = {
   /** A repair may use the reserve, and so may a version that is smaller than the one that it replaces. */
   readonly isExempt: boolean;
+  /** Files that existed when it began. */
+  readonly inodes: ReadonlySet<number>;
   /** The look after which it began. */
   readonly look: number;
   /** The most and the least bytes that were free beyond the reserve since then. */
@@ -27,11 +32,30 @@ type Disk = {
   /** The same of the images alone. */
   images: number;
   /** Of downloads that have begun and ended since the last look. */
-  fetched: number;
+  written: number;
+  /** Files that were charged to a download. Another one may link them. */
+  readonly charged: Set<number>;
   /** By path, the room that downloads may have been given, and that the last look has not seen. */
   readonly wanted: Map<string, number>;
   readonly downloads: Map<string, Download>;
 };
+
+/** Sizes by inode of the files whose path below the images directory has this prefix. */
+function filesOf(host: Host, prefix: string): ReadonlyMap<number, number> {
+  const sizes = new Map<number, number>();
+  for (const [path, entry] of host.disk.tree(IMAGES))
+    if (entry.kind === "file" && path.startsWith(prefix)) sizes.set(entry.inode, entry.bytes.length);
+  return sizes;
+}
+
+function chargeNewFiles({ charged }: Disk, { inodes }: Download, files: ReadonlyMap<number, number>): number {
+  let bytes = 0;
+  for (const [inode, size] of files) {
+    if (!inodes.has(inode) && !charged.has(inode)) bytes += size;
+    charged.add(inode);
+  }
+  return bytes;
+}
 
 export function watchRoom(cluster: Watched, has: Has): Watcher {
   if (!has("*", "space")) return {};
@@ -51,8 +75,8 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
 
   function judgeDone(name: string, disk: Disk, { isExempt, look, most }: Download, bytes: number): void {
     if (isExempt) return;
-    if (look === disk.looks) disk.fetched += bytes;
-    const used = look === disk.looks ? disk.fetched : bytes;
+    if (look === disk.looks) disk.written += bytes;
+    const used = look === disk.looks ? disk.written : bytes;
     if (used > Math.max(0, most))
       throw new Violation(
         "reserve_used",
@@ -66,7 +90,8 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
         looks: 0,
         spare: Infinity,
         images: Infinity,
-        fetched: 0,
+        written: 0,
+        charged: new Set(),
         wanted: new Map(),
         downloads: new Map(),
       });
@@ -78,14 +103,15 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
         root === null && freeBytes >= RESERVE_BYTES ? Infinity : freeBytes - RESERVE_BYTES,
       );
       const images = (event.places.find(({ root }) => root !== null)?.freeBytes ?? Infinity) - RESERVE_BYTES;
-      Object.assign(disk, { looks: disk.looks + 1, spare: Math.min(...spares), images, fetched: 0 });
+      Object.assign(disk, { looks: disk.looks + 1, spare: Math.min(...spares), images, written: 0 });
       for (const path of disk.wanted.keys()) if (!disk.downloads.has(path)) disk.wanted.delete(path);
       for (const download of disk.downloads.values()) {
         download.most = Math.max(download.most, images);
         download.least = Math.min(download.least, disk.spare);
       }
     },
-    said({ name }, { mark, fields, path, image, reason }) {
+    said(host, { mark, path, image, reason }) {
+      const { name } = host;
       const disk = disks.get(name);
       if (disk === undefined) return;
       if (mark === "download_started") {
@@ -93,14 +119,23 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
         const [content, before] = [contentAt(cluster, path, image), contentAt(cluster, path, present)];
         const isExempt =
           present === image || contentBytes(content) < contentBytes(before) || has(name, ...OF_DISK);
-        disk.downloads.set(path, { isExempt, look: disk.looks, most: disk.images, least: disk.spare });
+        const inodes = new Set(filesOf(host, "").keys());
+        disk.downloads.set(path, {
+          isExempt,
+          inodes,
+          look: disk.looks,
+          most: disk.images,
+          least: disk.spare,
+        });
         disk.wanted.set(path, (disk.wanted.get(path) ?? 0) + roomFor(content));
       }
       if (reason === "no_space") judgeRefusal(name, disk, path, image);
       const download = disk.downloads.get(path);
       if (download === undefined || !/^download_(done|aborted|superseded)$/.test(mark)) return;
       disk.downloads.delete(path);
-      if (mark === "download_done") judgeDone(name, disk, download, Number(fields["fetched_bytes"]));
+      if (mark !== "download_done") return;
+      const files = filesOf(host, `${path.split("/").slice(2).join("/")}/`);
+      judgeDone(name, disk, download, chargeNewFiles(disk, download, files));
     },
   };
 }

@@ -41,7 +41,9 @@ test("a block is read from the file that has it, and one that the client lacks i
   expect(read(2)).toMatchObject({ kind: "read_source", file: second, offset: 6 * LENGTH, length: LENGTH });
   expect(read(5)).toMatchObject({ kind: "read_source", file: first, offset: 0, hash: hashOfNumber(5) });
   for (const lacking of [0, 3, 4, 8])
-    expect(read(lacking)).toMatchObject({ response: { type: "Error", text: "CantReadBlock" } });
+    expect(read(lacking)).toMatchObject({
+      response: { type: "Error", text: "block not found in any version" },
+    });
 });
 
 test("blocks are read together only if the client has all of them", () => {

@@ -123,6 +123,7 @@ export const OBJECTS = {
     ...PLACE,
     reason: "string",
     "file?": "string",
+    "detail?": "string",
     "hooks?": "hooks or null",
     ...ADVICE,
   },

@@ -87,7 +87,9 @@ export function rejectedSentence(
   const isAwaited = report.type === "rejected" && !report.fatal && report.reason === ARRIVES;
   const words = isAwaited
     ? "another image is being uploaded to this destination: waiting for it"
-    : wordsOf(report.reason);
+    : report.type === "aborted" && report.detail !== undefined
+      ? printable(report.detail)
+      : wordsOf(report.reason);
   const file = report.type === "aborted" && report.file !== undefined ? ` (${report.file})` : "";
   const keys = publicKeys.length === 0 ? "none" : publicKeys.join(", ");
   const tried = report.reason === "signature_mismatch" ? `; public keys tried: ${keys}` : "";

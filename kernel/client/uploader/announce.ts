@@ -184,6 +184,7 @@ export function notification(
     if (!discover(transfer, machine, qualifiedName(transfer.cluster, address, host))) continue;
     if (!message.forwarded) transfer.machineAt.set(address, machine);
     if (message.type === "AbortedImage") {
+      const detail = message.detail === undefined ? {} : { detail: message.detail };
       if (OVERTAKEN.includes(message.reason)) transfer.overtakenAt ??= now.mono;
       if (!transfer.aborted.has(machine))
         report(out, {
@@ -192,13 +193,14 @@ export function notification(
           machine,
           ...placeOf(transfer, machine),
           ...reasonOf(transfer, message.reason),
+          ...detail,
           hooks: message.hooks ?? null,
           ...subject,
         });
       transfer.aborted.set(machine, message.reason);
       if (!message.forwarded) {
         transfer.conns.delete(conn);
-        transfer.rejected.set(address, { reason: message.reason, fatal: true });
+        transfer.rejected.set(address, { reason: message.reason, fatal: true, ...detail });
       }
       continue;
     }

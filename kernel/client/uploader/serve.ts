@@ -7,7 +7,13 @@ import type { PackedIndex } from "../../index/packed.ts";
 import { placeOfBlock } from "../../index/view.ts";
 import { send, speaks } from "../../rpc/links.ts";
 import type { DiskResult } from "../../storage/request.ts";
-import type { BlockHint, Request, Response } from "../../wire/message.ts";
+import {
+  type BlockHint,
+  INDEX_NOT_FOUND,
+  NO_SUCH_BLOCK,
+  type Request,
+  type Response,
+} from "../../wire/message.ts";
 import { findOwn, placeInSource } from "./own-blocks.ts";
 import { report, type Source, type UploaderState, type Waiting } from "./state.ts";
 import { operation } from "../../operations.ts";
@@ -25,7 +31,7 @@ export function serve(state: UploaderState, conn: ConnId, id: number, message: R
       const op = operation(state, { kind: "index", conn, request: id, text });
       return void out.push({ kind: "disk", op, request: { kind: "cut_index", text, sums } });
     }
-    return reply(state, conn, id, { type: "Error", text: "IndexNotFound" }, out);
+    return reply(state, conn, id, { type: "Error", text: INDEX_NOT_FOUND }, out);
   }
   if (message.type === "GetBlock") return serveBlock(state, conn, id, message, out);
   if (message.type === "GetBlocks") return serveBlocks(state, conn, id, message, out);
@@ -53,7 +59,7 @@ function serveBlock(
   out: Effect[],
 ): void {
   if (readBlock(state, { conn, request: id, hash, tried: [] }, out, hint)) return;
-  reply(state, conn, id, { type: "Error", text: "CantReadBlock" }, out);
+  reply(state, conn, id, { type: "Error", text: NO_SUCH_BLOCK }, out);
 }
 
 /** What of them cannot be served so is asked for one by one. */

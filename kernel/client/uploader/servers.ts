@@ -40,6 +40,20 @@ export function holdersOf(transfer: Transfer): readonly ServerName[] {
   ];
 }
 
+/** The explanation that came with an abort is the server's problem `download PATH`, and is newer than the last survey. */
+function problemsOf(
+  { job, rejected }: Transfer,
+  { address }: ServerName,
+  seen: Surveyed | null,
+): Missing["problems"] {
+  const surveyed = seen?.problems ?? [];
+  const what = address === null ? undefined : rejected.get(address)?.detail;
+  const about = `download ${job.path}`;
+  return what === undefined
+    ? surveyed
+    : [{ about, what }, ...surveyed.filter((each) => each.about !== about)];
+}
+
 /** Servers that lack the image, as far as is known, and why. */
 export function missingOf(transfer: Transfer): readonly Missing[] {
   const { cluster, job, discovered, accepted, rejected, aborted } = transfer;
@@ -47,7 +61,8 @@ export function missingOf(transfer: Transfer): readonly Missing[] {
   // The loops below find one server under different identifiers: its machine id, and each of its addresses.
   const listed = new Set<string>();
   const add = (name: ServerName, seen: Surveyed | null, refusal: string | null): void => {
-    const { problems = [], silence = null, isCopy = false, addresses = [] } = seen ?? {};
+    const { silence = null, isCopy = false, addresses = [] } = seen ?? {};
+    const problems = problemsOf(transfer, name, seen);
     const machine = isCopy ? null : name.machine;
     const keys = [machine ?? [], name.address ?? [], addresses].flat();
     const isListed = keys.some((key) => listed.has(key));

@@ -206,7 +206,11 @@ export type Transfer = {
   /** Connections on which it was announced and has not failed. */
   readonly conns: Map<ConnId, "asked" | "accepted">;
   readonly accepted: Set<Address>;
-  readonly rejected: Map<Address, { readonly reason: string; readonly fatal: boolean }>;
+  /** `detail`: the explanation of a server that has aborted the download. */
+  readonly rejected: Map<
+    Address,
+    { readonly reason: string; readonly fatal: boolean; readonly detail?: string }
+  >;
   /** Servers that are known to be configured for the path, and those of them that hold all of the image. */
   readonly discovered: Map<MachineId, ToldName>;
   /** The number of machines in `discovered` that have each name. Only `names.ts` modifies either map. */

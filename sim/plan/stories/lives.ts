@@ -1,4 +1,5 @@
 /** Some days in the life of a small cluster, one story for each ability. Each draws a few steps of that ability in any order. */
+import { RENAMED } from "../../disk/content.ts";
 import type { Draw } from "../dice.ts";
 
 const SMALL = "files=2 bytes=2000";
@@ -59,7 +60,19 @@ export function versionsStory(draw: Draw): string {
 at 1s upload c1 /site/a #1 ${SMALL} to n1
 at 2s upload c2 /site/a #2 ${SMALL} to n1
 ${steps(draw, 5, 3_000, 3_000, step)}
-${steps(draw, 3, 3_400, 3_000 * (1 + below(2)), between)}`;
+${steps(draw, 3, 3_400, 3_000 * (1 + below(2)), between)}
+${below(2) === 0 ? damagedRollbackLines(draw) : ""}`;
+}
+
+/** A retained version is damaged on one server or on both, and then wanted. Its tree comes first among the files of the disk. */
+function damagedRollbackLines({ below, one }: Draw): string {
+  const damage = `images nth=${below(3)}`;
+  return `at 20s upload c11 /site/A #11 ${SMALL} to n1
+at 21s upload c12 /site/A #12 ${SMALL} to n1
+at 23s edit n1 ${damage}
+${one("", `at 23s edit n2 ${damage}`, `at 23s edit n2 ${damage}`)}
+at 24s upload c13 /site/A #11 ${SMALL} back=c11 to ${one("n1", "n2", "n1 n2")}
+run until 42s`;
 }
 
 /** The operator changes keys and rules, and each change is followed by an upload that it may concern. */
@@ -93,7 +106,15 @@ at 1s upload c0 /site/a #0 ${SMALL} to n1
 at 1500ms upload c1 /site/a #1 files=${one("2", "8")} bytes=200000 to n1
 at 3s space n1 ${one("images free=257", "images free=257", "images free=256", "images free=100", "indexes free=100")}
 ${steps(draw, 3, 4_000, Number(one("1", "300", "6000")), upload)}
-run until ${one("20s", "45s")}`;
+run until ${one("20s", "45s")}
+${renameLines(draw)}`;
+}
+
+/** A directory is uploaded while there is space, and renamed when there is little. */
+function renameLines({ one }: Draw): string {
+  const upload = `files=${one("4", "14", "14")} bytes=200000 to n1`;
+  return `at 2s upload c7 /site/r #${RENAMED.from} ${upload}
+at ${one("3500ms", "4s", "17s")} upload c8 /site/r #${RENAMED.from + 1} ${upload}`;
 }
 
 /** A closed cluster changes its keys and restarts, while another computer repeats its datagrams and users read. */

@@ -27,8 +27,8 @@ wait 3min until=abort; count GetBlock
   after 2min: disk abort /site/a stage=stage-A
   GetBlock: 17 so far
 
-# a client that has no index of its image is given up too
-uploaded 0; unindexed; always GetIndex: fail GetIndex IndexNotFound
+# a client that keeps failing to send its index is given up too
+uploaded 0; unindexed; always GetIndex: fail GetIndex unreadable
 wait 3min until=abort
 ----
   after 90s: disk abort /site/a stage=stage-A

@@ -1,0 +1,208 @@
+/**
+ * Detects and reports a download whose uploader does not have the missing data, when no server supplies it either.
+ *
+ * A rollback client has no files, and a `patch` client has only the changed ones. Both rely on data that the servers already hold.
+ * If that is damaged or missing, the client would wait without a reason until the download is abandoned.
+ *
+ *   the uploader declines a block -> nothing arrives for `REPORT_MS`: a problem -> every peer has refused too: abort
+ *
+ * The abort needs a refusal from every server that could have the image. While one of them is silent, the download continues until
+ * `abandonMs`. Only an authorized uploader can start this, and only by a definitive refusal: a read error may be temporary.
+ */
+import { isMoving } from "../fetch/moved.ts";
+import type { Holder } from "../fetch/slots.ts";
+import { retrySource } from "../fetch/download.ts";
+import {
+  type AskPurpose,
+  type DiskPurpose,
+  type Download,
+  hasStored,
+  type Shortage,
+} from "../fetch/state.ts";
+import { mayBeFor, peersOf, strangersOf } from "../gossip/view.ts";
+import { keptAt } from "../history/state.ts";
+import type { Address, ConnId, MonoMs } from "../ids.ts";
+import { pathOf, placeOfBlock } from "../index/view.ts";
+import type { NodeState } from "../node/state.ts";
+import { endSeen, tellSeen } from "../problems/sightings.ts";
+import { problem } from "../problems/state.ts";
+import { isUploader, servers } from "../receipts/watchers.ts";
+import { speaks } from "../rpc/links.ts";
+import { namesOf } from "../storage/words.ts";
+import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../wire/message.ts";
+import { giversOf } from "./lost-sources.ts";
+
+/** Time without new data before the problem is reported. */
+const REPORT_MS = 2_000;
+/** Minimum time without new data before the abort. It covers a gossip round, which may announce a source. */
+export const SHORTAGE_ABORT_MS = 3_000;
+/** Sources are retried without their backoff at this interval, for at most `RETRYING_MS` after the last new data. */
+const RETRY_INTERVAL_MS = 500;
+const RETRYING_MS = 15_000;
+const DECLINED_MAX = 256;
+const NAMED_SERVERS_MAX = 3;
+/** Stands for the index in `Shortage.declined`. */
+const INDEX = -1;
+
+/** Records a response without the requested data. Call it before the source is penalized. */
+export function noteRefusal(
+  node: NodeState,
+  download: Download,
+  purpose: AskPurpose,
+  response: Response,
+): void {
+  if (purpose.kind === "sums") return;
+  const { holder } = purpose;
+  const wanted = purpose.kind === "index" ? [INDEX] : purpose.blocks;
+  const source = download.sources.get(holder);
+  if (source === undefined) return;
+  if (source.client) {
+    const definitive = purpose.kind === "index" ? INDEX_NOT_FOUND : NO_SUCH_BLOCK;
+    if (response.type === "Error" && response.text === definitive)
+      noteDeclined(node, download, holder, wanted);
+    return;
+  }
+  // A request by number finds retained versions, and one by hash finds other versions. A peer without the download gets both, in that order.
+  const conn = node.links.dialled.get(holder as Address);
+  const takesNumbers = conn !== undefined && speaks(node.links, conn, "many-blocks");
+  const isLastForm =
+    purpose.kind === "index" || !takesNumbers || (source.mask === null ? source.singly : purpose.isNumbered);
+  if (isLastForm) noteExhausted(node, download, holder, wanted);
+}
+
+function noteDeclined(node: NodeState, download: Download, holder: Holder, wanted: readonly number[]): void {
+  if (!isUploader(node.watch, Number(holder.slice("conn:".length)) as ConnId, download.promised.image))
+    return;
+  const { clients, declined } = (download.shortage ??= {
+    clients: new Set(),
+    declined: new Set(),
+    exhausted: new Set(),
+    arrivals: download.arrivals,
+    since: node.now.mono,
+    retryAt: node.now.mono,
+    isReported: false,
+    isAborting: false,
+  });
+  clients.add(holder);
+  for (const block of wanted) if (declined.size < DECLINED_MAX) declined.add(block);
+}
+
+/** Records a block with the wrong hash. Of several blocks in one response, it is not known which one is damaged. */
+export function noteDamagedBlock(
+  node: NodeState,
+  download: Download,
+  { holder, slots }: Extract<DiskPurpose, { kind: "write" }>,
+): void {
+  if (slots.length === 1)
+    noteExhausted(
+      node,
+      download,
+      holder,
+      slots.map((slot) => download.blocks[slot] ?? 0),
+    );
+}
+
+function noteExhausted(node: NodeState, download: Download, holder: Holder, wanted: readonly number[]): void {
+  const { shortage } = download;
+  if (shortage === null || isPreparing(node, download, holder as Address)) return;
+  if (wanted.some((block) => shortage.declined.has(block))) shortage.exhausted.add(holder);
+}
+
+/** Such a peer may still find the blocks on its own disk. */
+function isPreparing(node: NodeState, { path, promised, index }: Download, address: Address): boolean {
+  const progress = node.gossip.view.listed.get(address)?.occupant?.inProgress.get(path);
+  return index !== null && progress?.image === promised.image && progress.mask === 0;
+}
+
+/** Whether a connected client may have the missing data. Peers learn this by gossip. */
+export function hasSupplyingClient(node: NodeState, { promised, shortage, sources }: Download): boolean {
+  const clients = servers(node.watch, promised.image);
+  return clients.some(
+    (conn) => shortage?.clients.has(`conn:${conn}`) !== true || sources.get(`conn:${conn}`)?.refuses !== true,
+  );
+}
+
+/** Runs at each sweep. Returns the reason to abort the download, or null. */
+export function checkShortage(node: NodeState, download: Download): string | null {
+  const { shortage, index } = download;
+  if (shortage === null) return null;
+  const now = node.now.mono;
+  for (const block of shortage.declined)
+    if (block === INDEX ? index !== null : hasStored(download, block)) shortage.declined.delete(block);
+  if (shortage.arrivals !== download.arrivals || !isWaitingForData(node, download)) {
+    Object.assign(shortage, { arrivals: download.arrivals, since: now });
+    shortage.exhausted.clear();
+    withdrawReport(node, download, shortage);
+    return null;
+  }
+  if (now >= shortage.retryAt && now - shortage.since < RETRYING_MS) retrySources(download, shortage, now);
+  const [missing] = shortage.declined;
+  if (missing === undefined || now - shortage.since < REPORT_MS) return null;
+  if (giversOf(node, download) !== null || hasSupplyingClient(node, download)) {
+    withdrawReport(node, download, shortage);
+    return null;
+  }
+  const undecided = undecidedPeers(node, download, shortage);
+  const hasUploader = servers(node.watch, download.promised.image).length > 0;
+  const isHopeless = hasUploader && undecided.length === 0 && now - shortage.since >= SHORTAGE_ABORT_MS;
+  const about = `download ${download.path}` as const;
+  const text = describe(node, download, missing, undecided);
+  problem(node, about, text);
+  tellSeen(node, about, text); // it outlives the download for a while
+  shortage.isReported = true;
+  if (!isHopeless) return null;
+  shortage.isAborting = true;
+  return missing === INDEX ? "cant_fetch_index" : "cluster_abort_no_file_source";
+}
+
+/** False while the disk or the bandwidth limit is the reason that nothing arrives. */
+function isWaitingForData({ downloads }: NodeState, download: Download): boolean {
+  const { phase } = download;
+  if (phase.kind === "asking") return true;
+  const isDiskBusy = isMoving(download) || download.repeats.running.size > 0;
+  return phase.kind === "blocks" && !isDiskBusy && downloads.pacing.heldSince === null;
+}
+
+function withdrawReport(node: NodeState, { path }: Download, shortage: Shortage): void {
+  if (shortage.isReported) endSeen(node, `download ${path}`);
+  shortage.isReported = false;
+}
+
+/** The backoff after a refusal can last half a minute. The client is retried until it declines a missing block, then the peers. */
+function retrySources({ sources }: Download, shortage: Shortage, now: MonoMs): void {
+  shortage.retryAt = (now + RETRY_INTERVAL_MS) as MonoMs;
+  const isClientsTurn = shortage.declined.size === 0;
+  for (const source of sources.values())
+    if (source.refuses && source.client === isClientsTurn && !shortage.exhausted.has(source.holder))
+      retrySource(source, now);
+}
+
+/** Names of the servers that may still have the data. */
+function undecidedPeers(node: NodeState, download: Download, { exhausted }: Shortage): readonly string[] {
+  const { view } = node.gossip;
+  return [...peersOf(view).filter(mayBeFor(download.path)), ...strangersOf(view)]
+    .filter(({ address }) => !exhausted.has(address) || isPreparing(node, download, address))
+    .map(({ name }) => name);
+}
+
+function describe(
+  node: NodeState,
+  download: Download,
+  missing: number,
+  undecided: readonly string[],
+): string {
+  const { index, path, promised } = download;
+  const what =
+    index === null ? "the index" : `the file ${namesOf([pathOf(index, placeOfBlock(index, missing).entry)])}`;
+  const isRetained = keptAt(node.history, path).some(({ version }) => version.image === promised.image);
+  const here = isRetained
+    ? "it is damaged or missing in the version that this server has retained"
+    : "this server has no intact copy";
+  const names = `${undecided.slice(0, NAMED_SERVERS_MAX).join(", ")}${undecided.length > NAMED_SERVERS_MAX ? ", ..." : ""}`;
+  const peers =
+    undecided.length === 0
+      ? "no other server has it"
+      : `no other server has supplied it (waiting for ${names})`;
+  const remedy = "upload the complete directory with `ciruela sync`, or choose another version";
+  return `no source for ${what}: ${here}, the client does not have it, and ${peers}; ${remedy}`;
+}
