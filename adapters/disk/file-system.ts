@@ -118,6 +118,15 @@ export async function createFileSystem(
     return handle;
   }
 
+  function unpinIfReplaced(name: RootName): void {
+    const handle = roots.get(name);
+    if (handle === undefined) return;
+    const [pinned, current] = [fs.fstatSync(handle, { bigint: true }), fs.statSync(name, { bigint: true })];
+    if (pinned.dev === current.dev && pinned.ino === current.ino) return;
+    unnamed.push(handle); // running programs may still use it
+    roots.delete(name);
+  }
+
   /** While it is open no other directory gets its number. */
   function rootNow(name: RootName): Handle {
     const before = named.get(name);
@@ -140,6 +149,7 @@ export async function createFileSystem(
     if (files.takeFreshStatus(call.call === "stat" ? call.handle : null)) return last.status();
     switch (call.call) {
       case "root":
+        if (call.repins === true) unpinIfReplaced(call.root);
         return call.isPinned ? root(call.root) : rootNow(call.root);
       case "open_directory":
         return files.open(call, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) as Handle;

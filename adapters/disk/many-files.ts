@@ -13,28 +13,19 @@ import {
   STAMP_WORDS,
   type Stamped,
 } from "../../kernel/storage/call.ts";
+import { COARSE_TICK_MS, hasFraction, isSameExceptCtime, settledAtMs } from "../../kernel/storage/stamps.ts";
 import type { Blake2b } from "../blake2b.ts";
 import { closeQuietly } from "../os-error.ts";
+import { LOCAL, OVERLAY } from "./file-system-types.ts";
 import { ErrnoError, openat } from "./libc.ts";
 import type { MountGuard } from "./mount-guard.ts";
-import { last, lookAt, lookOpen, TIMES_WORDS } from "./stat.ts";
+import { last, lookAt, lookOpen } from "./stat.ts";
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = fs.constants;
 const O_CLOEXEC = 0o2000000; // absent from Node's list
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
 
-/**
- * A change that is younger may be followed by another one with the same times: clocks of file systems go in steps, of two seconds
- * with some.
- */
-const SETTLED_MS = 2_000;
-/** Where times and inodes are those of this machine: ext2 to 4, XFS, Btrfs, F2FS, ZFS, bcachefs, tmpfs, and overlays. */
-const LOCAL: ReadonlySet<number> = new Set([
-  0xef53, 0x58465342, 0x9123683e, 0xf2f52010, 0x2fc12fc1, 0xca451a4e, 0x01021994, 0x794c7630,
-]);
-/** A directory of an overlay has the times of one layer and the names of all. */
-const OVERLAY = 0x794c7630;
 const devices = new Map<number, number>();
 
 /** Of the device that a directory is on; the system is asked once for each. */
@@ -52,20 +43,22 @@ export function createManyFiles(
   buffer: Buffer,
   guard: MountGuard,
 ): (call: ManyCall, isConfined: boolean) => FsValue {
-  const times = new Uint32Array(TIMES_WORDS);
   const digest = new Uint8Array(DIGEST_BYTES);
 
-  function digestFile(fd: number, size: number, executable: boolean): void {
+  function readFile(fd: number, { sizes, executable, expected }: Asked<"digest_names">, at: number): void {
+    const size = sizes[at] ?? 0;
     lookOpen(fd);
     const isExecutable = (last.mode() & EXECUTABLE_BIT) !== 0;
-    if (last.kind() !== "file" || last.size() !== size || isExecutable !== executable) refuse();
-    last.putTimes(times);
+    if (last.kind() !== "file" || last.size() !== size || isExecutable !== executable[at]) refuse();
+    if (expected !== undefined) {
+      last.putStamp(stampNow, 0);
+      if (!isSameExceptCtime(expected.stamps, expected.entries[at] ?? 0, stampNow, 0)) refuse();
+    }
     readExactly(fd, buffer, 0, size, 0);
-    lookOpen(fd);
-    if (last.size() !== size || !last.hasTimes(times)) refuse();
   }
 
-  function digestNames({ dir, names, sizes, executable, blockBytes }: Asked<"digest_names">): Uint8Array {
+  function digestNames(call: Asked<"digest_names">): Uint8Array {
+    const { dir, names, sizes, blockBytes } = call;
     const blocks = sizes.reduce((sum, size) => sum + Math.ceil(size / blockBytes), 0);
     const hashes = new Uint8Array(blocks * DIGEST_BYTES);
     let place = 0;
@@ -74,7 +67,7 @@ export function createManyFiles(
       assert(size <= buffer.length, "a file that is digested among others is small");
       const fd = open(dir, names[at]);
       try {
-        digestFile(fd, size, executable[at] === true);
+        readFile(fd, call, at);
       } finally {
         closeQuietly(fd);
       }
@@ -135,28 +128,34 @@ function statNames({ dir, names }: Asked<"stat_names">): NamesFound {
   const modes: number[] = [];
   const sizes: number[] = [];
   const modifiedMs: number[] = [];
-  const stamps = new Uint32Array(names.length * STAMP_WORDS);
-  const now = Date.now();
+  const settled: number[] = [];
+  const cacheable: boolean[] = [];
+  const count = Math.max(1, names.length);
+  const stamps = new Uint32Array(count * STAMP_WORDS);
+  const nowMs = Date.now();
   lookOpen(dir);
   const device = last.device();
   const type = fileSystemOf(dir, device);
   const isLocal = LOCAL.has(type);
-  if (names.length === 0) {
-    const stamp = new Uint32Array(STAMP_WORDS);
-    if (isLocal && type !== OVERLAY && now - last.changedMs() >= SETTLED_MS) last.putStamp(stamp, 0);
-    return { kinds, modes, sizes, modifiedMs, stamps, stamp };
-  }
-  for (let at = 0; at < names.length; at++) {
-    lookAt(dir, names[at] ?? "");
-    kinds.push(last.kind());
+  for (let at = 0; at < count; at++) {
+    if (names.length > 0) lookAt(dir, names[at] ?? "");
+    const kind = last.kind();
+    const changedMs = last.changedMs();
+    kinds.push(kind);
     modes.push(last.mode());
     sizes.push(last.size());
     modifiedMs.push(last.modifiedMs());
-    const isSettled = now - last.changedMs() >= SETTLED_MS;
-    // What is mounted there may be of any kind.
-    if (isLocal && isSettled && last.device() === device) last.putStamp(stamps, at * STAMP_WORDS);
+    last.putStamp(stamps, at * STAMP_WORDS);
+    settled.push(isLocal ? settledAtMs(changedMs) : changedMs + COARSE_TICK_MS);
+    cacheable.push(
+      isLocal &&
+        last.device() === device && // otherwise a file system of unknown type is mounted there
+        !(type === OVERLAY && kind === "directory") &&
+        hasFraction(changedMs) && // reproducible images, such as squashfs layers, give all releases the same whole-second times
+        nowMs - changedMs >= COARSE_TICK_MS,
+    );
   }
-  return { kinds, modes, sizes, modifiedMs, stamps };
+  return { kinds, modes, sizes, modifiedMs, stamps, settledAtMs: settled, cacheable, nowMs, isLocal };
 }
 
 const stampNow = new Uint32Array(STAMP_WORDS);

@@ -18,7 +18,6 @@ const SUPPORTED_ATTRIBUTES = 14;
 const CHANGED = 24;
 const MODIFIED = 28;
 const DEVICE = 34;
-export const TIMES_WORDS = 7; // of both times, with what is always 0 between them
 
 const STATX_ATTR_MOUNT_ROOT = 0x2000;
 const S_IFMT = 0o170000;
@@ -88,14 +87,6 @@ export const last = {
     into[at + 7] = word(CHANGED);
     into[at + 8] = word(CHANGED + 2);
     into[at + 9] = (word(MODIFIED + 1) << 16) | (word(CHANGED + 1) & 0xffff);
-  },
-  /** Words that are others after a change. */
-  putTimes(into: Uint32Array): void {
-    for (let at = 0; at < TIMES_WORDS; at++) into[at] = word(CHANGED + at);
-  },
-  hasTimes(times: Uint32Array): boolean {
-    for (let at = 0; at < TIMES_WORDS; at++) if (times[at] !== word(CHANGED + at)) return false;
-    return true;
   },
 };
 

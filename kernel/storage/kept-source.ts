@@ -5,9 +5,17 @@ import { KIND_DIRECTORY } from "../index/packed.ts";
 import type { Run } from "../index/runs.ts";
 import { compareName, directoryPathOf, ownNameOf } from "../index/view.ts";
 import { compareText } from "../text.ts";
-import { type FileName, type Handle, STAMP_WORDS, type Stamped, type StorageProgram } from "./call.ts";
+import {
+  type FileName,
+  type Handle,
+  type NamesFound,
+  STAMP_WORDS,
+  type Stamped,
+  type StorageProgram,
+} from "./call.ts";
 import { checkpoint, orElse } from "./calls.ts";
 import type { Kept } from "./shelf-file.ts";
+import { RACY, REMOTE, UNCACHEABLE } from "./stamps.ts";
 
 /** A directory of the kept tree: its own entry, the end of its files and links, and the names of its directories. */
 export type KeptFolder = { readonly entry: number; readonly end: number; readonly folders: FileName[] };
@@ -19,6 +27,8 @@ export type Copying = {
   readonly folders: ReadonlyMap<string, KeptFolder>;
   /** Of each entry so far, with room for more. */
   stamps: Uint32Array<ArrayBuffer>;
+  /** As in `Observations`. It may end early: copied entries have no flags. */
+  flags: Uint8Array<ArrayBuffer>;
   /** Entries that were copied. */
   readonly runs: Run[];
   /** Entries of `kept`, from one up to before another, that come next and are not copied yet. */
@@ -32,10 +42,19 @@ export const LOOKS_AT_ONCE = 1024;
 export function createCopying(builder: IndexBuilder, kept: Kept | null): Copying {
   const folders = kept === null ? new Map() : foldersOf(kept.tree);
   const stamps = new Uint32Array((kept?.stamps.length ?? 0) + LOOKS_AT_ONCE * STAMP_WORDS);
-  return { builder, kept, folders, stamps, runs: [], next: 0, nextEnd: 0 };
+  return {
+    builder,
+    kept,
+    folders,
+    stamps,
+    flags: new Uint8Array(LOOKS_AT_ONCE),
+    runs: [],
+    next: 0,
+    nextEnd: 0,
+  };
 }
 
-function foldersOf(tree: IndexBody): ReadonlyMap<string, KeptFolder> {
+export function foldersOf(tree: IndexBody): ReadonlyMap<string, KeptFolder> {
   const folders = new Map<string, KeptFolder>();
   for (let own = 0, entry = 0; entry >= 0; own++) {
     const next = tree.kinds.indexOf(KIND_DIRECTORY, entry + 1);
@@ -69,7 +88,7 @@ export function* lookAgain(
   return { entry: folder.entry, end: folder.end, folders: folder.folders, tree, same, passed: 1 };
 }
 
-function* compareStamps(dir: Handle, stamped: Stamped): StorageProgram<Uint8Array> {
+export function* compareStamps(dir: Handle, stamped: Stamped): StorageProgram<Uint8Array> {
   const found = yield { call: "stat_names", dir, names: [], stamped };
   assert(found instanceof Uint8Array, "stamps are compared, a byte for each");
   return found;
@@ -134,7 +153,22 @@ export function copyTaken(copying: Copying): void {
 }
 
 /** Of entries from this one on. */
-export function addStamps(copying: Copying, entry: number, stamps: Uint32Array): void {
+function addStamps(copying: Copying, entry: number, stamps: Uint32Array): void {
   copying.stamps = grown(copying.stamps, entry * STAMP_WORDS + stamps.length);
   copying.stamps.set(stamps, entry * STAMP_WORDS);
+}
+
+/** Records the `nth` result of a stat call for an entry that is not copied from the cache. */
+export function observe(copying: Copying, entry: number, found: NamesFound, nth: number): void {
+  copying.stamps = grown(copying.stamps, (entry + 1) * STAMP_WORDS);
+  for (let word = 0; word < STAMP_WORDS; word++)
+    copying.stamps[entry * STAMP_WORDS + word] = found.stamps[nth * STAMP_WORDS + word] ?? 0;
+  const racy = (found.settledAtMs[nth] ?? 0) > found.nowMs ? RACY : 0;
+  const uncacheable = found.cacheable[nth] === true ? 0 : UNCACHEABLE;
+  addFlags(copying, entry, racy | uncacheable | (found.isLocal ? 0 : REMOTE));
+}
+
+export function addFlags(copying: Copying, entry: number, flags: number): void {
+  copying.flags = grown(copying.flags, entry + 1);
+  copying.flags[entry] = (copying.flags[entry] ?? 0) | flags;
 }

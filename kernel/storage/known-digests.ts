@@ -11,14 +11,14 @@ import { type Gap, gapsOf, type Run } from "../index/runs.ts";
 import { firstBlockOf, sizeOf } from "../index/view.ts";
 import { STAMP_WORDS, type StorageProgram } from "./call.ts";
 import { type Kept, type Shelf, writeShelf } from "./shelf-file.ts";
+import { hasFlag, type Observations, stampsWithout, UNCACHEABLE } from "./stamps.ts";
 
 export { type Shelf, SHELF_SUFFIX } from "./shelf-file.ts";
 
 /** Of each entry of a walked tree. */
 export type Known = {
   readonly shelf: Shelf;
-  /** As in `Kept`. */
-  readonly stamps: Uint32Array;
+  readonly observed: Observations;
   /** 1 where the tree has its digests already, or needs none. */
   readonly found: Uint8Array;
   /** The shelf lacks so much that it is worth writing anew. */
@@ -31,7 +31,7 @@ export type Known = {
 const FILES_MIN = 256;
 const BYTES_MIN = 8 * 1024 * 1024;
 /** To digest a small file takes as long as to digest so many bytes, to list so many names, or to write so many entries of a shelf. */
-const FILE_AS_BYTES = 16 * 1024;
+export const FILE_AS_BYTES = 16 * 1024;
 const FILE_AS_NAMES = 16;
 const FILE_AS_ENTRIES = 512;
 const HASH_BYTES = 32;
@@ -40,17 +40,17 @@ export function isWorthKeeping({ entryCount, totalBytes }: IndexBody): boolean {
   return entryCount >= FILES_MIN || totalBytes >= BYTES_MIN;
 }
 
-/** `runs`: entries with the stamps that `kept` has for them. `listed`: names of folders that were listed, and have a stamp. */
+/** `listed`: names of folders that were listed, and have a stamp. */
 export type Recalled = {
   readonly shelf: Shelf;
   readonly kept: Kept | null;
-  readonly stamps: Uint32Array;
-  readonly runs: readonly Run[];
+  readonly observed: Observations;
   readonly listed: number;
 };
 
 /** Fills in the digests that are known, and returns of which entries they are. */
-export function findKnown(tree: IndexBody, { shelf, kept, stamps, runs, listed }: Recalled): Known {
+export function findKnown(tree: IndexBody, { shelf, kept, observed, listed }: Recalled): Known {
+  const { stamps, flags, cached: runs } = observed;
   const found = new Uint8Array(tree.entryCount).fill(1);
   for (const { before, after, count } of runs)
     if (kept !== null) copyDigests(kept.tree, before, count, tree, after);
@@ -60,23 +60,42 @@ export function findKnown(tree: IndexBody, { shelf, kept, stamps, runs, listed }
     for (let entry = first; entry < end; entry++) {
       if (tree.kinds[entry] === KIND_DIRECTORY || tree.kinds[entry] === KIND_LINK) continue;
       found[entry] = 0;
-      if (!hasStamp(stamps, entry)) continue;
+      if (hasFlag(flags, entry, UNCACHEABLE)) continue;
       others.push(entry);
       saved += 1 + sizeOf(tree, entry) / FILE_AS_BYTES;
     }
   if (kept !== null && others.length > 0) match(kept, runs, tree, stamps, others, found);
   const older = kept === null || kept.text.length === 0 ? {} : { older: { text: kept.text, runs } };
   const isStale = saved > (tree.entryCount + tree.blockCount) / 2 / FILE_AS_ENTRIES;
-  return { shelf, stamps: stamps.subarray(0, tree.entryCount * STAMP_WORDS), found, isStale, ...older };
+  return { shelf, observed, found, isStale, ...older };
+}
+
+export type StampedTree = Pick<Kept, "tree" | "stamps">;
+
+/**
+ * Copies the digests of an earlier scan into a new tree, for the files whose stamps are unchanged. Returns `found` as in `Known`.
+ * @param cached  the same for the digests that the cache has supplied
+ */
+export function reuseDigests(
+  previous: StampedTree,
+  { tree, stamps }: StampedTree,
+  cached: Uint8Array | null,
+): Uint8Array {
+  const found =
+    cached?.slice() ?? tree.kinds.map((kind) => Number(kind === KIND_DIRECTORY || kind === KIND_LINK));
+  const unknown: number[] = [];
+  for (let entry = found.indexOf(0); entry >= 0; entry = found.indexOf(0, entry + 1)) unknown.push(entry);
+  match(previous, [], tree, stamps, unknown, found);
+  return found;
 }
 
 /** Of a tree that has all digests. */
 export function keepDigests(
-  { shelf, stamps }: Known,
+  { shelf, observed }: Known,
   tree: IndexBody,
   text: Uint8Array,
 ): StorageProgram<void> {
-  return writeShelf(shelf, { tree, stamps, text });
+  return writeShelf(shelf, { tree, stamps: stampsWithout(observed, UNCACHEABLE), text });
 }
 
 function copyDigests(from: IndexBody, first: number, count: number, to: IndexBody, entry: number): void {
@@ -89,7 +108,7 @@ function copyDigests(from: IndexBody, first: number, count: number, to: IndexBod
 
 /** Among the entries that have left their paths. A new hard link to another file changes the stamp of that. */
 function match(
-  kept: Kept,
+  kept: StampedTree,
   runs: readonly Run[],
   tree: IndexBody,
   stamps: Uint32Array,
@@ -135,7 +154,7 @@ function slotOf(places: Uint32Array, kept: Uint32Array, stamps: Uint32Array, ent
 /** 2^32 by the golden ratio: inodes may all be multiples of a power of two. */
 const SPREAD = 0x9e3779b1;
 
-export function hasStamp(stamps: Uint32Array, at: number): boolean {
+function hasStamp(stamps: Uint32Array, at: number): boolean {
   return stamps[at * STAMP_WORDS] !== 0;
 }
 function isSameStamp(one: Uint32Array, nth: number, other: Uint32Array, at: number): boolean {

@@ -25,11 +25,15 @@ import type { Blocks } from "./request.ts";
 /** Of files that are digested together: a few milliseconds, in which nothing else runs on the thread. */
 const BYTES_AT_ONCE = 4 * 1024 * 1024;
 
-/** Of at most `FILES_AT_ONCE` names. */
-export function* findNames(dir: Handle, names: readonly FileName[]): StorageProgram<NamesFound | null> {
-  const found = yield* orElse(null, perform({ call: "stat_names", dir, names }));
-  assert(found === null || isFound(found), "stat_names answers what was found");
+/** Of at most `FILES_AT_ONCE` names; without names, of the open file or directory itself. */
+export function* statNames(dir: Handle, names: readonly FileName[]): StorageProgram<NamesFound> {
+  const found = yield { call: "stat_names", dir, names };
+  assert(isFound(found), "stat_names answers what was found");
   return found;
+}
+
+export function findNames(dir: Handle, names: readonly FileName[]): StorageProgram<NamesFound | null> {
+  return orElse(null, statNames(dir, names));
 }
 
 export type NameFound = Pick<FileStat, "kind" | "mode" | "size" | "modifiedMs">;
@@ -58,11 +62,12 @@ export function smallFiles(tree: IndexBody, from: number, to: number, known?: Ui
   return files;
 }
 
-/** 32 bytes a block, file after file. */
+/** 32 bytes a block, file after file. `stamps` has those of all entries of the tree. */
 export function* digestSmall(
   top: Handle,
   tree: IndexBody,
   files: readonly number[],
+  stamps?: Uint32Array,
 ): StorageProgram<Uint8Array | null> {
   return yield* inFolder(top, folderOf(pathOf(tree, files[0] ?? 0)), (dir) =>
     perform({
@@ -72,6 +77,7 @@ export function* digestSmall(
       sizes: files.map((at) => sizeOf(tree, at)),
       executable: files.map((at) => kindOf(tree, at) === KIND_EXECUTABLE),
       blockBytes: tree.blockBytes,
+      ...(stamps === undefined ? {} : { expected: { stamps, entries: files } }),
     }),
   );
 }

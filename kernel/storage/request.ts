@@ -16,6 +16,7 @@ import type { SignedState } from "../wire/signed-state.ts";
 import type { FsCode, RootName } from "./call.ts";
 import type { Descent, Heritage, Inherited, Present, Spare } from "./descent.ts";
 import type { Known, Shelf } from "./known-digests.ts";
+import type { Observations } from "./stamps.ts";
 
 /** Where an image lives: its base directory below the configured one, and its own name. */
 export type Place = { readonly path: VPath; readonly root: RootName };
@@ -213,7 +214,24 @@ type Members = {
   /** A tree has all of its digests, and this text: the next walk finds them. */
   keep_digests: { known: Known; tree: IndexBody; text: Uint8Array };
   /** Digests of the entries numbered `from` up to before `to` of a walked tree, block after block, without those where `found` has 1. */
-  digest_files: { root: RootName; tree: IndexBody; from: number; to: number; found?: Uint8Array };
+  digest_files: {
+    root: RootName;
+    tree: IndexBody;
+    from: number;
+    to: number;
+    found?: Uint8Array;
+    /** From the walk: a file with another inode or mtime is refused. */
+    stamps?: Uint32Array;
+  };
+  /** Fails with `source_changed` unless the source still equals this digested tree. */
+  verify_source: {
+    root: RootName;
+    tree: IndexBody;
+    observed: Observations;
+    skipped: readonly ByteString[];
+    /** Entries that matched the digest cache are not checked again. */
+    skipsCached: boolean;
+  };
   /** An index that a client or server sent: is it what its own footer says? */
   check_index: { text: Uint8Array; like?: ImageId | Older };
   /** Prints the index of a tree whose digests are all there, and gives it its id. */
@@ -275,6 +293,7 @@ export type DiskValue =
       readonly skipped: readonly ByteString[];
       readonly closed: readonly ByteString[];
       readonly privileged?: readonly ByteString[];
+      readonly observed: Observations;
       readonly known?: Known;
     }
   | { readonly kind: "digests"; readonly hashes: Uint8Array }

@@ -40,7 +40,7 @@ const MODE = 0o600;
 export const SHELF_SUFFIX = ".digests";
 const ASIDE = ".new";
 /** "cird", the version of the format, a word that another byte order has otherwise, and the bytes of a block. */
-const HEAD = [0x64726963, 2, 0x01020304, BLOCK_BYTES] as const;
+const HEAD = [0x64726963, 3, 0x01020304, BLOCK_BYTES] as const;
 /** The arrays of a tree in their order, the widest numbers first: so each begins at a multiple of its width. */
 const ARRAYS = {
   sizes: Float64Array,

@@ -2,6 +2,9 @@
  * An uploader's tree: listed without digests, digested piece by piece, and read back block by block. Links below the
  * root are recorded and never followed. What cannot be read ends the walk; what has no content is skipped and named.
  *
+ * The walk records a stamp for each entry. Digests are taken only from the file with that stamp, and `verify-source.ts` checks
+ * afterwards that nothing changed in between.
+ *
  * The entries and their order are those of 0.6.12, so that both compute the same image id for a tree.
  */
 import {
@@ -16,8 +19,8 @@ import {
   grown,
 } from "../index/builder.ts";
 import { BLOCKS_MAX, DEPTH_MAX, ENTRIES_MAX, PATH_BYTES_MAX } from "../index/limits.ts";
-import { BLOCK_BYTES, type Entry } from "../index/packed.ts";
-import { entryOf, pathOf } from "../index/view.ts";
+import { BLOCK_BYTES, KIND_EXECUTABLE } from "../index/packed.ts";
+import { entryOf, ownNameOf, pathOf, sizeOf } from "../index/view.ts";
 import type { ByteString } from "../text.ts";
 import {
   type FileName,
@@ -29,28 +32,42 @@ import {
   STAMP_WORDS,
   type StorageProgram,
 } from "./call.ts";
-import { checkpoint, list, openDirectory, read, readLink, root, stat, statName, using } from "./calls.ts";
-import { digestFile } from "./digest-range.ts";
-import { findKnown, hasStamp, isWorthKeeping, type Known } from "./known-digests.ts";
 import {
-  addStamps,
+  checkpoint,
+  list,
+  openDirectory,
+  openFile,
+  read,
+  readLink,
+  repinRoot,
+  root,
+  stat,
+  using,
+  usingPath,
+} from "./calls.ts";
+import { digestFile } from "./digest-range.ts";
+import { findKnown, isWorthKeeping, type Known } from "./known-digests.ts";
+import {
+  addFlags,
   type Copying,
   copyTaken,
   createCopying,
   lookAgain,
   type Looked,
   LOOKS_AT_ONCE,
+  observe,
   othersAmong,
   othersOf,
   take,
   takeBefore,
 } from "./kept-source.ts";
-import { digestSmall, findNames, joined, nthOf, smallFiles } from "./many-files.ts";
+import { digestSmall, findNames, joined, nthOf, smallFiles, statNames } from "./many-files.ts";
 import { partsOfPath } from "./names.ts";
 import { isBlock, usingFileAt } from "./block.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
 import { readShelf, type Shelf } from "./shelf-file.ts";
+import { isSameExceptCtime, type Observations, UNCACHEABLE } from "./stamps.ts";
 
 const EXECUTABLE_BIT = 0o100;
 /** With one of them a program runs as the owner or the group of its file. */
@@ -59,7 +76,6 @@ const PRIVILEGE_BITS = 0o6000;
 const OPEN_FILE = 0o004;
 const OPEN_DIRECTORY = 0o005;
 
-type FileEntry = Extract<Entry, { kind: "file" }>;
 type DigestFiles = DiskRequest<"digest_files">;
 type ReadSource = DiskRequest<"read_source">;
 
@@ -70,31 +86,48 @@ export type Walked = {
   readonly closed: readonly ByteString[];
   /** Programs that run as the user or group of their file here. An index has no such bit. */
   readonly privileged: readonly ByteString[];
+  readonly observed: Observations;
   readonly known?: Known;
 };
 
 /** @param shelf  where an earlier upload may have left the same directory: only what has changed since is listed and digested */
 export function* walk(rootName: RootName, shelf?: Shelf): StorageProgram<Walked> {
-  const top = yield* root(rootName);
+  const top = yield* repinRoot(rootName);
   const kept = shelf === undefined ? null : yield* readShelf(shelf);
+  const { nowMs: startedAtMs } = yield* statNames(top, []);
   const entries = kept?.tree.entryCount ?? FILES_AT_ONCE;
   const builder = createBuilder("blake2b/256", BLOCK_BYTES, true, { entries, directories: 64, blocks: 0 });
   const names = { skipped: [], closed: [], privileged: [] };
-  const copying = shelf === undefined ? null : createCopying(builder, kept);
-  const walking: Walking = { ...names, builder, copying, listed: 0, looks: 0 };
+  const copying = createCopying(builder, kept);
+  const walking: Walking = {
+    ...names,
+    builder,
+    copying,
+    startedAtMs,
+    predatesWalk: true,
+    listed: 0,
+    looks: 0,
+  };
   if (((yield* stat(top)).mode & OPEN_DIRECTORY) !== OPEN_DIRECTORY) walking.closed.push("/" as ByteString);
   yield* walkFolder(top, { prefix: "/" as ByteString, depth: 0, isClosed: false }, walking);
-  if (copying !== null) copyTaken(copying);
+  copyTaken(copying);
   // Entries that were copied count too.
   checkEntries(builder.entryCount);
   checkSize(builder, pathOf(builder, builder.entryCount - 1), 0);
   const tree = build(builder);
-  if (shelf === undefined || copying === null || !isWorthKeeping(tree)) return { tree, ...names };
-  const stamps = grown(copying.stamps, tree.entryCount * STAMP_WORDS);
+  const words = tree.entryCount * STAMP_WORDS;
+  const observed: Observations = {
+    stamps: grown(copying.stamps, words).subarray(0, words),
+    flags: grown(copying.flags, tree.entryCount).subarray(0, tree.entryCount),
+    cached: copying.runs,
+    predatesWalk: walking.predatesWalk,
+  };
+  if (shelf === undefined || !isWorthKeeping(tree)) return { tree, observed, ...names };
   return {
     tree,
+    observed,
     ...names,
-    known: findKnown(tree, { shelf, kept, stamps, runs: copying.runs, listed: walking.listed }),
+    known: findKnown(tree, { shelf, kept, observed, listed: walking.listed }),
   };
 }
 
@@ -103,8 +136,11 @@ type Walking = {
   readonly skipped: ByteString[];
   readonly closed: ByteString[];
   readonly privileged: ByteString[];
-  /** Null without a shelf. */
-  readonly copying: Copying | null;
+  readonly copying: Copying;
+  /** By the clock of the local file systems. */
+  readonly startedAtMs: number;
+  /** As in `Observations`. */
+  predatesWalk: boolean;
   /** As in `Recalled`. */
   listed: number;
   /** Since others could run. */
@@ -119,19 +155,21 @@ function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgra
   const { prefix, depth } = visit;
   const { builder, copying } = walking;
   const looked = yield* lookAt(dir, visit, walking);
-  const entry = builder.entryCount + (copying === null ? 0 : copying.nextEnd - copying.next);
+  const entry = builder.entryCount + copying.nextEnd - copying.next;
   const skipped = walking.skipped.length;
   let folders: readonly Visit[];
-  if (copying !== null && looked?.same[0] === 1) {
+  if (looked?.same[0] === 1) {
     // A folder with the same stamp has the same names.
     take(copying, looked.entry, looked.entry + 1);
     folders = yield* addNames(dir, othersOf(looked), looked, visit, walking);
   } else {
-    if (copying !== null) copyTaken(copying);
+    copyTaken(copying);
     addDirectory(builder, (depth === 0 ? prefix : prefix.slice(0, -1)) as ByteString);
     // The stamp is taken first: what changes it later is listed next time.
-    const stamp = copying === null ? undefined : (yield* findNames(dir, []))?.stamp;
-    const names = yield* naming(prefix, list(dir));
+    const own = yield* atEntry(prefix, statNames(dir, []));
+    observe(copying, entry, own, 0);
+    noteAge(walking, own, 0);
+    const names = yield* atEntry(prefix, list(dir));
     folders = yield* addNames(
       dir,
       looked === null ? names : othersAmong(names, looked),
@@ -139,16 +177,10 @@ function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgra
       visit,
       walking,
     );
-    if (copying !== null && stamp !== undefined && hasStamp(stamp, 0)) {
-      addStamps(copying, entry, stamp);
-      if (walking.skipped.length === skipped) walking.listed += 1 + names.length;
-    }
+    if (own.cacheable[0] === true && walking.skipped.length === skipped) walking.listed += 1 + names.length;
   }
-  if (copying !== null && walking.skipped.length > skipped) {
-    // The tree lacks these names, so their folder is listed each time.
-    copyTaken(copying);
-    addStamps(copying, entry, new Uint32Array(STAMP_WORDS));
-  }
+  // The tree omits skipped names, so their directory has to be listed by every walk.
+  if (walking.skipped.length > skipped) addFlags(copying, entry, UNCACHEABLE);
   if (folders.length > 0 && depth >= DEPTH_MAX) throw new FsFailure("name_too_long", "list", prefix);
   for (const inner of folders) {
     const [path, name] = [
@@ -156,14 +188,14 @@ function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgra
       inner.prefix.slice(prefix.length, -1) as FileName,
     ];
     if (++walking.looks >= LOOKS_AT_ONCE) yield* pause(walking);
-    yield* using(naming(path, openDirectory(dir, name)), (handle) => walkFolder(handle, inner, walking));
+    yield* using(atEntry(path, openDirectory(dir, name)), (handle) => walkFolder(handle, inner, walking));
   }
 }
 
 /** Null for a folder that the shelf lacks. Files that the user is warned of count as changed, so that they are named again. */
 function* lookAt(dir: Handle, { prefix, isClosed }: Visit, walking: Walking): StorageProgram<Looked | null> {
-  const kept = walking.copying?.kept ?? null;
-  const folder = walking.copying?.folders.get(prefix);
+  const kept = walking.copying.kept;
+  const folder = walking.copying.folders.get(prefix);
   if (kept === null || folder === undefined) return null;
   walking.looks += folder.end - folder.entry;
   return yield* lookAgain(dir, kept, folder, { set: isClosed ? 0 : OPEN_FILE, clear: PRIVILEGE_BITS });
@@ -187,7 +219,10 @@ function* addNames(
     if (++walking.looks >= LOOKS_AT_ONCE) yield* pause(walking);
     const nth = at % FILES_AT_ONCE;
     if (nth === 0) many = yield* findNames(dir, names.slice(at, at + FILES_AT_ONCE));
-    const { kind, mode, size } = many === null ? yield* naming(path, statName(dir, name)) : nthOf(many, nth);
+    const found = many ?? (yield* atEntry(path, statNames(dir, [name])));
+    const place = many === null ? 0 : nth;
+    const { kind, mode, size } = nthOf(found, place);
+    noteAge(walking, found, place);
     const needed = kind === "directory" ? OPEN_DIRECTORY : kind === "file" ? OPEN_FILE : 0;
     const closes = !isClosed && (mode & needed) !== needed;
     if (closes) walking.closed.push(path);
@@ -195,17 +230,10 @@ function* addNames(
     if (kind === "directory")
       folders.push({ prefix: `${path}/` as ByteString, depth: depth + 1, isClosed: isClosed || closes });
     if (kind !== "file" && kind !== "link") continue;
-    if (copying !== null) {
-      if (looked !== null) takeBefore(copying, looked, name);
-      copyTaken(copying);
-      if (many !== null)
-        addStamps(
-          copying,
-          builder.entryCount,
-          many.stamps.subarray(nth * STAMP_WORDS, (nth + 1) * STAMP_WORDS),
-        );
-    }
-    if (kind === "link") addLink(builder, name, yield* naming(path, readLink(dir, name)));
+    if (looked !== null) takeBefore(copying, looked, name);
+    copyTaken(copying);
+    observe(copying, builder.entryCount, found, place);
+    if (kind === "link") addLink(builder, name, yield* atEntry(path, readLink(dir, name)));
     else {
       checkSize(builder, path, size);
       const executable = (mode & EXECUTABLE_BIT) !== 0;
@@ -213,8 +241,12 @@ function* addNames(
       addFile(builder, name, executable, size);
     }
   }
-  if (copying !== null && looked !== null) takeBefore(copying, looked, null);
+  if (looked !== null) takeBefore(copying, looked, null);
   return folders;
+}
+
+function noteAge(walking: Walking, { isLocal, settledAtMs }: NamesFound, nth: number): void {
+  if (!isLocal || (settledAtMs[nth] ?? 0) > walking.startedAtMs) walking.predatesWalk = false;
 }
 
 function pause(walking: Walking): StorageProgram<void> {
@@ -232,53 +264,94 @@ function checkSize({ blockCount, blockBytes }: IndexBuilder, path: ByteString, s
   refuse("index_too_large", `${path} has ${size} bytes, and all files at most ${BLOCKS_MAX * blockBytes}`);
 }
 
-/** Says at which path of the tree a call has failed. */
-function* naming<T>(path: ByteString, program: StorageProgram<T>): StorageProgram<T> {
+/** Runs calls on an entry that was seen before. If it is gone or has another type, the source has changed; other errors get its path. */
+export function* atEntry<T>(path: ByteString, program: StorageProgram<T>): StorageProgram<T> {
   try {
     return yield* program;
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
+    const isNoLongerLink = failure.call === "read_link" && failure.code === "unsupported";
+    if (isNoLongerLink || TAKEN_AWAY.includes(failure.code)) return refuse("source_changed", path);
     throw new FsFailure(failure.code, failure.call, `${failure.detail} at ${path}`);
   }
 }
 
 /** Digests of the files among the entries from `from` up to before `to`, but for those that are known. */
-export function* digestFiles({ root: name, tree, from, to, found }: DigestFiles): StorageProgram<Uint8Array> {
-  const top = yield* root(name);
+export function* digestFiles(request: DigestFiles): StorageProgram<Uint8Array> {
+  const { tree, from, to, found, stamps } = request;
+  const top = yield* repinRoot(request.root);
   const parts: Uint8Array[] = [];
   for (let at = from; at < to; ) {
     at = found?.indexOf(0, at) ?? at;
     if (at < 0 || at >= to) break;
     const small = smallFiles(tree, at, to, found);
-    const together = small.length > 1 ? yield* digestSmall(top, tree, small) : null;
+    const together = small.length > 1 ? yield* digestSmall(top, tree, small, stamps) : null;
     if (together !== null) parts.push(together);
     const end = Math.max(at, ...small) + 1;
     for (; at < end; at++)
-      if (together === null && found?.[at] !== 1) parts.push(yield* digestAlone(top, tree, at));
+      if (together === null && found?.[at] !== 1) parts.push(yield* digestAlone(top, tree, at, stamps));
     yield* checkpoint();
   }
   return joined(parts);
 }
 
 /** Nothing of what is no file. */
-function* digestAlone(top: Handle, tree: IndexBody, at: number): StorageProgram<Uint8Array> {
-  const entry = entryOf(tree, at);
-  if (entry.kind !== "file") return NOTHING;
-  const same = usingFileAt(top, partsOfPath(entry.path), (file) => digestSame(file, entry, tree));
-  return yield* naming(entry.path, same);
+function* digestAlone(
+  top: Handle,
+  tree: IndexBody,
+  at: number,
+  stamps?: Uint32Array,
+): StorageProgram<Uint8Array> {
+  const { kind, path } = entryOf(tree, at);
+  if (kind !== "file") return NOTHING;
+  const parents = partsOfPath(path).slice(0, -1);
+  return yield* atEntry(
+    path,
+    usingPath(top, parents, (dir) => digestEntry(dir, tree, at, stamps)),
+  );
 }
 const NOTHING = new Uint8Array();
 
-/** Of a file that is, before and after, what the walk has seen. */
-function* digestSame(file: Handle, entry: FileEntry, tree: IndexBody): StorageProgram<Uint8Array> {
-  const before = yield* stat(file);
-  const executable = (before.mode & EXECUTABLE_BIT) !== 0;
-  if (before.kind !== "file" || before.size !== entry.size || executable !== entry.executable)
-    return refuse("source_changed", entry.path);
-  const digests = yield* digestFile(file, entry.size, tree.blockBytes, tree.hashName);
-  const after = yield* stat(file);
-  if (after.size !== before.size || after.changed !== before.changed) refuse("source_changed", entry.path);
-  return digests;
+/** Digests a file of the tree in its open directory. Refuses a file that differs from the walk's record, but ignores the ctime. */
+export function digestEntry(
+  dir: Handle,
+  tree: IndexBody,
+  at: number,
+  stamps?: Uint32Array,
+): StorageProgram<Uint8Array> {
+  return using(openFile(dir, ownNameOf(tree, at) as FileName), (file) => digestOpen(file, tree, at, stamps));
+}
+
+function* digestOpen(
+  file: Handle,
+  tree: IndexBody,
+  at: number,
+  stamps?: Uint32Array,
+): StorageProgram<Uint8Array> {
+  yield* checkUnchanged(file, tree, at, stamps);
+  try {
+    return yield* digestFile(file, sizeOf(tree, at), tree.blockBytes, tree.hashName);
+  } catch (failure) {
+    // A file that is truncated during the read fails like a bad disk.
+    if (failure instanceof FsFailure) yield* checkUnchanged(file, tree, at, stamps);
+    throw failure;
+  }
+}
+
+function* checkUnchanged(
+  file: Handle,
+  tree: IndexBody,
+  at: number,
+  stamps?: Uint32Array,
+): StorageProgram<void> {
+  const found = yield* statNames(file, []);
+  const { kind, size, mode } = nthOf(found, 0);
+  const isSame =
+    kind === "file" &&
+    size === sizeOf(tree, at) &&
+    ((mode & EXECUTABLE_BIT) !== 0) === (tree.kinds[at] === KIND_EXECUTABLE) &&
+    (stamps === undefined || isSameExceptCtime(stamps, at, found.stamps, 0));
+  if (!isSame) refuse("source_changed", pathOf(tree, at));
 }
 
 /** Errors of an open after another program has removed a file, or put another thing in its place or above it. */
@@ -294,16 +367,11 @@ const TAKEN_AWAY: readonly string[] = [
 export function* readSource(asked: ReadSource): StorageProgram<Uint8Array> {
   const { file, hash } = asked;
   const top = yield* root(asked.root);
-  try {
-    const bytes = yield* naming(
-      file,
-      usingFileAt(top, partsOfPath(file), (handle) => readWhole(handle, asked)),
-    );
-    if (bytes !== null && (yield* isBlock(bytes, hash))) return bytes;
-  } catch (failure) {
-    if (!(failure instanceof FsFailure) || !TAKEN_AWAY.includes(failure.code)) throw failure;
-  }
-  return refuse("source_changed", file);
+  const bytes = yield* atEntry(
+    file,
+    usingFileAt(top, partsOfPath(file), (handle) => readWhole(handle, asked)),
+  );
+  return bytes !== null && (yield* isBlock(bytes, hash)) ? bytes : refuse("source_changed", file);
 }
 
 /** Null where the file ends before. */

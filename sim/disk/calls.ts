@@ -403,7 +403,7 @@ export function createDiskCalls(
       case "stat_names":
       case "digest_names":
       case "read_names":
-        return performMany(call, perform);
+        return performMany(call, perform, log.now());
       case "checkpoint":
         return undefined;
       default:

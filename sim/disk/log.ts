@@ -24,6 +24,8 @@ export type DiskLog = {
   readonly newLink: (device: number, target: ByteString) => LinkNode;
   readonly newDirectory: (device: number, parent: DirectoryNode | null) => DirectoryNode;
   readonly touch: (node: Node, data: boolean) => void;
+  /** The time of the last change. */
+  readonly now: () => number;
   readonly operate: (edits: readonly Edit[]) => void;
   readonly syncNames: (dir: DirectoryNode) => void;
   readonly syncAllNames: (device: number) => void;
@@ -180,6 +182,7 @@ export function createDiskLog(): DiskLog {
     newLink,
     newDirectory,
     touch,
+    now: () => ticks,
     operate,
     syncNames,
     syncAllNames(device) {

@@ -24,22 +24,24 @@ import {
 } from "../../kernel/storage/calls.ts";
 import { joined } from "../../kernel/storage/many-files.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
+import { isSameExceptCtime } from "../../kernel/storage/stamps.ts";
 import { byteString, equalBytes } from "../../kernel/text.ts";
 
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
 
-export function performMany(call: ManyCall, perform: (call: FsCall) => FsValue): FsValue {
-  return runProgram({ perform }, eachOf(call));
+/** @param now  the number of changes on the disk so far, which serves as its clock */
+export function performMany(call: ManyCall, perform: (call: FsCall) => FsValue, now: number): FsValue {
+  return runProgram({ perform }, eachOf(call, now));
 }
 
-function* eachOf(call: ManyCall): StorageProgram<FsValue> {
+function* eachOf(call: ManyCall, now: number): StorageProgram<FsValue> {
   const { dir, names } = call;
   const parts: Uint8Array[] = [];
   switch (call.call) {
     case "stat_names": {
       if (call.stamped !== undefined) return yield* compareStamps(dir, call.stamped);
-      const found: FileStat[] = [];
+      const found: FileStat[] = names.length === 0 ? [yield* stat(dir)] : [];
       for (const name of names) found.push(yield* statName(dir, name));
       return {
         kinds: found.map(({ kind }) => kind),
@@ -47,12 +49,16 @@ function* eachOf(call: ManyCall): StorageProgram<FsValue> {
         sizes: found.map(({ size }) => size),
         modifiedMs: found.map(({ modifiedMs }) => modifiedMs),
         stamps: Uint32Array.from(found.flatMap(stampOf)),
-        ...(names.length === 0 ? { stamp: Uint32Array.from(stampOf(yield* stat(dir))) } : {}),
+        settledAtMs: found.map(({ changedMs }) => changedMs),
+        cacheable: found.map(() => true),
+        nowMs: now,
+        isLocal: true,
       };
     }
     case "digest_names":
       for (const [at, name] of names.entries()) {
-        const wanted = { size: call.sizes[at] ?? 0, executable: call.executable[at] === true };
+        const stamp = call.expected?.stamps.subarray((call.expected.entries[at] ?? 0) * STAMP_WORDS);
+        const wanted = { size: call.sizes[at] ?? 0, executable: call.executable[at] === true, stamp };
         parts.push(yield* using(openFile(dir, name), (file) => digestOne(file, wanted, call.blockBytes)));
       }
       return joined(parts);
@@ -85,15 +91,23 @@ function* compareStamps(dir: Handle, { starts, bytes, stamps, plain }: Stamped):
 
 /** This disk counts changes, so that none is missed. */
 function stampOf({ identity, changed, size }: FileStat): readonly number[] {
-  const words = [...identity.split(":"), 0, size, 0, ...changed.split(":")].map(Number);
+  const [mtime, ctime] = changed.split(":");
+  const words = [...identity.split(":"), 0, size, 0, mtime, 0, ctime].map(Number);
   return Array.from({ length: STAMP_WORDS }, (_, at) => words[at] ?? 0);
 }
 
-type Wanted = { readonly size: number; readonly executable: boolean };
+type Wanted = {
+  readonly size: number;
+  readonly executable: boolean;
+  readonly stamp: Uint32Array | undefined;
+};
 
 /** Nothing can change it meanwhile. */
 function* digestOne(file: Handle, wanted: Wanted, blockBytes: number): StorageProgram<Uint8Array> {
-  const { kind, size, mode } = yield* stat(file);
+  const found = yield* stat(file);
+  const { kind, size, mode } = found;
+  if (wanted.stamp !== undefined && !isSameExceptCtime(wanted.stamp, 0, Uint32Array.from(stampOf(found)), 0))
+    return refuse("digest_names");
   const isSame = size === wanted.size && ((mode & EXECUTABLE_BIT) !== 0) === wanted.executable;
   return kind === "file" && isSame ? yield* digestBlocks(file, 0, size, blockBytes) : refuse("digest_names");
 }

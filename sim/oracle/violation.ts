@@ -36,6 +36,7 @@ export const PROMISES = {
   signed_ahead: "a client signs far ahead of its clock only after a signature of a key that it trusts",
   wrong_status: "the exit status of a client says whether its upload was received",
   source_blamed: "a client reports that its files cannot be read, or have changed, only if that is so",
+  source_mixed: "a client uploads only a state that its source really had",
   empty_signed: "a client replaces no image by a directory without files, unless its user agrees",
   part_left: "a client that cannot read all of an image leaves nothing of it on its disk",
   wrong_answer: "a question is answered once, with the bytes that were asked for",

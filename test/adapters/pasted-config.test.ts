@@ -32,7 +32,18 @@ function keepProblems(text: string): readonly Problem[] {
   writeFileSync(keepListFile, text);
   const root = directory as RootName;
   return keepListProblems([
-    directoryConfig({ key: "site", root, appendOnly: false, numLevels: 1, autoClean: true, keepListFile }),
+    directoryConfig({
+      key: "site",
+      root,
+      appendOnly: false,
+      numLevels: 1,
+      autoClean: true,
+      keepListFile,
+      uploadKeys: [],
+      keepMin: 1,
+      keepMax: 1,
+      keepRecentMs: 0,
+    }),
   ]);
 }
 

@@ -14,7 +14,7 @@ import {
 import { addDirectory, build, createBuilder } from "../../kernel/index/builder.ts";
 import type { Report } from "../../kernel/report.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
-import type { RootName } from "../../kernel/storage/call.ts";
+import { type RootName, STAMP_WORDS } from "../../kernel/storage/call.ts";
 import type { DiskValue } from "../../kernel/storage/request.ts";
 import type { ByteString } from "../../kernel/text.ts";
 import {
@@ -264,8 +264,28 @@ export class Bench {
   }
 }
 
-function valueOf(kind: string): DiskValue {
-  if (kind === "walk") return { kind: "tree", tree: BODY, skipped: [], closed: [] };
+export const WALKED: DiskValue = {
+  kind: "tree",
+  tree: BODY,
+  skipped: [],
+  closed: [],
+  observed: {
+    stamps: new Uint32Array(STAMP_WORDS),
+    flags: new Uint8Array(1),
+    cached: [],
+    predatesWalk: true,
+  },
+};
+
+/** The result of a request of the scan of an empty source; null for other requests. */
+export function scanValueOf(kind: string): DiskValue | null {
+  if (kind === "walk") return WALKED;
   if (kind === "digest_files") return { kind: "digests", hashes: new Uint8Array(0) };
+  return kind === "verify_source" ? { kind: "done" } : null;
+}
+
+function valueOf(kind: string): DiskValue {
+  const scanned = scanValueOf(kind);
+  if (scanned !== null) return scanned;
   return { kind: "sealed", index: { ...BODY, image: IMAGE, textBytes: 3 }, text: new Uint8Array(3) };
 }

@@ -4,7 +4,7 @@ import type { ConnId } from "../../kernel/ids.ts";
 import type { DiskResult, DiskValue } from "../../kernel/storage/request.ts";
 import { succeeded } from "../../kernel/client/uploader.ts";
 import { hashOfNumber, imageOf, indexOf } from "../kernel/rig.ts";
-import { Bench, BODY, IMAGE } from "./bench.ts";
+import { Bench, IMAGE, scanValueOf } from "./bench.ts";
 
 const BLOCKS = 2;
 const CHANGED: DiskResult = { ok: false, code: "source_changed", detail: "/file" };
@@ -14,12 +14,11 @@ function accepted(...sources: readonly string[]) {
   const bench = new Bench(sources, [...sources, "seal_index"]);
   for (let held = bench.held.shift(), sealed = 0; held !== undefined; held = bench.held.shift()) {
     const image = sealed === 0 ? IMAGE : imageOf(sealed);
-    const value: DiskValue =
-      held.request.kind === "walk"
-        ? { kind: "tree", tree: BODY, skipped: [], closed: [] }
-        : held.request.kind === "digest_files"
-          ? { kind: "digests", hashes: new Uint8Array(0) }
-          : { kind: "sealed", index: indexOf(image, BLOCKS), text: new Uint8Array(3) };
+    const value: DiskValue = scanValueOf(held.request.kind) ?? {
+      kind: "sealed",
+      index: indexOf(image, BLOCKS),
+      text: new Uint8Array(3),
+    };
     if (value.kind === "sealed") sealed += 1;
     bench.feed({ kind: "disk_done", op: held.op, result: { ok: true, value } });
   }

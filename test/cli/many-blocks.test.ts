@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { DiskValue } from "../../kernel/storage/request.ts";
 import { hashOfNumber, indexOf } from "../kernel/rig.ts";
-import { Bench, BODY, IMAGE } from "./bench.ts";
+import { Bench, IMAGE, scanValueOf } from "./bench.ts";
 
 const BLOCKS = 3;
 const LENGTH = 32_768;
@@ -10,12 +10,11 @@ const LENGTH = 32_768;
 function accepted() {
   const bench = new Bench(["a"], ["a", "seal_index"]);
   for (let held = bench.held.shift(); held !== undefined; held = bench.held.shift()) {
-    const value: DiskValue =
-      held.request.kind === "walk"
-        ? { kind: "tree", tree: BODY, skipped: [], closed: [] }
-        : held.request.kind === "digest_files"
-          ? { kind: "digests", hashes: new Uint8Array(0) }
-          : { kind: "sealed", index: indexOf(IMAGE, BLOCKS), text: new Uint8Array(3) };
+    const value: DiskValue = scanValueOf(held.request.kind) ?? {
+      kind: "sealed",
+      index: indexOf(IMAGE, BLOCKS),
+      text: new Uint8Array(3),
+    };
     bench.feed({ kind: "disk_done", op: held.op, result: { ok: true, value } });
   }
   return { bench, conn: bench.accept(0) };

@@ -4,7 +4,7 @@ import { WAY_BACK_MS } from "../../kernel/catalog/version.ts";
 import { momentOf } from "../../kernel/client/uploader/newest.ts";
 import type { MonoMs, UnixMs } from "../../kernel/ids.ts";
 import { pathsAsked } from "../../kernel/page.ts";
-import { Bench, BODY, KEY_ENDS } from "./bench.ts";
+import { Bench, KEY_ENDS, WALKED } from "./bench.ts";
 
 const WALL = 1_700_000_000_000; // of the bench
 const LOOK_MS = 2_000;
@@ -105,7 +105,7 @@ test("while the sources are digested it is looked at already, and takes no time 
   bench.wait(10 * LOOK_MS); // a walk may be long
   const [walk] = bench.held.splice(0);
   if (walk === undefined) throw new Error("it was to be walked");
-  const tree = { kind: "tree", tree: BODY, skipped: [], closed: [] } as const;
+  const tree = WALKED as const;
   bench.feed({ kind: "disk_done", op: walk.op, result: { ok: true, value: tree } });
   lackPage(bench);
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);

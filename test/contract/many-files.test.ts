@@ -169,7 +169,7 @@ describe.each(worlds)("$world: many files in one call", ({ make }) => {
   });
 });
 
-test("a file of this moment has no stamp on a real disk: another change may come in the same step of its clock", async () => {
+test("does not cache the stamp of a file that has just changed on a real disk", async () => {
   const fs = await createFileSystem();
   const root = folder as RootName;
   const found = runProgram(
@@ -182,5 +182,5 @@ test("a file of this moment has no stamp on a real disk: another change may come
       return yield* ask({ call: "stat_names", dir, names: names("young") });
     })(),
   );
-  expect(found).toMatchObject({ sizes: [1], stamps: new Uint32Array(STAMP_WORDS) });
+  expect(found).toMatchObject({ sizes: [1], cacheable: [false] });
 });

@@ -93,6 +93,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     const {
       tree,
       known: _,
+      observed: _observed,
       ...names
     } = done(world, "tree", { kind: "walk", root, ...(on === null ? {} : { shelf: on }) });
     return { ...names, tree: { ...tree, hashes: null } };

@@ -1,0 +1,268 @@
+/**
+ * Source scan: turns a local directory into a tree with digests that is a state the directory really had.
+ *
+ *   waiting -> walking -> digesting -> verifying -> ended
+ *      ^          |           |            |
+ *      +----------+-----------+------------+   the source changed: back off and scan again, up to `SCANS_MAX` scans
+ *
+ * The caller runs the disk requests of `planScan` and passes each result to `finishScanStep`. A rescan reuses the digests of
+ * files whose stamps are unchanged.
+ */
+import { assert, unreachable } from "../assert.ts";
+import type { MonoMs } from "../ids.ts";
+import type { IndexBody } from "../index/builder.ts";
+import { sliceOf } from "../index/slice.ts";
+import { firstBlockOf, sizeOf } from "../index/view.ts";
+import { type ByteString, textOfByteString } from "../text.ts";
+import { type RootName, STAMP_WORDS } from "./call.ts";
+import { FILE_AS_BYTES, reuseDigests, type StampedTree } from "./known-digests.ts";
+import type { DiskRequest, DiskResult, DiskValue } from "./request.ts";
+import { clearStamp, RACY, stampsWithout } from "./stamps.ts";
+
+/** Scans of a source that keeps changing, before it is refused. */
+export const SCANS_MAX = 4;
+/** The wait before the first rescan; it doubles with each further one. */
+const RESCAN_DELAY_MS = 250;
+/** Bytes of files that are digested as one request. */
+const DIGEST_CHUNK_BYTES = 8 * 1024 * 1024;
+const DIGESTS_AT_ONCE = 8;
+/** A digest pass is brief if it reads at most this much per entry of the tree, a fraction of the cost of the walk. */
+const BRIEF_BYTES_PER_ENTRY = 256;
+
+export type ScannedTree = Extract<DiskValue, { kind: "tree" }>;
+
+export type SourceScan = {
+  readonly root: RootName;
+  /** Number of the current scan, from 1. */
+  attempt: number;
+  /** The digests of the last scan that failed. */
+  previous: StampedTree | null;
+  phase:
+    | { readonly kind: "waiting"; readonly until: MonoMs }
+    | { readonly kind: "walking" | "ended" }
+    | { readonly kind: "digesting" | "verifying"; readonly pass: DigestPass };
+};
+
+type DigestPass = {
+  readonly walked: ScannedTree;
+  /** 1 for each entry that needs no digest or has one already; null if all files have to be read. */
+  readonly found: Uint8Array | null;
+  /** Entries before this one have been requested. */
+  requested: number;
+  running: number;
+  digestedBytes: number;
+  /** The work of reading files, in bytes. */
+  cost: number;
+  /** Ranges in which a file changed. The others are still digested, so that the rescan is short. */
+  readonly failed: (DigestRange & { readonly file: string })[];
+};
+
+type DigestRange = { readonly from: number; readonly to: number };
+export type ScanStep =
+  | { readonly kind: "walk" }
+  | { readonly kind: "verify" }
+  | ({ readonly kind: "digest" } & DigestRange);
+export type ScanRequest = { readonly step: ScanStep; readonly request: DiskRequest };
+
+/** `file` changed, and scan number `attempt` of `attempts` follows. */
+export type Rescan = { readonly file: string; readonly attempt: number; readonly attempts: number };
+
+export type ScanOutcome =
+  | { readonly kind: "continues" }
+  | { readonly kind: "rescan"; readonly rescan: Rescan }
+  | { readonly kind: "complete"; readonly scanned: ScannedTree }
+  | { readonly kind: "failed"; readonly code: string; readonly detail: string };
+
+const CONTINUES: ScanOutcome = { kind: "continues" };
+
+export function createScan(root: RootName): SourceScan {
+  return { root, attempt: 1, previous: null, phase: { kind: "waiting", until: 0 as MonoMs } };
+}
+
+/** How long to wait after the source changed during scan number `attempt`; null if that was the last one. */
+export function rescanDelayMs(attempt: number): number | null {
+  return attempt < SCANS_MAX ? RESCAN_DELAY_MS * 2 ** (attempt - 1) : null;
+}
+
+/** The disk requests to start now. */
+export function planScan(scan: SourceScan, now: MonoMs): readonly ScanRequest[] {
+  const { root, phase } = scan;
+  if (phase.kind === "waiting" && now >= phase.until) {
+    scan.phase = { kind: "walking" };
+    return [{ step: { kind: "walk" }, request: { kind: "walk", root } }];
+  }
+  if (phase.kind !== "digesting") return [];
+  const { pass } = phase;
+  const requests = planDigests(root, pass);
+  if (pass.running > 0) return requests;
+  scan.phase = { kind: "verifying", pass };
+  const { tree, observed, skipped } = pass.walked;
+  const skipsCached = canSkipCached(pass);
+  return [
+    {
+      step: { kind: "verify" },
+      request: { kind: "verify_source", root, tree, observed, skipped, skipsCached },
+    },
+  ];
+}
+
+/**
+ * An entry that matched the cache during the walk was in that state when the walk began. If the other entries predate the walk too,
+ * verifying only those proves that the tree is the state of that moment, and a small update needs no second stat of every file.
+ * After a long digest pass that state may be outdated, and the stat calls cost little in comparison.
+ */
+function canSkipCached({ walked: { tree, observed }, cost }: DigestPass): boolean {
+  return observed.predatesWalk && cost <= tree.entryCount * BRIEF_BYTES_PER_ENTRY;
+}
+
+function planDigests(root: RootName, pass: DigestPass): readonly ScanRequest[] {
+  const { found } = pass;
+  const { tree, observed } = pass.walked;
+  const requests: ScanRequest[] = [];
+  while (pass.running < DIGESTS_AT_ONCE) {
+    const from = nextUnknown(pass, pass.requested);
+    if (from === tree.entryCount) break;
+    let to = from;
+    for (let at = from, bytes = 0; at < tree.entryCount && bytes < DIGEST_CHUNK_BYTES; ) {
+      bytes += sizeOf(tree, at) + 1024;
+      pass.cost += sizeOf(tree, at) + FILE_AS_BYTES;
+      to = at + 1;
+      at = nextUnknown(pass, to);
+    }
+    pass.requested = to;
+    pass.running += 1;
+    requests.push({
+      step: { kind: "digest", from, to },
+      // Slices, because the request may be copied to another thread.
+      request: {
+        kind: "digest_files",
+        root,
+        tree: sliceOf(tree, from, to),
+        from: 0,
+        to: to - from,
+        stamps: observed.stamps.slice(from * STAMP_WORDS, to * STAMP_WORDS),
+        ...(found === null ? {} : { found: found.slice(from, to) }),
+      },
+    });
+  }
+  return requests;
+}
+
+export function finishScanStep(
+  scan: SourceScan,
+  step: ScanStep,
+  result: DiskResult,
+  now: MonoMs,
+): ScanOutcome {
+  const { phase } = scan;
+  if (phase.kind === "ended") return CONTINUES;
+  const changed = result.ok ? null : changedPath(scan, step, result);
+  if (!result.ok && changed === null) return fail(scan, result.code, result.detail);
+  if (step.kind === "walk") {
+    if (changed !== null) return rescan(scan, changed, now);
+    assert(result.ok && result.value.kind === "tree", "a walk returns a tree");
+    scan.phase = { kind: "digesting", pass: beginPass(result.value, scan.previous) };
+    return CONTINUES;
+  }
+  assert("pass" in phase, "digests and verification follow a walk");
+  const { pass } = phase;
+  switch (step.kind) {
+    case "digest": {
+      pass.running -= 1;
+      pass.digestedBytes += unknownBytes(pass, step);
+      if (changed !== null) pass.failed.push({ from: step.from, to: step.to, file: changed });
+      else if (result.ok && result.value.kind === "digests") putDigests(pass, step, result.value.hashes);
+      const [first] = pass.failed;
+      const isLast = pass.running === 0 && nextUnknown(pass, pass.requested) === pass.walked.tree.entryCount;
+      return first !== undefined && isLast ? rescan(scan, first.file, now) : CONTINUES;
+    }
+    case "verify":
+      if (changed !== null) return rescan(scan, changed, now);
+      end(scan);
+      return { kind: "complete", scanned: pass.walked };
+    default:
+      return unreachable(step);
+  }
+}
+
+/** Null if the failure has another cause than a change of the source. */
+function changedPath(
+  scan: SourceScan,
+  step: ScanStep,
+  { code, detail }: Extract<DiskResult, { ok: false }>,
+): string | null {
+  if (code === "source_changed") return textOfByteString(detail as ByteString) ?? detail;
+  // A root is missing while it is swapped by two renames. If it stays missing, the last scan reports that.
+  const hasExisted = scan.attempt > 1 || step.kind !== "walk";
+  return code === "missing" && hasExisted && scan.attempt < SCANS_MAX ? "/" : null;
+}
+
+function beginPass(walked: ScannedTree, previous: StampedTree | null): DigestPass {
+  const { tree, observed, known } = walked;
+  const cached = known?.found ?? null;
+  const found =
+    previous === null ? cached : reuseDigests(previous, { tree, stamps: observed.stamps }, cached);
+  const pass: DigestPass = { walked, found, requested: 0, running: 0, digestedBytes: 0, cost: 0, failed: [] };
+  if (found !== null)
+    pass.digestedBytes = tree.totalBytes - unknownBytes(pass, { from: 0, to: tree.entryCount });
+  return pass;
+}
+
+function rescan(scan: SourceScan, file: string, now: MonoMs): ScanOutcome {
+  const delayMs = rescanDelayMs(scan.attempt);
+  if (delayMs === null) return fail(scan, "source_changed", file);
+  if ("pass" in scan.phase) scan.previous = reusableDigests(scan.phase.pass);
+  scan.attempt += 1;
+  scan.phase = { kind: "waiting", until: (now + delayMs) as MonoMs };
+  return { kind: "rescan", rescan: { file, attempt: scan.attempt, attempts: SCANS_MAX } };
+}
+
+function reusableDigests(pass: DigestPass): StampedTree {
+  const stamps = stampsWithout(pass.walked.observed, RACY);
+  for (const { from, to } of pass.failed)
+    for (let entry = nextUnknown(pass, from); entry < to; entry = nextUnknown(pass, entry + 1))
+      clearStamp(stamps, entry);
+  return { tree: pass.walked.tree, stamps };
+}
+
+function fail(scan: SourceScan, code: string, detail: string): ScanOutcome {
+  end(scan);
+  return { kind: "failed", code, detail };
+}
+
+function end(scan: SourceScan): void {
+  scan.phase = { kind: "ended" };
+  scan.previous = null;
+}
+
+/** Null unless files are being read. */
+export function scanProgress({
+  phase,
+}: SourceScan): { readonly tree: IndexBody; readonly bytes: number } | null {
+  return "pass" in phase ? { tree: phase.pass.walked.tree, bytes: phase.pass.digestedBytes } : null;
+}
+
+/** The first entry at or after `from` that has to be digested, or the number of entries. */
+function nextUnknown({ walked, found }: DigestPass, from: number): number {
+  const entry = found?.indexOf(0, from) ?? from;
+  return entry < 0 ? walked.tree.entryCount : entry;
+}
+
+function unknownBytes(pass: DigestPass, { from, to }: DigestRange): number {
+  let bytes = 0;
+  for (let entry = nextUnknown(pass, from); entry < to; entry = nextUnknown(pass, entry + 1))
+    bytes += sizeOf(pass.walked.tree, entry);
+  return bytes;
+}
+
+/** @param digests  of the files in the range that had none, concatenated */
+function putDigests(pass: DigestPass, { from, to }: DigestRange, digests: Uint8Array): void {
+  const { tree } = pass.walked;
+  if (pass.found === null) return tree.hashes.set(digests, firstBlockOf(tree, from) * 32);
+  let start = 0;
+  for (let entry = nextUnknown(pass, from); entry < to; entry = nextUnknown(pass, entry + 1)) {
+    const stop = start + (firstBlockOf(tree, entry + 1) - firstBlockOf(tree, entry)) * 32;
+    tree.hashes.set(digests.subarray(start, stop), firstBlockOf(tree, entry) * 32);
+    start = stop;
+  }
+}

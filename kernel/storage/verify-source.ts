@@ -1,0 +1,134 @@
+/**
+ * The last pass of a source scan: checks that no entry changed since the walk observed it.
+ *
+ * Every entry was read before this pass began. If each is still the same afterwards, the tree is the state that the source had at
+ * the start of the pass.
+ *
+ *   same stamp                       unchanged
+ *   only the ctime differs, or racy  read it again; two equal reads accept it
+ *   anything else                    refused with `source_changed`
+ *
+ * A different mtime is never excused by equal content: a source that alternates between two states could yield the same mixture twice.
+ */
+import type { IndexBody } from "../index/builder.ts";
+import { type Gap, gapsOf } from "../index/runs.ts";
+import { entryOf, entryOfDirectory, hashesOf, ownNameOf, pathOf } from "../index/view.ts";
+import { type ByteString, equalBytes } from "../text.ts";
+import { type FileName, type Handle, STAMP_WORDS, type StorageProgram } from "./call.ts";
+import { checkpoint, close, list, openDirectory, readLink, repinRoot } from "./calls.ts";
+import { compareStamps, foldersOf, type KeptFolder, LOOKS_AT_ONCE } from "./kept-source.ts";
+import { statNames } from "./many-files.ts";
+import { partsOfPath } from "./names.ts";
+import { refuse } from "./refusal.ts";
+import type { DiskRequest } from "./request.ts";
+import { atEntry, digestEntry } from "./source-tree.ts";
+import { hasFlag, isSameExceptCtime, isSameInode, RACY, REMOTE } from "./stamps.ts";
+
+type VerifyRequest = DiskRequest<"verify_source">;
+
+type Verification = VerifyRequest & {
+  readonly top: Handle;
+  /** The open directories from the root down. Entries are in depth-first order, so each directory is opened once. */
+  readonly open: { readonly name: FileName; readonly handle: Handle }[];
+  /** Built when the first directory has to be listed again. */
+  directories: ReadonlyMap<string, KeptFolder> | null;
+  /** Entries checked since the last checkpoint. */
+  checked: number;
+};
+
+const ANY_MODE = { set: 0, clear: 0 } as const;
+
+/** Also pins the root: blocks are later read from the directory that was verified, even if another one takes its name. */
+export function* verifySource(request: VerifyRequest): StorageProgram<void> {
+  const { tree } = request;
+  const top = yield* repinRoot(request.root);
+  const verification: Verification = { ...request, top, open: [], directories: null, checked: 0 };
+  try {
+    for (const { first, end } of rangesToVerify(request))
+      for (let from = first; from < end; ) {
+        const directoryEnd = entryOfDirectory(tree, (tree.directoryOf[from] ?? 0) + 1);
+        const to = Math.min(end, directoryEnd, from + LOOKS_AT_ONCE);
+        yield* verifyRange(verification, from, to);
+        from = to;
+      }
+  } finally {
+    for (const { handle } of verification.open) yield* close(handle);
+  }
+}
+
+/** The root is always included, because it shows whether the source was swapped for another directory. */
+function rangesToVerify({ tree, observed, skipsCached }: VerifyRequest): readonly Gap[] {
+  const ranges = gapsOf(skipsCached ? observed.cached : [], "after", tree.entryCount);
+  return ranges[0]?.first === 0 ? ranges : [{ first: 0, end: 1 }, ...ranges];
+}
+
+/** The entries from `from` up to before `to` belong to one directory. */
+function* verifyRange(verification: Verification, from: number, to: number): StorageProgram<void> {
+  const { tree, observed } = verification;
+  const path = pathOf(tree, entryOfDirectory(tree, tree.directoryOf[from] ?? 0));
+  const dir = yield* atEntry(path, enter(verification, path));
+  const same = yield* compareStamps(dir, {
+    starts: tree.nameStarts.subarray(from, to + 1),
+    bytes: tree.names,
+    stamps: observed.stamps.subarray(from * STAMP_WORDS, to * STAMP_WORDS),
+    plain: ANY_MODE,
+  });
+  for (let entry = nextSuspect(observed.flags, same, from, from); entry < to; ) {
+    const suspect = pathOf(tree, entry);
+    if (!(yield* atEntry(suspect, readsTheSame(verification, dir, entry)))) refuse("source_changed", suspect);
+    yield* checkpoint();
+    entry = nextSuspect(observed.flags, same, from, entry + 1);
+  }
+  verification.checked += to - from;
+  if (verification.checked < LOOKS_AT_ONCE) return;
+  verification.checked = 0;
+  yield* checkpoint();
+}
+
+/** The first entry from `entry` on whose stamp does not prove it unchanged. `same` starts at the entry `first`. */
+function nextSuspect(flags: Uint8Array, same: Uint8Array, first: number, entry: number): number {
+  let at = entry;
+  while (same[at - first] === 1 && !hasFlag(flags, at, RACY)) at += 1;
+  return at;
+}
+
+function* enter({ top, open }: Verification, path: ByteString): StorageProgram<Handle> {
+  const names = partsOfPath(path);
+  let shared = 0;
+  while (shared < open.length && open[shared]?.name === names[shared]) shared += 1;
+  for (const { handle } of open.splice(shared)) yield* close(handle);
+  for (const name of names.slice(shared))
+    open.push({ name, handle: yield* openDirectory(open.at(-1)?.handle ?? top, name) });
+  return open.at(-1)?.handle ?? top;
+}
+
+function* readsTheSame(verification: Verification, dir: Handle, at: number): StorageProgram<boolean> {
+  const { tree, observed } = verification;
+  const entry = entryOf(tree, at);
+  const name = ownNameOf(tree, at) as FileName;
+  const { stamps } = yield* statNames(dir, entry.kind === "directory" ? [] : [name]);
+  // Some FUSE file systems report the current time as the mtime of every directory.
+  const ignoresMtime = entry.kind === "directory" && hasFlag(observed.flags, at, REMOTE);
+  if (!(ignoresMtime ? isSameInode : isSameExceptCtime)(observed.stamps, at, stamps, 0)) return false;
+  if (entry.kind === "directory") return hasSameNames(verification, entry.path, yield* list(dir));
+  if (entry.kind === "link") return (yield* readLink(dir, name)) === entry.target;
+  return equalBytes(yield* digestEntry(dir, tree, at, observed.stamps), hashesOf(tree, at));
+}
+
+function hasSameNames(verification: Verification, path: ByteString, listed: readonly FileName[]): boolean {
+  const { tree, skipped } = verification;
+  const prefix = path === "/" ? path : `${path}/`;
+  verification.directories ??= foldersOf(tree);
+  const expected = new Set(namesIn(tree, verification.directories.get(prefix)));
+  for (const each of skipped)
+    if (each.startsWith(prefix) && !each.includes("/", prefix.length))
+      expected.add(each.slice(prefix.length));
+  return listed.length === expected.size && listed.every((name) => expected.has(name));
+}
+
+function namesIn(tree: IndexBody, directory: KeptFolder | undefined): readonly string[] {
+  if (directory === undefined) return [];
+  const names: string[] = [...directory.folders];
+  for (let entry = directory.entry + 1; entry < directory.end; entry++) names.push(ownNameOf(tree, entry));
+  return names;
+}
