@@ -31,6 +31,20 @@ export type Finding =
   /** No answer, or not in time: nothing is known. */
   | { readonly kind: "silent"; readonly detail: string };
 
+/**
+ * The reading of a server that responds only through a relay; null for any other. An audit verifies the index that the server itself
+ * sends, and a relay could misreport it. Its address is not tried either, because another machine may respond there.
+ */
+export function readingOfRelayed({ address, relayedBy, isMisrouted }: Surveyed): Reading | null {
+  if (relayedBy !== undefined) {
+    const detail = `not verified: its response was relayed by ${relayedBy}, and an audit accepts only the index that the server itself sends; run the audit where ${address} can be reached`;
+    return { ok: false, code: "unreachable", detail };
+  }
+  return isMisrouted === true
+    ? { ok: false, code: "unreachable", detail: `another machine responds at ${address}` }
+    : null;
+}
+
 /** Null when it is what is expected. */
 export function findingOf(expected: Expectation, reading: Reading): Finding | null {
   if (reading.ok) {
@@ -65,7 +79,8 @@ export function judged(
   named: ImageId | null,
   all: readonly Surveyed[],
 ): Finding | null {
-  if (server.isConfigured === false && finding?.kind === "absent") return { kind: "not_configured" };
+  const lacksDirectory = finding?.kind === "absent" || server.relayedBy !== undefined;
+  if (server.isConfigured === false && lacksDirectory) return { kind: "not_configured" };
   if (finding !== null && !MAY_ARRIVE.includes(finding.kind)) return finding;
   if (server.problems.some(isObstacle)) return finding;
   const isWanted = ({ image, state }: Holding): boolean =>

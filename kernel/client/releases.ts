@@ -43,6 +43,14 @@ export function releasesAt(servers: readonly Surveyed[]): Releases {
   };
 }
 
+/**
+ * Whether a version that no server has listed may still exist, because the servers that have reported their history are no majority.
+ * Silent servers are counted; servers that are too old to keep a history are not.
+ */
+export function isHistoryIncomplete(reporting: number, silent: number): boolean {
+  return silent > 0 && silent >= reporting;
+}
+
 type Judged = Pick<
   ClusterVersion,
   "image" | "timestamp" | "isPresent" | "isTakenBack" | "afterFailed" | "holders"

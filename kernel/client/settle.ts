@@ -6,7 +6,7 @@ import type { Address, ImageId, MachineId } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import { differencesBetween } from "../index/difference.ts";
 import type { Report } from "../report.ts";
-import type { Surveyed } from "./survey.ts";
+import { sourcesAmong, type Surveyed } from "./survey.ts";
 
 export type Settled =
   | { readonly kind: "open" } // they do not agree yet, or nothing has begun
@@ -38,7 +38,7 @@ export function isOnHalf(servers: readonly Surveyed[], wanted: ImageId): boolean
 /** The servers with another image than `before`, if they are at least half: one that is behind would still take a change of `before`. */
 export function replacedAt(servers: readonly Surveyed[], before: ImageId): readonly Address[] {
   const hasOther = (each: Surveyed): boolean => shows(each, (image) => image !== before);
-  return isHalf(servers, hasOther) ? servers.filter(hasOther).map(({ address }) => address) : [];
+  return isHalf(servers, hasOther) ? sourcesAmong(servers.filter(hasOther)) : [];
 }
 
 /** Whether an image has counted: of one that fewer servers have had, the next upload may have known nothing. */

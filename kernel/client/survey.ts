@@ -17,13 +17,13 @@ import {
   parseVPath,
   type VPath,
 } from "../ids.ts";
-import { withoutNear } from "./near.ts";
+import { isIpAndPort, withoutNear } from "./near.ts";
 import { operation, takeWaiting } from "../operations.ts";
 import { HISTORY, historyPagePath, isPage, listPagePath, type Page, textIn } from "../page.ts";
 import { parseRfc3339, rfc3339 } from "../rfc3339.ts";
 import { hostnameIn, type ServerPage, serverPage, type SilentPeer } from "./server-page.ts";
 import { machinesOf } from "./survey/machines.ts";
-import { advance, createRoute, recheck } from "./survey/routing.ts";
+import { advance, createRoute, isPastFirstAttempts, recheck } from "./survey/routing.ts";
 import { type HttpGot, receive } from "./survey/responses.ts";
 import { refusedIn, versionsIn } from "./survey/versions.ts";
 import type {
@@ -96,6 +96,17 @@ export function surveyed(state: SurveyState, path: VPath | null = state.config.p
   return machinesOf(state, path);
 }
 
+/**
+ * The addresses from which to read what these servers have. Only status pages are relayed, so if none of them can be reached directly,
+ * the best chance is that their relay has the same data, or is a load balancer that leads to them.
+ */
+export function sourcesAmong(servers: readonly Surveyed[]): readonly Address[] {
+  const direct = servers.filter(({ relayedBy }) => relayedBy === undefined);
+  return [
+    ...new Set((direct.length > 0 ? direct : servers).map(({ address, relayedBy }) => relayedBy ?? address)),
+  ];
+}
+
 export function step(state: SurveyState, event: Event, now: Now): readonly Effect[] {
   const out: Effect[] = [];
   if (state.ended) return out;
@@ -129,14 +140,10 @@ function isIdle({ waiting, servers }: SurveyState): boolean {
   return waiting.size === 0 && ![...servers.values()].some(({ phase }) => phase === "asked");
 }
 
-/** Whether every known server has had its first direct attempt, so that only retries and relayed requests remain. */
-export function isRetrying({ servers, waiting }: SurveyState): boolean {
-  const isPastFirstAttempt = ({ phase, direct }: Server): boolean =>
-    phase === "asked" ? direct.attempts > 1 || direct.state === "failed" : phase !== "waiting";
-  return (
-    [...servers.values()].every(isPastFirstAttempt) &&
-    ![...waiting.values()].some(({ kind }) => kind === "resolve")
-  );
+/** Whether only retries remain, so that the result so far is a usable preview. */
+export function isRetrying(state: SurveyState): boolean {
+  const isResolving = [...state.waiting.values()].some(({ kind }) => kind === "resolve");
+  return !isResolving && [...state.servers.values()].every((server) => isPastFirstAttempts(state, server));
 }
 
 function resolve(state: SurveyState, name: string, isTold: boolean, out: Effect[]): void {
@@ -293,14 +300,10 @@ function askNamesakes(state: SurveyState, server: Server, { machine, run }: Serv
   recheck(state, other, "/status/", out);
 }
 
-/** Not a name: a lying server cannot make the client look names up. */
-const IP_AND_PORT =
-  /^(\[[0-9a-f]{0,4}:[0-9a-f:]{1,34}[0-9.]{0,15}\]|([0-9]{1,3}\.){3}[0-9]{1,3}):[0-9]{1,5}$/i;
-
 /** A server has named another one, which is asked too; false when it cannot be. */
 function tell(state: SurveyState, address: string, out: Effect[]): boolean {
   if (state.told.has(address)) return true;
-  if (!IP_AND_PORT.test(address) || state.told.size >= SERVERS_MAX) return false;
+  if (!isIpAndPort(address) || state.told.size >= SERVERS_MAX) return false;
   state.told.add(address);
   resolve(state, address, true, out);
   return true;

@@ -10,6 +10,7 @@ import {
   judged,
   mayBeChanging,
   nowhere,
+  readingOfRelayed,
   stalledAt,
 } from "../../../kernel/client/audit.ts";
 import type { Reading } from "../../../kernel/client/reader.ts";
@@ -79,7 +80,7 @@ export default command({
   ],
   remarks: [
     "The client downloads the index of the image from every server of the cluster, verifies it, and compares it with the expected one: the newest signed image, or what the options name.",
-    "States of a server: ok; wrong_image (it has another image); corrupt_index (its index does not match its own hash); wrong_id (the entries are right, the id is not); not_as_listed (it sends another image than it lists); not_signed; absent; stalled (it has no image, and its download stands still; absent with --json); not_configured (it does not serve the path, which is no difference); arriving (it is downloading the image); refused (it runs, but your keys or its cluster key do not fit); silent (it does not answer).",
+    "States of a server: ok; wrong_image (it has another image); corrupt_index (its index does not match its own hash); wrong_id (the entries are right, the id is not); not_as_listed (it sends another image than it lists); not_signed; absent; stalled (it has no image, and its download stands still; absent with --json); not_configured (it does not serve the path, which is no difference); arriving (it is downloading the image); refused (it runs, but your keys or its cluster key do not fit); silent (it does not answer, or only through a relay, whose word an audit does not accept).",
     "Below a server that differs, each entry that differs: missing, extra, type, mode (the executable bit), content, or target (of a link).",
   ],
   statuses: {
@@ -125,7 +126,7 @@ async function audit(command: AuditCommand, voice: Voice, trust: Trust): Promise
   const rows = found.flatMap((each) => each.rows);
   const readings = (found[0]?.rows ?? []).map(({ reading }) => reading);
   if (mayNotRead(rows.map(({ server }) => server))) return failed(voice, command.path, MAY_NOT_READ);
-  if (readings.every(isSilent))
+  if (readings.every(isSilent) && rows.every(({ server }) => server.relayedBy === undefined))
     return failed(voice, command.path, refused("unreachable", detailOf(readings)));
   for (const each of found) tellCompared(each, voice);
   tellNowhere(command.path, found[0]?.rows ?? [], voice);
@@ -205,7 +206,7 @@ function complete(expected: Expected, readings: readonly Reading[]): Expected {
 }
 
 async function readAll(command: AuditCommand, trust: Trust): Promise<readonly Audited[]> {
-  const waiting = [...(await patientSurvey(command.path, command))];
+  const waiting = [...(await patientSurvey(command.path, { ...command, prefersDirect: true }))];
   const out: Audited[] = [];
   const { port, features } = command;
   const deadlineMs = Math.min(SERVER_MS, command.deadlineMs);
@@ -215,7 +216,9 @@ async function readAll(command: AuditCommand, trust: Trust): Promise<readonly Au
       const isUnheard = !server.answered && server.machine === null && server.silence !== null;
       const reading: Reading = isUnheard
         ? { ok: false, code: "unreachable", detail: `${server.address}: no answer` }
-        : (readingOfDenied(server) ?? (await read(command.path, { kind: "index" }, from, trust)));
+        : (readingOfDenied(server) ??
+          readingOfRelayed(server) ??
+          (await read(command.path, { kind: "index" }, from, trust)));
       out.push({ server, reading });
     }
   };
@@ -282,12 +285,15 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, v
   const isSilent = finding?.kind === "silent";
   const unknown =
     denial === null ? contactWords(server.answered ? "slow" : "unreachable", address) : denialWords(denial);
-  const silence = isSilent && server.answered ? unknown : (silenceSentence(server) ?? unknown);
+  const silence =
+    isSilent && server.answered && server.relayedBy === undefined
+      ? unknown
+      : (silenceSentence(server) ?? unknown);
   // Of a server without an answer the other words say more.
   const about = isSilent && !server.answered ? "" : printable(detail);
   const why = [
     about,
-    isSilent || (server.answered && !server.isHeard) ? silence : "",
+    (isSilent && server.relayedBy === undefined) || (server.answered && !server.isHeard) ? silence : "",
     problemsSentence(reasons),
   ]
     .filter((each) => each !== "")

@@ -15,6 +15,7 @@ import {
   lackOf,
   readVersion,
   signedSentence,
+  silenceRefusal,
   VERSION_STATUSES,
   versionsAt,
 } from "../steps/versions.ts";
@@ -37,7 +38,7 @@ export default command({
   parse: parseReading,
   run: reading(async (command, voice, trust) => {
     const { path, from, to } = command;
-    const versions = await versionsAt(path, command, trust);
+    const versions = await versionsAt(path, command, trust, voice);
     if (!versions.ok) return failedVersions(voice, path, versions);
     const found = versions.value;
     const present = found.versions.find(({ isPresent }) => isPresent) ?? found.versions[0];
@@ -47,7 +48,11 @@ export default command({
     const older = from === null ? accepted(before) : chosenIn(found, from);
     if (!older.ok) return failedVersions(voice, path, older);
     if (older.value === undefined || newer.value === undefined)
-      return failedVersions(voice, path, refused("no_such_version", "there is no version before it"));
+      return failedVersions(
+        voice,
+        path,
+        silenceRefusal(found) ?? refused("no_such_version", "there is no version before it"),
+      );
     const [other] = [newer.value, older.value].filter((each) => acceptedIn([each], trust).length === 0);
     if (other !== undefined)
       return failedVersions(voice, path, { code: "not_signed", detail: lackOf(other, trust) });

@@ -48,7 +48,7 @@ async function history(
   trust: Trust,
 ): Promise<number> {
   const { path } = command;
-  const found = await versionsAt(path, command, trust);
+  const found = await versionsAt(path, command, trust, voice);
   if (!found.ok) return failedVersions(voice, path, found);
   const versions = acceptedIn(found.value.versions, trust);
   const indexes = new Map<ImageId, Promise<PackedIndex | null>>();

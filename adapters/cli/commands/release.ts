@@ -17,6 +17,7 @@ import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version 
 import { exitOfCanaries, withCanaries } from "../steps/canary.ts";
 import {
   failing,
+  failWithoutVersion,
   refusedIn,
   signAgain,
   type Situation,
@@ -68,7 +69,7 @@ export default command({
   exits: EXIT_OF,
   parse,
   run: signing(async (command: ReleaseCommand, voice, keys) => {
-    const found = await situationOf(command, keys, failing(voice, command.path));
+    const found = await situationOf(command, keys, voice);
     if (typeof found === "number") return found;
     return (command.wanted === "stop" ? stop : retry)(command, found, voice, keys);
   }),
@@ -110,8 +111,10 @@ async function stop(
     return signAgain(command, newest.image, { signedAt: newest.timestamp }, voice, keys);
   }
   if (before === null)
-    return fail(
-      "no_such_version",
+    return failWithoutVersion(
+      voice,
+      path,
+      found,
       `${printable(path)}: ${newest.image} is the first version, or no server keeps the one before: there is nothing to go back to; upload a corrected one`,
     );
   const sentence = `${printable(path)}: ${newest.image} is taken back, and ${before.image}, ${signedSentence(before)}, stays`;
@@ -138,8 +141,10 @@ async function retry(
   if (named?.ok === false) return fail(named.code, versionsSentence(path, named));
   const target = named?.value ?? againIn(found);
   if (target === null && refused !== null)
-    return fail(
-      "no_such_version",
+    return failWithoutVersion(
+      voice,
+      path,
+      found,
       `${printable(path)}: a check has refused ${refused.image}, and no server has it any more: upload it again`,
     );
   if (target === null)

@@ -24,6 +24,7 @@ import { amountsOf, amountsSentence, changesBetween, tellChanges } from "../step
 import { readingSentence } from "../steps/read.ts";
 import {
   failing,
+  failWithoutVersion,
   refusedIn,
   signAgain,
   type Situation,
@@ -86,12 +87,12 @@ async function rollback(
 ): Promise<number> {
   const { path, dryRun } = command;
   const fail = failing(voice, path);
-  const found = await situationOf(command, keys, fail);
+  const found = await situationOf(command, keys, voice);
   if (typeof found === "number") return found;
   const named = command.to === null ? null : chosenIn(found, command.to);
   if (named?.ok === false) return fail(named.code, versionsSentence(path, named));
   const target = named?.value ?? defaultTargetOf(found);
-  if (target === null) return fail("no_such_version", noTargetMessage(path, found));
+  if (target === null) return failWithoutVersion(voice, path, found, noTargetMessage(path, found));
   const newest = newestIn(found) ?? target;
   const from = found.versions.find(({ image }) => image === newest.image);
   const signed = from === undefined ? "which is on its way" : signedSentence(from);

@@ -67,10 +67,11 @@ function parse({ dir }: Values<typeof OPTIONS>, hosts: readonly string[]) {
 
 /** A line for each image of a server, or one that it has none, with the reasons why it lacks the newest one. */
 function tellServer(server: Seen, newest: ReadonlyMap<string, string>, voice: Voice): void {
-  const { answered, holdings, problems, denial } = server;
+  const { answered, holdings, problems, denial, relayedBy } = server;
   const itself = objectOfServer(server);
+  const relayed = relayedBy === undefined ? "" : `  (relayed by ${relayedBy})`;
   const tellOne = (line: string, more: Omit<Members<"server of status">, keyof typeof itself>): void =>
-    voice.data(line, jsonObject("server of status", { ...itself, ...more }));
+    voice.data(line + relayed, jsonObject("server of status", { ...itself, ...more }));
   const name = nameOfServer(server);
   const unheard = server.isHeard ? null : silenceSentence(server);
   const whyOf = (all: Surveyed["problems"]): string => {

@@ -277,6 +277,11 @@ export const COMMAND_REASONS = {
     "no server has a version of this path, or the servers are too old to tell",
     "check the path with `ciruela status -d PATH`",
   ],
+  servers_silent: [
+    "servers that may have the version did not respond",
+    "try again; `ciruela status -d PATH` says why they are silent",
+    "yes",
+  ],
   no_such_version: [
     "no server has the version, or any besides the present one",
     "list the versions with `ciruela history`; `keep-versions` in server.yaml says how many stay, and with `auto-clean` also `keep-max-directories`",
@@ -355,6 +360,10 @@ export const WARNING_REASONS = {
     "answer its prompt; it is shown once more",
   ],
   unusable_key: ["a dry run has found a key with which the upload would fail", "follow the message"],
+  relayed: [
+    "the servers in `hosts` were not reached directly, so the server in `host` relayed their responses",
+    "nothing, if you work through a bastion or a load balancer; otherwise check the firewall",
+  ],
   silent_unknown: [
     "the servers are too old to report which servers of peers.txt are silent",
     "check by other means that no server is down",

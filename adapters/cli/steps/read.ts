@@ -13,7 +13,7 @@ import {
   wakeAt,
 } from "../../../kernel/client/reader.ts";
 import type { Report } from "../../../kernel/report.ts";
-import { surveyed } from "../../../kernel/client/survey.ts";
+import { type SurveyConfig, surveyed } from "../../../kernel/client/survey.ts";
 import { now } from "../../clock.ts";
 import { accessOfRun } from "../access.ts";
 import { newerElsewhere } from "./newer-elsewhere.ts";
@@ -151,7 +151,7 @@ export async function readForChange(
   }
 }
 
-type Asking = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">;
+type Asking = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs"> & Pick<SurveyConfig, "prefersDirect">;
 
 /** For a command that reads: while no server answers and some are silent, they are asked again, with more time for each page. */
 export async function patientSurvey(path: VPath | null, options: Asking): Promise<readonly Seen[]> {
@@ -173,12 +173,12 @@ export async function survey(
   pages: Pick<PagesOptions, "pageMs" | "silent"> = {},
 ): Promise<readonly Seen[]> {
   const { driveSurvey } = await import("./drive.ts");
-  const { entryPoints, deadlineMs, port } = options;
+  const { entryPoints, deadlineMs, port, prefersDirect = false } = options;
   const startedAt = performance.now();
   const closed = new Set<string>();
   const forbidden = (address: Address, page: string): void => void closed.add(`${address} ${page}`);
   // The page of versions also tells whether the user may read the path.
-  const config = { path, entryPoints, deadlineMs, history: true };
+  const config = { path, entryPoints, deadlineMs, history: true, prefersDirect };
   const found = surveyed(await driveSurvey(config, port, { ...pages, forbidden }));
   const isWhole = found.length > 0 && found.every(({ answered }) => answered);
   if (!isWhole && (await accessOfRun()?.wasHeldUp(startedAt)) === true) return survey(path, options, pages);

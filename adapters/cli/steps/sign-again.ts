@@ -14,7 +14,7 @@ import { fromOf } from "./read.ts";
 import { NO_SIGNER } from "./signer.ts";
 import { scopeOf, type Trust, trustOf } from "./trust.ts";
 import { upload } from "./upload.ts";
-import { type Versions, versionsAt, versionsSentence } from "./versions.ts";
+import { silenceRefusal, type Versions, versionsAt, versionsSentence } from "./versions.ts";
 
 const READ_MS = 60_000;
 
@@ -25,12 +25,13 @@ export type Situation = Versions & { readonly trust: Trust };
 export async function situationOf(
   command: AgainCommand,
   keys: readonly SigningKey[],
-  fail: ReturnType<typeof failing>,
+  voice: Voice,
 ): Promise<Situation | number> {
   const { path } = command;
+  const fail = failing(voice, path);
   const trust = await trustOf(command, path, keys);
   if (!trust.ok) return fail("keys", trust.detail, EXIT.usage);
-  const found = await versionsAt(path, fromOf(command, READ_MS), trust.value);
+  const found = await versionsAt(path, fromOf(command, READ_MS), trust.value, voice);
   return found.ok ? { ...found.value, trust: trust.value } : fail(found.code, versionsSentence(path, found));
 }
 
@@ -71,6 +72,15 @@ export function tellDryRun(
 ): number {
   voice.note(`${sentence}; nothing was changed`, jsonObject("dry_run of rollback", change));
   return EXIT.ok;
+}
+
+/** Reports that there is no version to go to, unless silent servers may have one. Returns the exit status. */
+export function failWithoutVersion(voice: Voice, path: VPath, found: Versions, message: string): number {
+  const silence = silenceRefusal(found);
+  const fail = failing(voice, path);
+  return silence === null
+    ? fail("no_such_version", message)
+    : fail(silence.code, versionsSentence(path, silence));
 }
 
 /** Reports why a command has changed nothing. */

@@ -1,14 +1,16 @@
 /** The versions of a path that the servers of a cluster have, by their pages `/history/PATH/`. */
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
-import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import type { ListedSigning } from "../../../kernel/client/survey.ts";
-import { type Releases, releasesAt } from "../../../kernel/client/releases.ts";
+import { type Refused, type Result, accepted, refused } from "../../../kernel/result.ts";
+import { type ListedSigning, sourcesAmong } from "../../../kernel/client/survey.ts";
+import { isHistoryIncomplete, type Releases, releasesAt } from "../../../kernel/client/releases.ts";
 import { printPublicKey } from "../../keys/public.ts";
 import type { ReadOptions } from "../words/options.ts";
 import { STATUSES, SYSEXIT } from "../exit.ts";
 import { COMMAND_REASONS, sentenceOf } from "../output/reasons.ts";
+import { noteRelayed } from "../output/relayed.ts";
+import { namesOf } from "../output/servers.ts";
 import { printable, quoted } from "../output/text.ts";
-import { wordsOfReading } from "../output/unreachable.ts";
+import { isOfUser, wordsOfReading } from "../output/unreachable.ts";
 import type { Voice } from "../output/voice.ts";
 import { mayNotRead, type Seen } from "./denials.ts";
 import { patientSurvey, read } from "./read.ts";
@@ -30,6 +32,8 @@ export type ShownVersion = Signed & {
   readonly first: Signed | null;
   /** Servers that have it. */
   readonly holders: readonly Address[];
+  /** Where to read its index: the holders that respond directly, or else their relays. */
+  readonly sources: readonly Address[];
   /** On how many servers programs read it. */
   readonly shownBy: number;
 };
@@ -44,34 +48,59 @@ export type Versions = Omit<Releases, "versions"> & {
   readonly silent: readonly Seen[];
 };
 
-type Code = "unreachable" | "may_not_read" | "no_history" | "not_signed";
+type Code = "unreachable" | "may_not_read" | "no_history" | "servers_silent" | "not_signed";
 
 /** Asks all servers of the cluster. Versions of other keys stay among the result: which one is present does not depend on trust. */
 export async function versionsAt(
   path: VPath,
   options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
   trust: Trust,
+  voice: Voice,
 ): Promise<Result<Versions, Code>> {
   const all = await patientSurvey(path, options);
   if (mayNotRead(all)) return refused("may_not_read", path);
   const servers = all.filter(({ answered }) => answered);
   const silent = all.filter(({ answered, isConfigured }) => !answered && isConfigured !== false);
   if (servers.length === 0) return refused("unreachable", `no answer from ${options.entryPoints.join(" ")}`);
+  noteRelayed(servers, voice);
   const found = releasesAt(servers);
-  if (found.versions.length === 0 && found.arriving === null) return refused("no_history", path);
+  const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
+  const telling = counted.filter((each) => each.versions !== null).length;
+  if (found.versions.length === 0 && found.arriving === null)
+    return silenceRefusal({ telling, silent }) ?? refused("no_history", path);
   const versions: ShownVersion[] = [];
   for (const { image, isPresent, isTakenBack, afterFailed, holders, shownBy, ...last } of found.versions) {
     const { first } = last;
     const signed = await signedBy(last, trust);
     const came = first === null ? null : await signedBy(first, trust);
-    versions.push({ image, isPresent, isTakenBack, afterFailed, holders, shownBy, first: came, ...signed });
+    const sources = sourcesAmong(servers.filter(({ address }) => holders.includes(address)));
+    versions.push({
+      image,
+      isPresent,
+      isTakenBack,
+      afterFailed,
+      holders,
+      sources,
+      shownBy,
+      first: came,
+      ...signed,
+    });
   }
   const [newest] = versions;
   if (newest !== undefined && acceptedIn(versions, trust).length === 0)
     return refused("not_signed", lackOf(newest, trust));
-  const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
-  const telling = counted.filter((each) => each.versions !== null).length;
   return accepted({ ...found, versions, servers: counted.length, telling, silent });
+}
+
+/** The error to report instead of "there is no such version" while too many servers are silent; null if enough have responded. */
+export function silenceRefusal({
+  telling,
+  silent,
+}: Pick<Versions, "telling" | "silent">): Refused<"servers_silent"> | null {
+  // Trying again does not help where a server refuses the user's keys.
+  const waitingFor = silent.filter(({ denial }) => !isOfUser(denial));
+  if (!isHistoryIncomplete(telling, waitingFor.length)) return null;
+  return refused("servers_silent", `no response from ${namesOf(waitingFor)}`);
 }
 
 /** Those that `--trusted-keys` lets pass; all without it. */
@@ -89,12 +118,13 @@ export function lackOf(version: ShownVersion, trust: Trust): string {
 
 /** @param text  an image id, or its first digits */
 export function chosenIn(
-  { versions }: Versions,
+  all: Versions,
   text: string,
-): Result<ShownVersion, "no_such_version" | "ambiguous"> {
-  const found = versions.filter(({ image }) => image.startsWith(text));
+): Result<ShownVersion, "no_such_version" | "servers_silent" | "ambiguous"> {
+  const found = all.versions.filter(({ image }) => image.startsWith(text));
   const [one, other] = found;
-  if (one === undefined) return refused("no_such_version", `no server has a version ${quoted(text)}`);
+  if (one === undefined)
+    return silenceRefusal(all) ?? refused("no_such_version", `no server has a version ${quoted(text)}`);
   if (other !== undefined) return refused("ambiguous", `${quoted(text)} is the beginning of two versions`);
   return accepted(one);
 }
@@ -113,17 +143,28 @@ export function signedSentence(version: Signed): string {
   return `signed ${signingSentence(version)}`;
 }
 
-export function readVersion(
+/** A relay that is a load balancer may lead to a holder on a later connection. */
+const RELAY_READS_MAX = 4;
+
+export async function readVersion(
   {
     path,
     port,
     features,
     deadlineMs,
   }: Pick<ReadOptions, "port" | "features" | "deadlineMs"> & { readonly path: VPath },
-  { image, holders }: { readonly image: ImageId; readonly holders: readonly string[] },
+  { image, holders, sources }: Pick<ShownVersion, "image" | "holders" | "sources">,
 ): ReturnType<typeof read> {
-  const from = { port, features, deadlineMs, entryPoints: holders, asksOthers: false, version: image };
-  return read(path, { kind: "index" }, from, NO_TRUST); // its signature was checked with the list
+  const from = { port, features, deadlineMs, entryPoints: sources, asksOthers: false, version: image };
+  const isDirect = sources.some((address) => holders.includes(address));
+  for (let reads = 1; ; reads++) {
+    const reading = await read(path, { kind: "index" }, from, NO_TRUST); // its signature was checked with the list
+    if (reading.ok || isDirect || (reading.code !== "gone" && reading.code !== "nothing_there"))
+      return reading;
+    if (reads < RELAY_READS_MAX) continue;
+    const detail = `only ${holders.join(", ")} keep this version, and ${sources.join(", ")} relays status pages but no indexes`;
+    return { ok: false, code: "unreachable", detail };
+  }
 }
 
 /** Of `history` and `diff`. */
@@ -132,13 +173,15 @@ export const VERSION_STATUSES = {
   [SYSEXIT.ok]: "the versions were read",
   [SYSEXIT.data]: "a server sent invalid data, or no key of `--trusted-keys` has signed a version",
   [SYSEXIT.noInput]: "no server has such a version",
-  [SYSEXIT.again]: "the deadline passed, or a version was deleted while it was read: try again",
+  [SYSEXIT.again]:
+    "the deadline passed, servers that may have the version are silent, or a version was deleted while it was read: try again",
 };
 
 const EXIT_OF = {
   unreachable: SYSEXIT.unreachable,
   may_not_read: SYSEXIT.refused,
   no_history: SYSEXIT.noInput,
+  servers_silent: SYSEXIT.again,
   not_signed: SYSEXIT.data,
   no_such_version: SYSEXIT.noInput,
   ambiguous: SYSEXIT.usage,

@@ -31,7 +31,10 @@ export function isOptional(page: string): boolean {
 
 /** Sends the requests that are due for a server in phase `asked`, or ends that phase. */
 export function advance(state: SurveyState, server: Server, now: Now, out: Effect[]): void {
-  if (missingPages(server).length === 0) return finish(state, server, "done");
+  // This runs for each event, and a server may have many thousands of listings, so sizes are compared before pages are scanned.
+  if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0)
+    return finish(state, server, "done");
+  if (hasUsedHeadStart(state, server, now) && isAlias(state, server)) return finish(state, server, "silent");
   advanceDirect(state, server, out);
   const isRelaying = advanceRelayed(state, server, now, out);
   if (isRelaying || !hasFailed(server.direct)) return;
@@ -45,6 +48,16 @@ export function recheck(state: SurveyState, server: Server, page: string, out: E
   if (!server.isBalancer) send(state, server, [page], server.relayedBy, true, out);
 }
 
+/** Whether each route has had one attempt. No relay is awaited for a server that its peers already report as silent. */
+export function isPastFirstAttempts(state: SurveyState, server: Server): boolean {
+  const { phase, direct, relayed } = server;
+  if (phase !== "asked") return phase !== "waiting";
+  const awaitsRelay = relayed.state === "working" && (relayed.attempts === 1 || server.relayedBy !== null);
+  return (
+    (direct.attempts > 1 || direct.state === "failed") && (!awaitsRelay || isReportedSilent(state, server))
+  );
+}
+
 function advanceDirect(state: SurveyState, server: Server, out: Effect[]): void {
   const { direct } = server;
   if (direct.state === "retryable" && direct.inFlight.size === 0) {
@@ -53,7 +66,8 @@ function advanceDirect(state: SurveyState, server: Server, out: Effect[]): void 
     else direct.state = "failed";
   }
   if (direct.state === "unused") beginAttempt(state, server, direct);
-  if (direct.state !== "working") return;
+  const isAllInFlight = direct.inFlight.size >= Math.max(1, server.needed.size - server.unavailable.size);
+  if (direct.state !== "working" || isAllInFlight) return;
   for (const page of missingPages(server))
     if (!direct.inFlight.has(page) && !server.held.has(page)) send(state, server, [page], null, false, out);
 }
@@ -84,13 +98,18 @@ function advanceRelayed(state: SurveyState, server: Server, now: Now, out: Effec
 function needsRelay(state: SurveyState, server: Server, now: Now): boolean {
   const { direct } = server;
   if (server.isBalancer || isAlias(state, server)) return false;
-  const isUntried = !server.hasAnswered && !state.initial.has(server.address);
-  const isBehindRelay = state.hasRelayedPeer && !state.hasDirectPeer && isUntried;
-  if (isBehindRelay && now.mono - server.askedAt >= HEAD_START_MS) return true;
+  if (hasUsedHeadStart(state, server, now)) return true;
   if (state.config.prefersDirect === true) return direct.state === "failed";
   // A server that responds directly in part gets its retry first: it is reachable, so its pages should not count as relayed.
   if (server.responder !== null) return direct.state === "failed";
   return direct.state !== "working" || direct.attempts > 1;
+}
+
+function hasUsedHeadStart(state: SurveyState, server: Server, now: Now): boolean {
+  if (!state.hasRelayedPeer || state.hasDirectPeer) return false;
+  return (
+    !server.hasAnswered && !state.initial.has(server.address) && now.mono - server.askedAt >= HEAD_START_MS
+  );
 }
 
 function beginAttempt(state: SurveyState, server: Server, route: Route): void {

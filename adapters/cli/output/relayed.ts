@@ -1,0 +1,17 @@
+/** Tells the user which responses were relayed. */
+import type { Surveyed } from "../../../kernel/client/survey.ts";
+import { jsonObject } from "./objects.ts";
+import type { WARNING_REASONS } from "./reasons.ts";
+import { namesOf } from "./servers.ts";
+import type { Voice } from "./voice.ts";
+
+/** Prints one note for each relay. */
+export function noteRelayed(servers: readonly Surveyed[], voice: Voice): void {
+  const reason: keyof typeof WARNING_REASONS = "relayed";
+  for (const relay of new Set(servers.flatMap(({ relayedBy }) => relayedBy ?? []))) {
+    const relayed = servers.filter(({ relayedBy }) => relayedBy === relay);
+    const message = `${namesOf(relayed)}: not reached directly; the response was relayed by ${relay}`;
+    const hosts = relayed.map(({ address }) => address);
+    voice.note(`note: ${message}`, jsonObject("warning", { reason, message, host: relay, hosts }));
+  }
+}
