@@ -87,7 +87,12 @@ export type Report =
   /** A server has all blocks, and does not show them yet: it waits for others, or a command of its operator runs. */
   | ({ readonly type: "whole"; readonly address: Address } & Subject)
   /** A server says itself that it holds the image; how many do by now. */
-  | ({ readonly type: "confirmed"; readonly host: Address; readonly servers: number } & Subject)
+  | ({
+      readonly type: "confirmed";
+      readonly host: Address;
+      readonly relayedBy?: Address;
+      readonly servers: number;
+    } & Subject)
   /** A server whose clock differs from ours has refused a signature as one of the future. */
   | ({
       readonly type: "clocks";

@@ -28,6 +28,7 @@ import {
 } from "./uploader/announce.ts";
 import { createSurveys, surveyWhenDue, surveyAnswered } from "./uploader/surveys.ts";
 import { confirm, confirmed } from "./uploader/confirm.ts";
+import { pollThroughRelays, relayedPollAnswered } from "./uploader/relayed-confirm.ts";
 import { indexOfKnown } from "./uploader/known-image.ts";
 import { createMembership } from "./uploader/membership.ts";
 import { createMeter, measure } from "./uploader/meter.ts";
@@ -188,6 +189,9 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     machineAt: new Map(),
     questions: new Map(),
     confirmed: new Set(),
+    confirmedMachines: new Set(),
+    confirmedAt: new Map(),
+    relayedPolls: new Map(),
     unreadable: new Set(),
     clocks: "alike",
     leftAsItIs: false,
@@ -251,6 +255,7 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
       const waiting = takeWaiting(state, event.op);
       if (waiting?.kind === "page") looked(state, waiting, event.body, now, out);
       if (waiting?.kind === "survey") surveyAnswered(state, waiting, event, now, out);
+      if (waiting?.kind === "relayed_confirm") relayedPollAnswered(waiting, event.body, now, out);
       if (waiting?.kind === "share") shareCame(state, waiting, event.body, out);
       return;
     }
@@ -331,6 +336,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
     announce(state, transfer, now, out);
     divide(state, transfer, out);
     confirm(state, transfer, now, out);
+    pollThroughRelays(state, transfer, now, out);
     judge(state, transfer, now, out);
   }
   for (const turn of state.turns) endTurn(state, turn, now, out);

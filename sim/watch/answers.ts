@@ -30,6 +30,9 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
   /** `SERVER PATH IMAGE` of each image that a server has confirmed. */
   const confirmed = new Set<string>();
 
+  /** The same for each receipt. It is all that an older server can offer to a client that reaches it through a relay. */
+  const receipts = new Set<string>();
+
   function isBare(name: string, path: string): boolean {
     const site = sites.get(name);
     return site !== undefined && lives.get(name)?.bare.has(path) === true && treeAt(site, path) === null;
@@ -45,7 +48,10 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
   function sent(host: Host, { asked }: Life, conn: number, { kind, type, id, body }: Frame): void {
     if (type === "ReceivedImage" && memberOf(body, "forwarded") !== true) {
       const [path, image] = [memberOf(body, "path"), memberOf(body, "id")];
-      if (typeof path === "string" && image instanceof Uint8Array) judge(host, "reports", path, toHex(image));
+      if (typeof path === "string" && image instanceof Uint8Array) {
+        judge(host, "reports", path, toHex(image));
+        receipts.add(`${host.name} ${path} ${toHex(image)}`);
+      }
     }
     const path = kind === "response" ? asked.get(`${conn} ${id}`) : undefined;
     if (path === undefined) return;
@@ -101,7 +107,11 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
     reported({ name }, report) {
       if (report.type !== "confirmed") return;
       const server = world.network.stationAt(report.host)?.name;
-      if (server !== undefined && !confirmed.has(`${server} ${report.path} ${report.image}`))
+      const isByReceipt = report.relayedBy !== undefined && sites.get(server ?? "")?.isOld === true;
+      if (
+        server !== undefined &&
+        !(isByReceipt ? receipts : confirmed).has(`${server} ${report.path} ${report.image}`)
+      )
         throw new Violation("false_success", `${name} says that ${server} has confirmed, which it has not`);
     },
   };

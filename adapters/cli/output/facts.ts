@@ -30,6 +30,8 @@ export type UploadFacts = {
   unmet: readonly EarlyRule[];
   /** Addresses of servers that say themselves that they hold it; how many servers these are. */
   readonly confirmed: string[];
+  /** By address in `confirmed`, the server that relayed the confirmation. */
+  readonly relayed: Map<string, string>;
   /** Addresses of servers that have all blocks, whether or not they show them. */
   readonly whole: Set<Address>;
   servers: number;
@@ -92,6 +94,7 @@ export function learn(facts: Facts, report: Report): UploadFacts | null {
       break;
     case "confirmed":
       upload.confirmed.push(report.host);
+      if (report.relayedBy !== undefined) upload.relayed.set(report.host, report.relayedBy);
       upload.servers = report.servers;
       upload.unconfirmed = upload.unconfirmed.filter(({ address }) => address !== report.host);
       break;
@@ -151,6 +154,7 @@ function factsOf(
     unconfirmed: [],
     unmet: [],
     confirmed: [],
+    relayed: new Map(),
     whole: new Set(),
     servers: 0,
     safe: false,

@@ -14,7 +14,7 @@ import {
   sourceSentence,
   unreachableSentence,
 } from "./sentences.ts";
-import { missingObject } from "./servers.ts";
+import { missingObject, relayObject } from "./servers.ts";
 import { type ErrorDetails, type Voice, withFail } from "./voice.ts";
 import { membershipSentence, waitingSentences } from "./waiting.ts";
 
@@ -137,7 +137,7 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
     case "accepted":
       return jsonObject("accepted", report);
     case "confirmed":
-      return jsonObject("confirmed", report);
+      return jsonObject("confirmed", { ...report, ...relayObject(report) });
     case "safe":
       return jsonObject("safe", report);
     default:
@@ -192,6 +192,7 @@ function uploadOf(upload: UploadFacts): Part<"upload"> {
     aborted: Object.fromEntries(upload.aborted),
     received,
     confirmed,
+    ...(upload.relayed.size === 0 ? {} : { relayed: Object.fromEntries(upload.relayed) }),
     safe,
     holders: upload.holders.map(({ machine, address, hostname }) => ({
       machine_id: machine,

@@ -13,6 +13,7 @@ const SERVER = { address: "string", hostname: "string or null", machine_id: "str
 const ADVICE = { "message?": "string", "keys?": "string[]" } as const;
 const FAILURE = { "reason?": "string", "message?": "string" } as const;
 const ORIGIN = { signed: "string or null", signers: "string[]", "arriving?": "string" } as const;
+const RELAY = { "relayed_by?": "string" } as const;
 const PLACE = { "address?": "string or null", "hostname?": "string or null" } as const;
 
 /** Objects within objects. */
@@ -45,6 +46,7 @@ export const PARTS = {
     aborted: "map of strings",
     received: "string[]",
     confirmed: "string[]",
+    "relayed?": "map of strings",
     safe: "boolean",
     holders: "holder[]",
     missing: "missing[]",
@@ -115,7 +117,7 @@ export const OBJECTS = {
     "hooks?": "hooks or null",
   },
   safe: { ...SUBJECT, servers: "number" },
-  confirmed: { ...SUBJECT, host: "string", servers: "number" },
+  confirmed: { ...SUBJECT, host: "string", servers: "number", ...RELAY },
   aborted: {
     ...SUBJECT,
     host: "string",
@@ -185,6 +187,7 @@ export const OBJECTS = {
     "image?": "string",
     "signed?": "string or null",
     ...SILENCE,
+    ...RELAY,
     "configured?": "boolean",
     "reason?": "string",
     "waits?": "waits",
@@ -205,6 +208,7 @@ export const OBJECTS = {
     state: "string",
     image: "string or null",
     expected: "string or null",
+    ...RELAY,
     "detail?": "string",
     "signed?": "string or null",
     "signers?": "string[]",

@@ -299,8 +299,10 @@ export function interruptedSentences(facts: Facts, signal: string): readonly str
   });
 }
 
-function confirmedBy({ servers }: UploadFacts): string {
-  return servers === 0 ? "" : `, confirmed by ${servers} hosts`;
+function confirmedBy({ servers, relayed }: UploadFacts): string {
+  const relays = [...new Set(relayed.values())].join(", ");
+  const how = relayed.size === 0 ? "" : ` (${relayed.size} relayed by ${relays})`;
+  return servers === 0 ? "" : `, confirmed by ${servers} hosts${how}`;
 }
 
 function failuresOf({ rejected, aborted }: UploadFacts): string {

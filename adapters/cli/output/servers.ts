@@ -2,7 +2,7 @@
 import { unreachable } from "../../../kernel/assert.ts";
 import { contactWords } from "../../../kernel/contact.ts";
 import type { Missing, ServerName } from "../../../kernel/report.ts";
-import type { Problem, Surveyed } from "../../../kernel/client/survey.ts";
+import type { Problem, RelayObstacle, Surveyed } from "../../../kernel/client/survey.ts";
 import { type Members, jsonObject, type Part } from "./objects.ts";
 import type { WARNING_REASONS } from "./reasons.ts";
 import type { Voice } from "./voice.ts";
@@ -102,9 +102,22 @@ export function objectOfServer({
   address,
   hostname,
   machine,
-}: Surveyed): Pick<Members<"server of status">, "address" | "hostname" | "machine_id"> {
-  return { address, hostname, machine_id: machine };
+  ...route
+}: Surveyed): Pick<Members<"server of status">, "address" | "hostname" | "machine_id" | "relayed_by"> {
+  return { address, hostname, machine_id: machine, ...relayObject(route) };
 }
+
+export function relayObject({ relayedBy }: Pick<Surveyed, "relayedBy">): { readonly relayed_by?: string } {
+  return relayedBy === undefined ? {} : { relayed_by: relayedBy };
+}
+
+const RELAY_OBSTACLES: Readonly<Record<RelayObstacle, string>> = {
+  relay_too_old:
+    "if only this machine cannot reach it, as behind a bastion, upgrade the reachable server: it is too old to relay requests",
+  target_too_old: "it runs, but is too old to accept relayed requests over TLS: upgrade it",
+  target_closed:
+    "it runs, but is closed, and the relay was contacted without TLS: name the cluster with --cluster",
+};
 
 /** What is wrong with the way to a server, by what the others know of it, and what to do; null when nothing is known. */
 export function silenceSentence({
@@ -112,7 +125,7 @@ export function silenceSentence({
   silence,
 }: Pick<ServerName, "address"> & Pick<Surveyed, "silence">): string | null {
   if (silence === null) return null;
-  const { since, name, contact, by, cause, isGone } = silence;
+  const { since, name, contact, by, cause, isGone, relayObstacle } = silence;
   if (cause !== undefined) return printable(cause);
   const heard =
     by !== null
@@ -121,6 +134,8 @@ export function silenceSentence({
         ? "no server has heard it since they started"
         : `last heard ${printable(since)}`;
   const words = contactWords(contact, address, contact === "udp_only" ? "" : heard);
+  if (relayObstacle === "relay_too_old") return `${words}; ${RELAY_OBSTACLES[relayObstacle]}`;
+  if (relayObstacle !== undefined) return `cannot be reached directly; ${RELAY_OBSTACLES[relayObstacle]}`;
   return isGone ? `${words}; if it no longer exists, remove ${printable(name)} from peers.txt` : words;
 }
 

@@ -3,23 +3,27 @@
  * a server with `index-differences` verifies its index and sends the id alone. It
  * asks the servers that another one names as configured for the path, in an answer to the upload or to such a question;
  * servers that have reported the image, also through another one; servers that were asked to take it; and servers in a peer
- * list that were never heard, since they may be configured for the path.
+ * list that were never heard, since they may be configured for the path. `relayed-confirm.ts` polls those that it cannot reach.
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, ConnId, MachineId, MonoMs, Now } from "../../ids.ts";
 import { ask, connectionTo, isOpen, speaks } from "../../rpc/links.ts";
 import { isIndexOf } from "./known-image.ts";
 import { isUndecided } from "../settle.ts";
+import type { Surveyed } from "../survey.ts";
 import { MAY_NOT_READ } from "../../security.ts";
 import { equalBytes } from "../../text.ts";
 import type { Response } from "../../wire/message.ts";
-import { areAllSeen, copiesOf } from "./surveys.ts";
+import { confirmerOf, recordConfirmation } from "./confirmations.ts";
+import { copiesOf, seenAt } from "./surveys.ts";
 import { discoverHosts, lookUp, sharedNames } from "./names.ts";
 import { type Confirm, report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 
 const AGAIN_MS = 2_000;
 const AGAIN_MS_MAX = 30_000; // as long as an address is left alone at most
 const QUESTIONS_MAX = 8; // an answer is an index, of some megabytes
+/** Surveys that try to read the pages of a server that has confirmed; a proxy may block the pages. */
+const SURVEYS_MIN = 3;
 
 /** Asks servers that have reported the image at once, and the others later, because a report may be lost. */
 export function confirm(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
@@ -80,26 +84,51 @@ export function confirmed(
   if (address === undefined || subject === null) return;
   const question = transfer.questions.get(address);
   if (question !== undefined) Object.assign(question, { open: false, until: againAt(now, question.tries) });
+  const responder = message.type === "GetIndexAt" ? (message.details?.machine ?? null) : null;
+  if (responder !== null && !isMember(transfer, address, responder)) {
+    transfer.cluster.book.machineAt.set(address, responder);
+    return;
+  }
   if (message.type === "Error" && message.text === MAY_NOT_READ) transfer.unreadable.add(address);
   if (message.type !== "GetIndexAt") return;
   transfer.unreadable.delete(address);
-  discoverHosts(transfer, address, message.hosts);
+  discoverHosts(transfer, address, message.hosts, message.details);
   const { text } = transfer.source;
   if (message.data === null || message.isOwing === true) return;
   const isId = text === null || speaks(state.links, conn, "index-differences");
   if (isId ? !isIndexOf(message.data, subject.image) : !equalBytes(message.data, text)) return;
-  transfer.confirmed.add(address);
-  report(out, { type: "confirmed", host: address, servers: serversConfirmed(transfer), ...subject });
+  const isNews = responder === null || confirmerOf(transfer, responder, []) === null;
+  recordConfirmation(transfer, address, responder);
+  if (isNews)
+    report(out, { type: "confirmed", host: address, servers: serversConfirmed(transfer), ...subject });
+}
+
+/** False for a server of another cluster, which a private address may lead to from the client's network. */
+function isMember(
+  { cluster, job, discovered, accepted }: Transfer,
+  address: Address,
+  machine: MachineId,
+): boolean {
+  const isSurveyed = cluster.surveys.seen.get(job.path)?.byMachine.has(machine) === true;
+  return isSurveyed || discovered.has(machine) || cluster.initial.has(address) || accepted.has(address);
 }
 
 /** Whether the required servers have confirmed the image, and no server has another one that may replace it. */
 export function isConfirmed(transfer: Transfer, wanted: Confirm): boolean {
-  const servers = [...serversOf(transfer).values()];
-  const open = servers.filter((own) => !says(transfer, own));
+  const open = [...serversOf(transfer)].filter(([server, own]) => !says(transfer, server, own));
   if (wanted === "all")
     return transfer.confirmed.size > 0 && open.length === 0 && !transfer.isCrowded && areAllSeen(transfer);
-  if (servers.length - open.length < wanted) return false;
-  return !open.some((own) => own.some((address) => mayYetHold(transfer, address)));
+  if (serversConfirmed(transfer) < wanted) return false;
+  return !open.some(([, own]) => own.some((address) => mayYetHold(transfer, address)));
+}
+
+/** Whether every machine that servers list has confirmed the image, including those that no server has ever heard. */
+function areAllSeen(transfer: Transfer): boolean {
+  const { seen, looks } = transfer.cluster.surveys;
+  const machines = seen.get(transfer.job.path)?.machines ?? [];
+  const isAccountedFor = ({ machine, addresses, answered }: Surveyed): boolean =>
+    confirmerOf(transfer, machine, addresses) !== null && (answered || looks >= SURVEYS_MIN);
+  return machines.length > 0 && machines.every(isAccountedFor);
 }
 
 /** Whether too many of the servers do not let this user read the path, so that waiting cannot help. */
@@ -121,14 +150,14 @@ export function isSettled(transfer: Transfer): boolean {
     aborted.has(server as MachineId) || own.some(refuses);
   return (
     who.size > 0 &&
-    [...serversOf(transfer)].every(([server, own]) => says(transfer, own) || hasLeft(server, own))
+    [...serversOf(transfer)].every(([server, own]) => says(transfer, server, own) || hasLeft(server, own))
   );
 }
 
 /** Whether a server has refused it for good or given it up, and does not say that it holds it after all. */
 export function isLost(transfer: Transfer): boolean {
   const { aborted, rejected } = transfer;
-  const holding = [...serversOf(transfer)].filter(([, own]) => says(transfer, own));
+  const holding = [...serversOf(transfer)].filter(([server, own]) => says(transfer, server, own));
   const machines = new Set(holding.map(([server]) => server));
   const addresses = new Set(holding.flatMap(([, own]) => own));
   return (
@@ -143,11 +172,22 @@ function mayYetHold({ rejected }: Transfer, address: Address): boolean {
 }
 
 export function serversConfirmed(transfer: Transfer): number {
-  return [...serversOf(transfer).values()].filter((own) => says(transfer, own)).length;
+  return new Set(
+    [...serversOf(transfer)].flatMap(([server, own]) => confirmerFor(transfer, server, own) ?? []),
+  ).size;
 }
 
-function says({ confirmed: who }: Transfer, own: readonly Address[]): boolean {
-  return own.some((address) => who.has(address));
+function says(transfer: Transfer, server: string, own: readonly Address[]): boolean {
+  return confirmerFor(transfer, server, own) !== null;
+}
+
+/** @param server  a key of `serversOf`: a machine id or an address */
+function confirmerFor(transfer: Transfer, server: string, own: readonly Address[]): string | null {
+  if (transfer.discovered.has(server as MachineId)) return confirmerOf(transfer, server, own);
+  // A server that is known by its address may have confirmed through a port forward.
+  const seen = seenAt(transfer, server as Address);
+  const elsewhere = seen === null || seen.isCopy ? null : confirmerOf(transfer, seen.machine, []);
+  return elsewhere ?? confirmerOf(transfer, null, own);
 }
 
 /**
@@ -163,6 +203,10 @@ function serversOf(transfer: Transfer): ReadonlyMap<string, readonly Address[]> 
   for (const [machine, name] of discovered)
     servers.set(machine, shared.has(name) ? [] : [...(cluster.candidates.get(name) ?? [])]);
   for (const [address, machine] of machineAt) servers.get(machine)?.push(address);
+  for (const [machine, seen] of cluster.surveys.seen.get(transfer.job.path)?.byMachine ?? []) {
+    const own = servers.get(machine);
+    if (seen.answered && own?.includes(seen.address) === false) own.push(seen.address);
+  }
   const named = new Set([...servers.values()].flat());
   const others = [
     ...accepted,

@@ -192,6 +192,17 @@ export type Question = {
   tries: number;
 };
 
+/** The state of `--confirm` requests to one server through a relay. */
+export type RelayedPoll = {
+  isInFlight: boolean;
+  nextAt: MonoMs;
+  attempts: number;
+  /** Whether the server's receipt had arrived when the latest request was sent. */
+  hadReceipt: boolean;
+  /** The server has no page `/confirmation/`. */
+  isOlderServer: boolean;
+};
+
 export type Transfer = {
   readonly job: UploadJob;
   readonly cluster: Cluster;
@@ -232,6 +243,10 @@ export type Transfer = {
   readonly questions: Map<Address, Question>;
   /** Those that hold it by their own word. */
   readonly confirmed: Set<Address>;
+  /** The machines that have confirmed, and which one did so last at an address. Older servers do not name themselves. */
+  readonly confirmedMachines: Set<MachineId>;
+  readonly confirmedAt: Map<Address, MachineId>;
+  readonly relayedPolls: Map<Address, RelayedPoll>;
   /** Closed servers that do not tell this user: none of its keys may read the path. */
   readonly unreadable: Set<Address>;
   /** A server finds the signature dated in the future: which of the clocks is wrong is found out, once. */
@@ -306,6 +321,14 @@ export type Waiting =
       readonly address: Address;
       readonly taken: readonly Transfer[];
       readonly isRelayed: boolean;
+    }
+  | {
+      readonly kind: "relayed_confirm";
+      readonly transfer: Transfer;
+      readonly server: Surveyed;
+      readonly relay: Address;
+      readonly poll: RelayedPoll;
+      readonly pages: readonly string[];
     }
   | { readonly kind: "sign"; readonly transfers: readonly Transfer[] }
   | {

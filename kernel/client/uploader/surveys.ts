@@ -36,8 +36,6 @@ const CURIOUS_MS = 2_000;
 const ALONE_MS = 1_000;
 /** So long the report of a failure waits for the first survey. */
 const FAILED_MS = 2_000;
-/** So often it is tried to read the pages of servers that hold the image; a proxy may keep them back. */
-const LOOKS_MIN = 3;
 
 export function createSurveys(now: Now): Surveys {
   return {
@@ -200,15 +198,6 @@ function meet(transfer: Transfer, machines: readonly Surveyed[]): void {
     }
     if (!discoverAt(transfer, machine as MachineId, address)) return;
   }
-}
-
-/** Whether every machine that servers list says that it holds the image: those that were never heard do not. */
-export function areAllSeen({ cluster, job, confirmed }: Transfer): boolean {
-  const { seen, looks } = cluster.surveys;
-  const machines = seen.get(job.path)?.machines ?? [];
-  if (machines.length === 0) return false;
-  const holds = ({ addresses }: Surveyed): boolean => addresses.some((address) => confirmed.has(address));
-  return machines.every((each) => holds(each) && (each.answered || looks >= LOOKS_MIN));
 }
 
 /** Servers that share their machine id with another one: what is said of that id may be meant of either. */

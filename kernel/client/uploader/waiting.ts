@@ -10,8 +10,9 @@ import type { Missing } from "../../report.ts";
 import type { WaitCause } from "../../wait-cause.ts";
 import type { PendingHook } from "../server-page.ts";
 import type { Surveyed } from "../survey.ts";
-import { addressesOf, identifiedAt, machineAtAddress } from "./addresses.ts";
+import { addressesOf, machineAtAddress } from "./addresses.ts";
 import { serversConfirmed } from "./confirm.ts";
+import { confirmerOf } from "./confirmations.ts";
 import { holdersOf, missingOf } from "./servers.ts";
 import type { Poll } from "./shares.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
@@ -165,10 +166,9 @@ function unansweredAt({ links }: UploaderState, { conns }: Transfer): readonly A
 
 /** With `--confirm`, the servers that have a receipt but have not confirmed the image themselves. */
 export function unconfirmedOf({ config }: UploaderState, transfer: Transfer): readonly Missing[] {
-  const { confirmed, discovered, cluster, job } = transfer;
+  const { discovered, cluster, job } = transfer;
   if (config.confirm === null || transfer.leftAsItIs) return [];
   const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
-  const identified = new Set([...confirmed].map((address) => identifiedAt(transfer, address)));
   return holdersOf(transfer).flatMap((name) => {
     const machine = name.machine as MachineId;
     if (!discovered.has(machine)) return [];
@@ -176,8 +176,7 @@ export function unconfirmedOf({ config }: UploaderState, transfer: Transfer): re
     const seen = known?.isCopy === true && name.address !== null ? seenAt(transfer, name.address) : known;
     const own = seen?.isCopy === true ? [] : addressesOf(transfer, machine);
     const addresses = [name.address ?? [], seen?.addresses ?? [], own].flat();
-    if (addresses.some((address) => confirmed.has(address))) return [];
-    if (seen?.isCopy !== true && identified.has(machine)) return [];
+    if (confirmerOf(transfer, machine, addresses) !== null) return [];
     const { problems = [], silence = null } = seen ?? {};
     const unread = seen?.answered === true ? {} : ({ isUnread: true } as const);
     return [{ ...name, refusal: null, problems, silence, cause: "unconfirmed" as const, ...unread }];

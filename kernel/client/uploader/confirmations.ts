@@ -1,0 +1,41 @@
+/**
+ * Which servers have confirmed an upload. A confirmation counts for the machine that has sent it, not for the address that was dialled:
+ * behind a port forward or a load balancer, several addresses may lead to one machine, and one address to several.
+ */
+import type { Address, MachineId } from "../../ids.ts";
+import type { Transfer } from "./state.ts";
+import { seenAt } from "./surveys.ts";
+
+/** @param responder  null for an older server, which does not name itself */
+export function recordConfirmation(transfer: Transfer, address: Address, responder: MachineId | null): void {
+  transfer.confirmed.add(address);
+  if (responder === null) return;
+  transfer.confirmedAt.set(address, responder);
+  transfer.confirmedMachines.add(responder);
+}
+
+/**
+ * Identifies the sender of the confirmation that counts for a server; null if there is none. Servers with the same result are one.
+ *
+ * @param machine  null for a server that is known only by its addresses
+ */
+export function confirmerOf(
+  transfer: Transfer,
+  machine: string | null,
+  addresses: readonly Address[],
+): string | null {
+  const byMachine = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine;
+  const isCopy = machine !== null && byMachine?.get(machine)?.isCopy === true;
+  if (!isCopy && transfer.confirmedMachines.has(machine as MachineId)) return machine;
+  for (const address of addresses) {
+    if (!transfer.confirmed.has(address)) continue;
+    const responder = transfer.confirmedAt.get(address);
+    const seen = seenAt(transfer, address);
+    if (seen?.isMisrouted === true && responder !== seen.machine) continue;
+    if (responder === undefined) return address;
+    if (seen?.isCopy === true) return seen.address;
+    const wasReplaced = machine !== null && byMachine?.has(machine) === false && seen?.machine === responder;
+    if (machine === null || machine === responder || wasReplaced) return responder;
+  }
+  return null;
+}

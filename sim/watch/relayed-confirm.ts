@@ -1,0 +1,53 @@
+/** One reachable server is enough for `--confirm`: once all servers have the image, a client that reaches its entry point stops waiting. */
+import { Violation } from "../oracle/oracle.ts";
+import { imageAt } from "../run/histories.ts";
+import { deedOf } from "../script/script.ts";
+import { SECOND } from "../world/timeline.ts";
+import type { Watched, Watcher } from "./watcher.ts";
+
+/** A survey with its direct timeout, then the longest backoff between two relayed polls. */
+const CONFIRM_TIME = 25 * SECOND;
+/** Scripts with other verbs have faults that may delay a confirmation for good reasons. */
+const VERBS: readonly string[] = ["upload", "read", "cut", "secure", "run"];
+
+export function watchRelayedConfirm(cluster: Watched): Watcher {
+  const { script, world, nodes, clients } = cluster;
+  if (!script.lines.every(({ verb }) => VERBS.includes(deedOf(verb).kind))) return {};
+  const confirmableSince = new Map<string, number>();
+
+  function areConnected(a: string, b: string): boolean {
+    const [one, other] = [world.host(a)?.station, world.host(b)?.station];
+    if (one === undefined || other === undefined) return false;
+    const ways = [
+      [one, other],
+      [other, one],
+    ] as const;
+    return ways.every(
+      ([from, to]) =>
+        world.network.reaches(from, to, "large") && world.network.reaches(from, to, "datagrams"),
+    );
+  }
+
+  return {
+    looked() {
+      const servers = [...nodes.keys()];
+      for (const { name, upload } of clients.values()) {
+        const isConfirmable =
+          upload.confirm === "all" &&
+          world.host(name)?.state() === "running" &&
+          upload.to.some((entry) => areConnected(name, entry)) &&
+          new Set([...nodes.values()].map(({ security }) => JSON.stringify(security))).size === 1 &&
+          servers.every((each) => servers.every((other) => areConnected(each, other))) &&
+          servers.every((each) => imageAt(cluster, each, upload.path) === cluster.signedBy(name)?.image);
+        const since = isConfirmable ? (confirmableSince.get(name) ?? world.timeline.now()) : null;
+        if (since === null) confirmableSince.delete(name);
+        else confirmableSince.set(name, since);
+        if (since !== null && world.timeline.now() - since > CONFIRM_TIME)
+          throw new Violation(
+            "client_forgotten",
+            `${name} still waits, and a reachable server can relay all confirmations`,
+          );
+      }
+    },
+  };
+}

@@ -1,0 +1,53 @@
+/** Puts a client behind a bastion without root: a TCP proxy in the test, and a preloaded script that diverts direct connections. */
+import { writeFileSync } from "node:fs";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import type { Environment } from "./process.ts";
+import type { Rig } from "./rig.ts";
+
+export type Proxy = { readonly address: string; close(): void };
+
+/** Forwards each connection to the next of `servers` in turn. With no servers it accepts connections and never responds. */
+export async function startProxy(rig: Rig, servers: readonly number[]): Promise<Proxy> {
+  const sockets = new Set<Socket>();
+  let turn = 0;
+  const listener = createServer((near) => {
+    const server = servers[turn++ % servers.length];
+    const far = server === undefined ? null : connect(rig.port, rig.addressOf(server));
+    for (const socket of far === null ? [near] : [near, far]) {
+      sockets.add(socket);
+      socket.on("error", () => {
+        near.destroy();
+        far?.destroy();
+      });
+    }
+    if (far !== null) near.pipe(far).pipe(near);
+  });
+  const host = rig.addressOf(100);
+  await new Promise<void>((listening) => listener.listen(0, host, listening));
+  return {
+    address: `${host}:${(listener.address() as AddressInfo).port}`,
+    close() {
+      listener.close();
+      for (const socket of sockets) socket.destroy();
+    },
+  };
+}
+
+/** The environment of a client whose connections to the servers' own port all go to `address`; by default they are refused. */
+export function divertDirectConnections(
+  rig: Rig,
+  address = `${rig.addressOf(101)}:${rig.port}`,
+): Environment {
+  const [host, port] = address.split(":");
+  const file = rig.path(`divert-${host}-${port}.cjs`);
+  const script = `
+    const { Socket } = require("node:net");
+    const connect = Socket.prototype.connect;
+    Socket.prototype.connect = function (...args) {
+      const [options] = Array.isArray(args[0]) ? args[0] : args;
+      if (Number(options.port) === ${rig.port}) Object.assign(options, { host: "${host}", port: ${port} });
+      return connect.apply(this, args);
+    };`;
+  writeFileSync(file, script);
+  return { NODE_OPTIONS: `--require ${file}` };
+}
