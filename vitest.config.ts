@@ -21,7 +21,7 @@ const LONG = [
 ];
 
 /** Each needs a process of its own: it replaces a module of Node, or counts all connections of the process. */
-const ALONE = ["test/adapters/{key-files,sockets,admission,stranger-limit}.test.ts"];
+const ALONE = ["test/adapters/{key-files,sockets,admission,stranger-limit}.test.ts", "test/os-errors/*.test.ts"];
 
 /** They take longest or wait most, whatever their size: a run that ended with one of them would leave a processor idle. */
 const FIRST = [

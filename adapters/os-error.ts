@@ -10,6 +10,7 @@ import { constants } from "node:os";
 /** Error numbers that Node does not list, but that file systems, encryption and block devices return. */
 const LINUX_ERRNOS = {
   EBADE: 52,
+  ENONET: 64,
   EREMOTE: 66,
   EBADFD: 77,
   ESHUTDOWN: 108,
@@ -28,6 +29,8 @@ const NUMBERS: ReadonlyMap<string, number> = new Map(Object.entries({ ...constan
 const NAMES: ReadonlyMap<number, string> = new Map(
   [...NUMBERS].filter(([name]) => !ALIASES.has(name)).map(([name, number]) => [number, name]),
 );
+/** Higher numbers are libuv's own, such as those of name resolution. */
+const ERRNO_MAX = 2_999;
 /** Codes of libuv and of the resolvers. Node's own codes begin with `ERR_`. */
 const SYSTEM_CODE = /^E(?!RR_)[A-Z0-9_]+$/;
 
@@ -54,8 +57,10 @@ export function osErrorName(error: unknown): string | null {
   if (error instanceof ErrnoError) return error.errno;
   if (!(error instanceof Error)) return null;
   const { code, errno, syscall } = error as NodeJS.ErrnoException;
+  const number = typeof errno === "number" && typeof syscall === "string" ? Math.abs(errno) : null;
+  if (number !== null && number <= ERRNO_MAX) return errnoName(number);
   if (typeof code === "string" && SYSTEM_CODE.test(code)) return code;
-  return typeof errno === "number" && typeof syscall === "string" ? errnoName(Math.abs(errno)) : null;
+  return number === null ? null : errnoName(number);
 }
 
 /** Describes any exception for a message: by its operating-system name, else by Node's code, else by its text. */

@@ -137,6 +137,22 @@ test("however an address is written, it is one", async () => {
   expect(await ask("FE80:0::1%lo")).toEqual(["[fe80::1%lo]:5"]);
 });
 
+test("an SRV record with port 0 gets the default port", async () => {
+  const server = await openNameServer({
+    "_ciruela._tcp.example.org": {
+      srv: [
+        ["a.example.org", 0],
+        ["127.1", 5],
+      ],
+    },
+    "a.example.org": { a: ["10.0.0.1"] },
+  });
+  const names = createNames({ port: 24_783, servers: [server.at] });
+  const found = await new Promise((done) => names.resolve("_ciruela._tcp.example.org", done));
+  server.close();
+  expect(found).toEqual(["10.0.0.1:24783"]);
+});
+
 test("a service is all servers of its SRV records; a name that leads to this machine itself leads nowhere", async () => {
   const server = await openNameServer({
     "_ciruela._tcp.example.org": {

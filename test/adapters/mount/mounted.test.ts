@@ -7,10 +7,16 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Mounted, mountTree } from "../../../adapters/mount/mounted.ts";
 import { createTree, type Tree } from "../../../adapters/mount/tree/tree.ts";
+import type { ByteString } from "../../../kernel/text.ts";
 import { dated, type Made, madeVersion } from "./made-version.ts";
 
 const canMount = fs.existsSync("/dev/fuse") && process.geteuid?.() === 0;
-const START: Readonly<Record<string, Made>> = { log: { bytes: "log\n" }, rates: { bytes: "1.08" } };
+const RECORDS = "r".repeat(8_000);
+const START: Readonly<Record<string, Made>> = {
+  log: { bytes: "log\n" },
+  records: { bytes: RECORDS },
+  rates: { bytes: "1.08" },
+};
 const SIGNED_MS = 1_700_000_000_000;
 
 describe.runIf(canMount)("programs in a mounted directory", () => {
@@ -59,6 +65,17 @@ describe.runIf(canMount)("programs in a mounted directory", () => {
     const newer =
       "for n in 1 2 3 4 5 6 7 8; do find source$n -newer site/copy$n; find site/copy$n -newer source$n; done";
     expect(await sh(newer)).toBe("");
+  });
+
+  test("a file with thousands of separate changes can be read", async () => {
+    const expected = Buffer.from(RECORDS);
+    const { ino } = tree.find(1, "records" as ByteString);
+    for (let offset = 0; offset < expected.length; offset += 4) {
+      tree.changes?.write(ino, offset, Buffer.from("x"));
+      expected.write("x", offset);
+    }
+    fs.writeFileSync(join(top, "expected"), expected);
+    expect(await sh("cmp expected site/records && echo equal")).toBe("equal");
   });
 
   test("a private file can be read by its owner alone", async () => {

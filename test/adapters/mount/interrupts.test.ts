@@ -1,0 +1,96 @@
+/** Signals to a process that waits for a request of a mount. A stopped child stands in for it: its signals stay pending, too. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { constants } from "node:os";
+import { afterEach, expect, test } from "vitest";
+import type { FileSystem } from "../../../adapters/mount/file-system.ts";
+import { signalIntentOf } from "../../../adapters/mount/fuse/interrupts.ts";
+import { OPERATION, putNumber64, REQUEST_BYTES } from "../../../adapters/mount/fuse/protocol.ts";
+import { createRequests } from "../../../adapters/mount/fuse/requests.ts";
+import { until } from "../../rig/process.ts";
+
+const { EINTR } = constants.errno;
+const REQUEST = 2;
+let child: ChildProcess | undefined;
+afterEach(() => void child?.kill("SIGKILL"));
+
+/** Returns the id of a stopped process that handles SIGUSR1 and SIGINT, and has this signal pending. */
+async function blockedWith(signal: NodeJS.Signals): Promise<number> {
+  const shell = spawn("/bin/sh", ["-c", "trap : USR1 INT; echo; read line"]);
+  child = shell;
+  await once(shell.stdout, "data");
+  shell.kill("SIGSTOP");
+  await until("the shell stops", () =>
+    readFileSync(`/proc/${shell.pid}/status`, "latin1").includes("(stopped)"),
+  );
+  shell.kill(signal);
+  return shell.pid ?? 0;
+}
+
+/** Sends a request that has to wait, and then the INTERRUPT for it. */
+function interrupt(operation: number, thread: number): { answers: number[]; finish: () => void } {
+  const answers: number[] = [];
+  let arrive = (): void => {};
+  const block = new Promise<readonly Uint8Array[]>((done) => (arrive = () => done([])));
+  const requests = createRequests(
+    { answer: (_, errno) => void answers.push(errno), notify: async () => {}, end: () => {} },
+    {
+      files: { read: () => block, changes: { write: () => {} } } as unknown as FileSystem,
+      sight: { uid: 0, gid: 0, validMs: 0 },
+      room: () => ({ totalBytes: 0, freeBytes: 0 }),
+      deadlineMs: 60_000,
+      catchUp: async () => {},
+      crashed: (error) => expect.unreachable(String(error)),
+    },
+  );
+  requests.hold();
+  for (const each of [operation, OPERATION.interrupt]) {
+    const request = Buffer.alloc(REQUEST_BYTES + 40);
+    request.writeUInt32LE(each, 4);
+    putNumber64(request, 8, each === operation ? REQUEST : REQUEST + 1);
+    request.writeUInt32LE(each === operation ? thread : 0, 32);
+    putNumber64(request, REQUEST_BYTES, REQUEST);
+    requests.handle(request);
+  }
+  const finish = (): void => {
+    arrive();
+    requests.release();
+  };
+  return { answers, finish };
+}
+
+test.each(["open", "read", "write"] as const)(
+  "%s succeeds although a handled signal arrives",
+  async (name) => {
+    const { answers, finish } = interrupt(OPERATION[name], await blockedWith("SIGUSR1"));
+    finish();
+    await until("the request is answered", () => answers.length > 0);
+    expect(answers).toEqual([0]);
+  },
+);
+
+test("a fatal signal cancels a request, although Linux sends no second INTERRUPT for it", async () => {
+  const { answers, finish } = interrupt(OPERATION.write, await blockedWith("SIGUSR1"));
+  expect(answers).toEqual([]);
+  child?.kill("SIGQUIT");
+  await until("the request is cancelled", () => answers.length > 0);
+  finish();
+  expect(answers).toEqual([EINTR]);
+});
+
+test("a handler of Ctrl-C gets to run while a request hangs", async () => {
+  const { answers } = interrupt(OPERATION.read, await blockedWith("SIGINT"));
+  expect(answers).toEqual([]);
+  await until("the request is cancelled", () => answers.length > 0);
+  expect(answers).toEqual([EINTR]);
+});
+
+test.each([
+  ["SIGKILL", "SigPnd:\t0100", "fatal"],
+  ["a blocked SIGTERM", "SigPnd:\t0\nShdPnd:\t4000\nSigBlk:\t4000", "continue"],
+  ["Ctrl-Z", "SigPnd:\t0\nShdPnd:\t80000", "continue"],
+  ["a hidden process", "", "unknown"],
+])("classifies %s", (_, lines, intent) => {
+  expect(signalIntentOf(`Name:\tcat\n${lines}\n`)).toBe(intent);
+});

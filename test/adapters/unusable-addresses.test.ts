@@ -1,0 +1,38 @@
+/** Addresses and socket errors for which Node throws. Each fails one datagram, request or connection. */
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import { expect, test } from "vitest";
+import { admitAll } from "../../adapters/net/accept.ts";
+import { normalHost } from "../../adapters/net/address.ts";
+import { createAdmission } from "../../adapters/net/admission.ts";
+import { openUdp } from "../../adapters/net/udp.ts";
+import type { Address } from "../../kernel/ids.ts";
+
+const HOST = "127.0.113.1";
+
+test("a datagram to an unusable port counts as refused", async () => {
+  const udp = await openUdp({ host: HOST, port: 0, receive: () => {} });
+  for (const port of [0, 65_536]) udp.send(`${HOST}:${port}` as Address, Uint8Array.of(1));
+  expect(udp.refusedCount()).toBe(2);
+  await udp.close();
+});
+
+test("the longest form of an IPv6 address may have a zone", () => {
+  expect(normalHost("fe80:0000:0000:0000:0000:ffff:255.255.255.255%lo")).toBe("fe80::ffff:ffff:ffff%lo");
+});
+
+test("an accepted socket survives errors before any protocol listens to it", async () => {
+  const server = createServer();
+  const accepted: Socket[] = [];
+  const all = new Promise<void>((done) => {
+    admitAll(server, createAdmission({ connectionsMax: 10, perAddressMax: 10 }), (socket) => {
+      if (accepted.push(socket) === 3) done();
+    });
+  });
+  await once(server.listen(0, HOST), "listening");
+  const clients = [1, 2, 3].map(() => connect((server.address() as AddressInfo).port, HOST));
+  await all;
+  for (const socket of accepted) expect(() => socket.emit("error", new Error("reset"))).not.toThrow();
+  for (const socket of [...clients, ...accepted]) socket.destroy();
+  server.close();
+});

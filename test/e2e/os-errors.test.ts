@@ -1,0 +1,125 @@
+/** Real servers and clients on disks that return errors. `test/os-errors/` has the injection, and the tests of single calls. */
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { constants } from "node:os";
+import { fileURLToPath } from "node:url";
+import { buildSync } from "esbuild";
+import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { build } from "../adapters/built.ts";
+import type { FaultPlan } from "../os-errors/preload.ts";
+import { Mounts } from "../rig/mounts.ts";
+import { type Ended, endOf, type Environment, until } from "../rig/process.ts";
+import { plant, Rig } from "../rig/rig.ts";
+
+const { EDQUOT, ESTALE } = constants.errno;
+const EUCLEAN = 117;
+const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
+let rig: Rig;
+let host: string;
+let faulty: Environment;
+
+const inject = (plan: FaultPlan): void => writeFileSync(rig.path("faults"), JSON.stringify(plan));
+const repair = (): void => rmSync(rig.path("faults"), { force: true });
+
+function syncWords(name: string, text: string, ...options: readonly string[]): readonly string[] {
+  const source = plant(rig.path("source"), { file: text, "dir/other": `${text}!` });
+  return rig.signed("sync", ...options, "--replace", `${source}:/site/${name}`, host);
+}
+
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.114");
+  host = rig.addressOf(1);
+  const koffi = createRequire(import.meta.url).resolve("koffi");
+  buildSync({
+    entryPoints: [fileURLToPath(new URL("../os-errors/preload.ts", import.meta.url))],
+    outfile: rig.path("preload.cjs"),
+    bundle: true,
+    platform: "node",
+    alias: { koffi },
+    external: [koffi],
+  });
+  faulty = { NODE_OPTIONS: `--require ${rig.path("preload.cjs")}`, TEST_FAULTS: rig.path("faults") };
+  rig.configure(1, [1]);
+  await rig.run(1, rig.commandOf(1), { env: { ...process.env, ...faulty } });
+  expect((await rig.client(syncWords("base", "base"))).status).toBe(0);
+});
+afterEach(repair);
+afterAll(() => rig.close());
+
+test.each<[string, readonly string[], number, () => readonly string[]]>([
+  ["EUCLEAN", ["read"], EUCLEAN, () => syncWords("unread", "text", "--no-cache")],
+  ["EDQUOT", ["write"], EDQUOT, () => ["get", "-d", "/site/base", "-o", rig.path("copy"), host]],
+  [
+    "ESTALE",
+    ["mkdir"],
+    ESTALE,
+    () => rig.signed("put-file", "-s", rig.keyFile, "-d", "/site/base", "-f", "/new", host),
+  ],
+])("a client names %s, and does not call it a bug", async (name, syscalls, errno, words) => {
+  const command = words();
+  inject({
+    below: rig.folder,
+    syscalls,
+    errno,
+    ...(name === "EUCLEAN" ? { below: rig.path("source") } : {}),
+  });
+  const { status, stderr } = await rig.client(command, faulty);
+  expect(stderr).toContain(name);
+  expect(stderr).not.toContain("bug");
+  expect(status).not.toBe(0);
+});
+
+test("an upload succeeds although its temporary files cannot be removed", async () => {
+  inject({ below: rig.folder, syscalls: ["rm"], errno: ESTALE });
+  const words = rig.signed(
+    "put-file",
+    "-s",
+    rig.path("source/file"),
+    "-d",
+    "/site/base",
+    "-f",
+    "/added",
+    host,
+  );
+  expect(await rig.client(words, faulty)).toMatchObject({ status: 0 });
+});
+
+test.runIf(canMount)(
+  "a mount reports a quota to the program, and uploads its changes afterwards",
+  async () => {
+    const mounts = new Mounts(rig, "/site/base", [1]);
+    const words = rig.signed("mount", "-d", "/site/base", "--write", mounts.at("mnt"), host);
+    expect(await rig.client(words, faulty)).toMatchObject({ status: 0 });
+    try {
+      inject({ below: rig.path("home"), syscalls: ["write", "close"], errno: EDQUOT });
+      expect(() => writeFileSync(mounts.at("mnt", "/new"), "text")).toThrow(
+        expect.objectContaining({ errno: -EDQUOT }),
+      );
+      inject({ below: rig.path("home"), syscalls: ["close"], errno: EDQUOT });
+      writeFileSync(mounts.at("mnt", "/new"), "text");
+    } finally {
+      expect(await mounts.later("end", "mnt")).toMatchObject({ status: 0 });
+    }
+    expect(readFileSync(`${rig.rootOf(1)}/base/new`, "utf8")).toBe("text");
+  },
+);
+
+/** Starts an upload, and ends it when the server's log shows this text. */
+async function uploadUntil(text: string, words: readonly string[]): Promise<Ended> {
+  const client = rig.spawnClient(words);
+  const ended = endOf(client);
+  await until(`the server logs ${text}`, () => rig.logOf(1).includes(text));
+  client.kill();
+  return ended;
+}
+
+test("a server reports a quota as no_space, survives other errors, and accepts uploads afterwards", async () => {
+  inject({ below: rig.rootOf(1), syscalls: ["write"], errno: EDQUOT });
+  await uploadUntil("no_space", syncWords("quota", "first"));
+  inject({ below: rig.dbOf(1), syscalls: ["fsync"], errno: EUCLEAN });
+  await uploadUntil("EUCLEAN", syncWords("damaged", "second"));
+  repair();
+  expect(await rig.client(syncWords("later", "third"))).toMatchObject({ status: 0 });
+  rig.alive();
+});

@@ -1,0 +1,165 @@
+/** Errors of the local disk below a mount: each fails at most one request, and loses no change that was acknowledged. */
+import { ERRNOS, EUCLEAN, type Fault, setFault, withFault } from "./inject.ts";
+import * as fs from "node:fs";
+import { constants, tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { openBlockCache } from "../../adapters/mount/block-cache.ts";
+import { OPERATION, putNumber64, REQUEST_BYTES } from "../../adapters/mount/fuse/protocol.ts";
+import { createRequests } from "../../adapters/mount/fuse/requests.ts";
+import { openLock } from "../../adapters/mount/lock.ts";
+import { keepingRoom, openRoom } from "../../adapters/mount/room.ts";
+import { createTree, type Tree } from "../../adapters/mount/tree/tree.ts";
+import { osErrorName } from "../../adapters/os-error.ts";
+import type { ByteString } from "../../kernel/text.ts";
+import { dated, madeVersion } from "../adapters/mount/made-version.ts";
+
+const { EDQUOT, EINTR, EIO, ENOLCK, ENOSYS, ESTALE } = constants.errno;
+const ROOT = 1;
+const top = fs.mkdtempSync(join(fs.existsSync("/dev/shm") ? "/dev/shm" : tmpdir(), "ciruela-errnos-"));
+afterAll(() => fs.rmSync(top, { recursive: true }));
+
+const newFolder = (): string => fs.mkdtempSync(join(top, "mount-"));
+const openTree = (changes: string): Tree =>
+  createTree({ ...dated(madeVersion({ base: { bytes: "base" } }, 0)), changes });
+
+function contentOf(tree: Tree): readonly string[] {
+  return tree.list(ROOT).map(({ name, attributes: { ino, size } }) => {
+    const pieces = tree.read(ino, 0, size) as readonly Uint8Array[];
+    return `${name}: ${Buffer.concat(pieces).toString()}`;
+  });
+}
+
+function addFile(tree: Tree, name: string): void {
+  const file = tree.changes?.createFile(ROOT, name as ByteString, 0o644);
+  tree.changes?.write(file?.ino ?? 0, 0, Buffer.from(name));
+}
+
+/** Fails one call, counted from 0. */
+function faultAt(position: number, errno: number): Fault & { hasStruck(): boolean } {
+  let seen = 0;
+  return Object.assign(() => (seen++ === position ? errno : null), { hasStruck: () => seen > position });
+}
+
+test.each(["open", "write", "read", "fstat", "ftruncate", "fsync", "fdatasync", "statfs"])(
+  "each error of %s reaches the program, and none is a bug",
+  (failing) => {
+    const folder = newFolder();
+    const tree = openTree(join(folder, "changes"));
+    const room = openRoom(folder, 0);
+    const bugs: unknown[] = [];
+    let answers: number[] = [];
+    const requests = createRequests(
+      { answer: (_, errno) => void answers.push(errno), notify: async () => {}, end: () => {} },
+      {
+        files: keepingRoom(tree, room),
+        sight: { uid: 0, gid: 0, validMs: 0 },
+        room: () => ({ totalBytes: fs.statfsSync(folder).blocks, freeBytes: 0 }),
+        deadlineMs: 60_000,
+        catchUp: null,
+        crashed: (error) => bugs.push(error),
+      },
+    );
+    const send = (operation: number, ino: number, fill: (body: Buffer) => unknown = () => {}): void => {
+      const request = Buffer.alloc(REQUEST_BYTES + 128);
+      request.writeUInt32LE(operation, 4);
+      putNumber64(request, 16, ino);
+      fill(request.subarray(REQUEST_BYTES));
+      requests.handle(request);
+    };
+    const seen = new Map<number, readonly number[]>();
+    for (const errno of ERRNOS) {
+      tree.discard();
+      addFile(tree, "file");
+      const { ino } = tree.find(ROOT, "file" as ByteString);
+      answers = [];
+      withFault(
+        (syscall) => (syscall === failing ? errno : null),
+        () => {
+          send(OPERATION.mknod, ROOT, (body) => body.write("new", 16));
+          send(OPERATION.write, ino, (body) => body.writeUInt32LE(8, 16));
+          send(OPERATION.read, ino, (body) => body.writeUInt32LE(8, 16));
+          send(OPERATION.setattr, ino, (body) => body.writeUInt32LE(8, 0)); // truncates the file
+          send(OPERATION.fsync, ino);
+          send(OPERATION.statfs, ROOT);
+        },
+      );
+      expect(answers).toHaveLength(6);
+      seen.set(errno, [...new Set(answers.filter((each) => each !== 0))]);
+    }
+    expect(bugs).toEqual([]);
+    for (const [errno, errors] of seen) expect([[errno], [EIO]], `errno ${errno}`).toContainEqual(errors);
+    for (const errno of [EDQUOT, ESTALE, EUCLEAN]) expect(seen.get(errno)).toEqual([errno]);
+    for (const errno of [ENOSYS, EINTR, 524]) expect(seen.get(errno)).toEqual([EIO]);
+    requests.fail();
+    room.close();
+    tree.close();
+  },
+);
+
+test("an error in any call while a mount opens its changes loses none of them", () => {
+  for (let position = 0; ; position++) {
+    const changes = newFolder();
+    const first = openTree(changes);
+    addFile(first, "mine");
+    first.close();
+    const fault = faultAt(position, EUCLEAN);
+    try {
+      withFault(fault, () => openTree(changes).close());
+    } catch (error) {
+      expect(osErrorName(error)).toBe("EUCLEAN");
+    }
+    const again = openTree(changes);
+    expect(contentOf(again), `call ${position}`).toEqual(["base: base", "mine: mine"]);
+    again.close();
+    if (!fault.hasStruck()) break;
+  }
+});
+
+test.each([EUCLEAN, EDQUOT])(
+  "the journal still matches the tree after error %d in any call of a rewrite",
+  (errno) => {
+    for (let position = 0; ; position++) {
+      const changes = newFolder();
+      const tree = openTree(changes);
+      addFile(tree, "before");
+      const fault = faultAt(position, errno);
+      try {
+        withFault(fault, () => tree.discard());
+      } catch (error) {
+        expect(osErrorName(error)).not.toBeNull();
+      }
+      addFile(tree, "after");
+      const shown = contentOf(tree);
+      tree.close();
+      const again = openTree(changes);
+      expect(contentOf(again), `call ${position}`).toEqual(shown);
+      again.close();
+      if (!fault.hasStruck()) break;
+    }
+  },
+);
+
+test("a lock that the file system refuses does not count as held by another process", () => {
+  const lock = openLock(newFolder());
+  const refused: Fault = (syscall) => (syscall === "flock" ? ENOLCK : null);
+  expect(() => withFault(refused, () => lock.lock())).toThrow(expect.objectContaining({ errno: "ENOLCK" }));
+});
+
+test("the block cache goes on after an error in any of its calls", async () => {
+  for (let position = 0; ; position++) {
+    const fault = faultAt(position, EUCLEAN);
+    const parent = newFolder();
+    setFault(fault);
+    try {
+      const cache = await openBlockCache(8, parent);
+      cache?.put(new Uint8Array(32), 0, Buffer.from("block"));
+      await cache?.written();
+      cache?.look();
+      await cache?.close();
+    } finally {
+      setFault(null);
+    }
+    if (!fault.hasStruck()) break;
+  }
+});

@@ -1,0 +1,73 @@
+/** A disk may return any error from any call. A storage program then fails or recovers, but it never breaks an assertion. */
+import { expect, test } from "vitest";
+import { codeOfErrno } from "../../adapters/disk/errno.ts";
+import { errnoName } from "../../adapters/os-error.ts";
+import { type FsCall, type FsCode, FsFailure } from "../../kernel/storage/call.ts";
+import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
+import {
+  adoptRequest,
+  placeAt,
+  put,
+  recoverRequest,
+  requestsOf,
+  run,
+  sealedOf,
+  simWorld,
+  watched,
+  type World,
+} from "./world.ts";
+
+const CODES = new Set(Array.from({ length: 134 }, (_, errno) => codeOfErrno(errnoName(errno))));
+
+/** Replaces a version as client and server do, deletes the old one, and restarts. A failure ends only the upload. */
+function replaceAndRestart(perform: (world: World, request: DiskRequest) => DiskResult): void {
+  const world = simWorld("ordered");
+  const old = put(world, { same: "1", "dir/changed": "2" });
+  const sealed = sealedOf(world, { same: "1", "dir/changed": "3", link: { to: "same" } });
+  const attempt = (request: DiskRequest): DiskResult => perform(world, request);
+  const [place, root, tree] = [placeAt(world), world.roots.source, sealed.index];
+  attempt({ kind: "walk", root });
+  attempt({ kind: "digest_files", root, tree, from: 0, to: tree.entryCount });
+  const sources = [{ path: place.path, image: old.index.image }];
+  const requests = requestsOf(world, { sealed, stage: "s2", mode: "replace", sources });
+  for (let next = requests.next(); next.done !== true; ) {
+    const result = attempt(next.value);
+    if (!result.ok) break;
+    next = requests.next(result);
+  }
+  attempt({ kind: "delete_old", place, stage: "s2" });
+  world.restart();
+  attempt(recoverRequest());
+  attempt(adoptRequest(world));
+}
+
+function resultOf(world: World, request: DiskRequest, before: (call: FsCall) => void): DiskResult {
+  try {
+    return run(watched(world, before), request);
+  } catch (error) {
+    if (!(error instanceof FsFailure)) throw error;
+    return { ok: false, code: error.code, detail: error.message };
+  }
+}
+
+test("each error code in each kind of call fails at most its request", () => {
+  const pairs = new Set<string>();
+  replaceAndRestart((world, request) =>
+    resultOf(world, request, ({ call }) => pairs.add(`${request.kind} ${call}`)),
+  );
+  expect(pairs).toContain("write_block write");
+  for (const pair of pairs) {
+    const codes = [...CODES];
+    /** A request is repeated with the next code while it makes the call, which saves building a new disk. */
+    const perform = (world: World, request: DiskRequest): DiskResult => {
+      let code: FsCode | undefined;
+      const result = resultOf(world, request, ({ call }) => {
+        if (`${request.kind} ${call}` === pair) code ??= codes.pop();
+        if (`${request.kind} ${call}` === pair && code !== undefined)
+          throw new FsFailure(code, call, "injected");
+      });
+      return code === undefined ? result : perform(world, request);
+    };
+    while (codes.length > 0) expect(() => replaceAndRestart(perform), pair).not.toThrow();
+  }
+});
