@@ -4,6 +4,7 @@
  */
 import { constants } from "node:os";
 import koffi from "koffi";
+import { guardExit } from "../koffi-exit.ts";
 import { ErrnoError, errnoName } from "../os-error.ts";
 
 export { ErrnoError };
@@ -43,6 +44,7 @@ function checked(result: number): number {
 }
 
 const libc = koffi.load("libc.so.6");
+guardExit(libc);
 const openatC = libc.func("int openat(int dir, uint8_t *name, int flags, uint32_t mode)");
 const mkdiratC = libc.func("int mkdirat(int dir, uint8_t *name, uint32_t mode)");
 const linkatC = libc.func("int linkat(int fromDir, uint8_t *from, int toDir, uint8_t *to, int flags)");

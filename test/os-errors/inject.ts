@@ -112,6 +112,7 @@ syncBuiltinESMExports();
 const load = koffi.load;
 koffi.load = (path) =>
   ({
+    symbol: (name: string) => load(path).symbol(name),
     func(declaration: string) {
       const real = load(path).func(declaration);
       const name = LIBC_CALLS.exec(declaration)?.[1];
