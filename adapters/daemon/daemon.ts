@@ -6,7 +6,7 @@ import { setFlagsFromString } from "node:v8";
 import type { Config } from "../../kernel/config.ts";
 import { createNode, mayOpen, pageFor, speaksTls, step, wakeAt } from "../../kernel/node.ts";
 import { lastHeard, overviewOf, pathsAfter } from "../../kernel/overview.ts";
-import { osErrorName } from "../os-error.ts";
+import { describeOsError, errnoOf, osErrorName } from "../os-error.ts";
 import { withVersionKeys } from "./version-keys.ts";
 import { healthOf, healthWords, metricsOf, planRelay, questionFor, statusPage } from "../../kernel/status.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -17,6 +17,7 @@ import { openChangeLog } from "../page/change-log-file.ts";
 import { type Recording, openRecording } from "../recording/recording.ts";
 import type { Keyring } from "../trust/keyring.ts";
 import type { LiveFolder } from "./live-folder.ts";
+import { isThreadRefused } from "../disk/storage-threads.ts";
 import { type Ending, type Server, serve } from "./serve.ts";
 import { guardLock } from "./database-folder.ts";
 import { createServiceManager } from "./service-manager.ts";
@@ -150,9 +151,13 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       },
     });
   } catch (error) {
-    const code = osErrorName(error);
+    const code = osErrorName(error) ?? (isThreadRefused(error) ? errnoOf(error) : null);
     if (code === null) throw error;
-    log.trace("start_failed", { code, detail: `${settings.host}:${config.port}: ${adviceOf(code)}` });
+    const detail =
+      (error as NodeJS.ErrnoException).syscall === "bind" || code === "ENOTFOUND"
+        ? `${settings.host}:${config.port}: ${adviceOf(code)}`
+        : `${describeOsError(error) ?? "no storage thread can be started"}: check the disks and limits of this machine`;
+    log.trace("start_failed", { code, detail });
     return EXIT.io;
   }
   settings.onHangup(() => server?.reload());

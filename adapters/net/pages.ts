@@ -4,7 +4,7 @@ import type { Duplex } from "node:stream";
 import { BASES_PAGE_BYTES_MAX } from "../../kernel/page.ts";
 import { type Address, parseMachineId, type UnixMs } from "../../kernel/ids.ts";
 import { MACHINE_HEADER, type ResponseInfo } from "../../kernel/relay.ts";
-import { splitAddress, writtenAddress } from "./address.ts";
+import { isUsablePort, splitAddress, writtenAddress } from "./address.ts";
 import { startTimeout } from "./timeout.ts";
 import type { Pages } from "../port.ts";
 import { isUnanswered } from "../trust/connect-tls.ts";
@@ -19,8 +19,8 @@ const SHORT_PAGE_BYTES = 1024 * 1024;
 const HEADER_BYTES_MAX = 8 * 1024;
 /** A connection without a question is closed. */
 const IDLE_MS = 20_000;
-/** Of any other path Node makes no request, but an exception. */
-const PLAIN_PATH = /^[!-~]+$/;
+/** Node throws for a path or a host with other characters. */
+const PLAIN_TEXT = /^[!-~]+$/;
 
 /** Undefined for a header that is missing or names no time. */
 function dateOf(text: string | undefined): UnixMs | undefined {
@@ -171,7 +171,8 @@ export function createPages(options: PagesOptions): Pages {
 
   return {
     get(address, path, done, tls = false, extendedTimeout = false) {
-      if (!PLAIN_PATH.test(path)) {
+      const { host, port } = splitAddress(address);
+      if (!PLAIN_TEXT.test(path) || !PLAIN_TEXT.test(host) || !isUsablePort(port)) {
         setImmediate(done, null);
         return;
       }

@@ -44,7 +44,7 @@ export type ConnectOptions = {
 };
 
 /** Rejects when there is no session in time. The caller looks at `server` before it says anything. */
-export function connectTls({ address, localAddress, serverName }: ConnectOptions): Promise<Connected> {
+export async function connectTls({ address, localAddress, serverName }: ConnectOptions): Promise<Connected> {
   const { host, port } = splitAddress(address);
   const raw = connect({ host, port, noDelay: true, ...(localAddress === undefined ? {} : { localAddress }) });
   const socket = secure({
