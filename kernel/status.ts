@@ -105,6 +105,7 @@ function status(node: NodeState): Json {
     peers: {
       listed: view.listed.size,
       known: countServers(view),
+      resolved: node.trust.isListWhole,
       silent: silent(node),
       copies: copies(node),
       other_features: otherFeatures(node),
@@ -120,8 +121,18 @@ function status(node: NodeState): Json {
     ),
     security: securityPage(node),
     problems: problemRows(node),
+    after_pending: afterPending(node),
   };
 }
+
+/** Visible versions whose `after` hook is running or queued. Their receipts are delayed until it ends. */
+function afterPending({ hooks }: NodeState): Json {
+  return [...hooks.marks]
+    .flatMap(([path, { owed }]) => owed.map(({ image }) => ({ path, image })))
+    .toSorted((a, b) => compareVPath(a.path, b.path))
+    .slice(0, AFTER_PENDING_MAX);
+}
+const AFTER_PENDING_MAX = 1_000;
 
 type ProblemRow = { readonly about: string; readonly what: string; readonly since: string };
 
