@@ -11,6 +11,7 @@ import { watchEndings } from "./endings.ts";
 import { watchFigures } from "./figures.ts";
 import { watchKept } from "./kept.ts";
 import { watchLostTime } from "./lost-time.ts";
+import { watchMembership } from "./membership.ts";
 import { watchReleases } from "./releases.ts";
 import { watchRoom } from "./room.ts";
 import { watchRules } from "./rules.ts";
@@ -24,6 +25,7 @@ const WATCHERS: readonly ((cluster: Watched, has: Has) => Watcher)[] = [
   watchFigures,
   watchKept,
   watchLostTime,
+  watchMembership,
   watchReleases,
   watchRoom,
   watchRules,

@@ -77,9 +77,7 @@ function drop(
   }
   for (const conn of transfer.conns.keys()) {
     const address = state.links.conns.get(conn)?.address;
-    if (address === undefined || !obsolete.has(address)) continue;
-    transfer.conns.delete(conn);
-    out.push({ kind: "close", conn });
+    if (address !== undefined && obsolete.has(address)) out.push({ kind: "close", conn });
   }
   forgetAddresses(cluster, vacated);
   if (machine !== null) setName(transfer, machine, null);

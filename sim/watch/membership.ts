@@ -1,0 +1,124 @@
+/**
+ * A waiting client follows the membership of its cluster: it stops waiting for a server that every peer list has dropped, never for one
+ * that is still listed, and does not describe a stopped server as fetching.
+ */
+import { peersFor } from "../../kernel/gossip/view.ts";
+import type { VPath } from "../../kernel/ids.ts";
+import type { NodeState } from "../../kernel/node.ts";
+import type { Report } from "../../kernel/report.ts";
+import { Violation } from "../oracle/oracle.ts";
+import type { ClientSpec, NodeSpec } from "../run/participants.ts";
+import { SECOND } from "../world/timeline.ts";
+import { type Has, hasOnly, OF_LIES, type Watched, type Watcher } from "./watcher.ts";
+
+/** Two surveys of a small cluster, with their timeouts and the pause between them. */
+const DEPARTURE_NOTICED = 40 * SECOND;
+/** One poll and its timeout. */
+const OUTAGE_NOTICED = 10 * SECOND;
+
+type Progress = Extract<Report, { type: "progress" }>;
+
+export function watchMembership(cluster: Watched, has: Has): Watcher {
+  // With these causes an address or a machine id does not identify a server.
+  if (has("*", ...OF_LIES, "clone", "names", "speak")) return {};
+  const { script, world, nodes } = cluster;
+  const isNetworkHealthy = hasOnly(script, [
+    "upload",
+    "crash",
+    "start",
+    "leave",
+    "join",
+    "peers",
+    "secure",
+    "run",
+  ]);
+  /** By server and client address: the peers that the server named when it accepted the upload, and has listed ever since. */
+  const named = new Map<string, Map<string, Set<string>>>();
+  /** By client: the servers whose acceptance it received, and those that it has reported as departed. */
+  const accepting = new Map<string, Set<string>>();
+  const departed = new Map<string, Set<string>>();
+  /** When each condition that must not last was first observed. */
+  const firstSeen = new Map<string, Map<string, number>>();
+
+  const isRunning = (name: string): boolean => world.host(name)?.state() === "running";
+  const isListed = ({ name }: NodeSpec): boolean =>
+    [...nodes.values()].some((each) => each.name !== name && isRunning(each.name) && lists(each, name));
+  const lists = ({ peers }: NodeSpec, name: string): boolean => peers.some((peer) => peer.name === name);
+
+  function checkDepartures({ name }: ClientSpec): void {
+    const gone = departed.get(name) ?? new Set();
+    departed.delete(name);
+    const host = world.host(name)?.station.address.replace(/:\d+$/, "") ?? "";
+    for (const server of nodes.values()) {
+      if (server.isOld === true || accepting.get(name)?.has(server.address) !== true) continue;
+      if (gone.has(server.address)) accepting.get(name)?.delete(server.address);
+      else {
+        const wrong = [...gone].find((address) => named.get(server.name)?.get(host)?.has(address));
+        if (wrong !== undefined)
+          throw new Violation(
+            "false_success",
+            `${name} stops waiting for ${wrong}, which ${server.name} still lists`,
+          );
+      }
+    }
+  }
+
+  function checkProgress({ name }: ClientSpec, { waitingFor, missing = [] }: Progress): void {
+    const now = world.timeline.now();
+    const before = firstSeen.get(name);
+    const current = new Map<string, number>();
+    firstSeen.set(name, current);
+    const lasts = (condition: string, limit: number): boolean => {
+      current.set(condition, before?.get(condition) ?? now);
+      return now - (current.get(condition) ?? now) > limit;
+    };
+    const all = [...nodes.values()];
+    const stopped = all.filter((server) => !isRunning(server.name));
+    // A server that is down or too old cannot report that it has removed another.
+    const canTell = stopped.length === 1 && all.every(({ isOld }) => isOld !== true);
+    const isConnected = all.some((each) => isRunning(each.name) && accepting.get(name)?.has(each.address));
+    for (const server of stopped) {
+      const row = missing.find(({ machine }) => machine === server.machine);
+      if (row?.cause === "fetching" && lasts(`${server.name} fetching`, OUTAGE_NOTICED))
+        throw new Violation(
+          "falsely_blamed",
+          `${name} reports that ${server.name} is fetching, and it is down`,
+        );
+      const isStale = canTell && isConnected && waitingFor.includes(server.name) && !isListed(server);
+      if (isStale && lasts(`${server.name} awaited`, DEPARTURE_NOTICED))
+        throw new Violation(
+          "client_forgotten",
+          `${name} still waits for ${server.name}, which no server lists`,
+        );
+    }
+  }
+
+  return {
+    said(host, { mark, fields, path }) {
+      if (mark !== "upload_accepted" || typeof fields["client"] !== "string") return;
+      const { gossip } = host.inspect() as NodeState;
+      const peers = new Set<string>(peersFor(gossip.view, path as VPath).map(({ address }) => address));
+      const byClient = named.get(host.name) ?? new Map<string, Set<string>>();
+      const client = fields["client"].replace(/:\d+$/, "");
+      // The client may have received only one of several acceptances.
+      const earlier = byClient.get(client) ?? peers;
+      named.set(host.name, byClient.set(client, new Set([...peers].filter((each) => earlier.has(each)))));
+    },
+    stepped(host, event) {
+      if (event.kind !== "peers_resolved") return;
+      for (const peers of named.get(host.name)?.values() ?? [])
+        for (const address of peers)
+          if (!event.peers.some((peer) => peer.address === address)) peers.delete(address);
+    },
+    reported(client, report) {
+      const add = (sets: Map<string, Set<string>>, address: string): void =>
+        void sets.set(client.name, (sets.get(client.name) ?? new Set<string>()).add(address));
+      // Servers that leave together are reported one after the other, so the check waits for the next report.
+      if (report.type !== "membership") checkDepartures(client);
+      else if (report.change === "left" && report.server.address !== null)
+        add(departed, report.server.address);
+      if (report.type === "accepted") add(accepting, report.host);
+      if (report.type === "progress" && isNetworkHealthy) checkProgress(client, report);
+    },
+  };
+}

@@ -1,0 +1,269 @@
+/** An upload that waits: it reports the cause, and follows changes of membership. */
+import { expect, test } from "vitest";
+import { createFacts, learn } from "../../adapters/cli/output/facts.ts";
+import { drawUploads } from "../../adapters/cli/output/picture.ts";
+import { missingSentences } from "../../adapters/cli/output/sentences.ts";
+import { type Confirm, succeeded } from "../../kernel/client/uploader.ts";
+import type { Address, ConnId, MachineId } from "../../kernel/ids.ts";
+import type { Report } from "../../kernel/report.ts";
+import { Bench, IMAGE, PATH } from "./bench.ts";
+
+const INDEX = new Uint8Array(3);
+const idOf = (server: number): MachineId => String(server).padStart(32, "0") as MachineId;
+const addressOf = (server: number): Address => `10.0.0.${server}:1` as Address;
+
+type Server = {
+  isUp: boolean;
+  /** Listed peers that it has seen, and those that it has not. */
+  peers: number[];
+  silent: number[];
+  /** Overrides for its status page, and for the `peers` field there. */
+  status: object;
+  peerFields: object;
+  downloading: object;
+};
+
+/** Servers 1 and 2 are the entry points and have accepted the upload. Server 3 is listed by both, and is down. */
+class Cluster {
+  readonly bench: Bench;
+  readonly servers = new Map<number, Server>();
+  readonly conns: ConnId[] = [];
+
+  constructor(confirm: Confirm | null = null, { isThirdKnown = true } = {}) {
+    for (const number of [1, 2, 3, 4]) {
+      const others = [1, 2, 3].filter((each) => each !== number);
+      const silent = isThirdKnown ? [] : others.filter((each) => each === 3);
+      const peers = others.filter((each) => !silent.includes(each));
+      this.servers.set(number, {
+        isUp: number < 3,
+        peers,
+        silent,
+        status: {},
+        peerFields: {},
+        downloading: {},
+      });
+    }
+    const bench = (this.bench = new Bench(["a"], [], 0, confirm));
+    bench.around = (address, path) => this.#page(address, path);
+    bench.names.set("pool", [1, 2, 3].map(addressOf));
+    bench.far.add(addressOf(3)); // no upload connection; its pages fail at once, see `wait`
+    for (const { conn, id } of bench.asked.splice(0)) {
+      const number = this.#numberAt(bench.state.links.conns.get(conn)?.address);
+      const { peers } = this.server(number);
+      const hosts = new Map(peers.map((each) => [idOf(each), "pool"]));
+      const addresses = new Map(peers.map((each) => [idOf(each), addressOf(each)]));
+      const details = { machine: idOf(number), port: 1, addresses };
+      const response = { type: "ReplaceDir", accepted: true, reason: null, hosts, details } as const;
+      bench.say(conn, { kind: "response", id, response });
+      this.conns[number] = conn;
+    }
+    bench.far.clear();
+    bench.deaf = true;
+  }
+
+  server(number: number): Server {
+    const server = this.servers.get(number);
+    if (server === undefined) throw new Error(`no server ${number}`);
+    return server;
+  }
+
+  /** Sends the receipts of servers 1 and 2, and their confirmations if any are requested. */
+  deliver(): this {
+    for (const number of [1, 2]) this.bench.receipt(this.conns[number] as ConnId, number, null);
+    while (this.bench.questions.length > 0) this.bench.holds(INDEX);
+    return this;
+  }
+
+  remove(removed: number, ...from: readonly number[]): void {
+    for (const server of from.map((number) => this.server(number))) {
+      server.peers = server.peers.filter((each) => each !== removed);
+      server.silent = server.silent.filter((each) => each !== removed);
+    }
+  }
+
+  wait(seconds: number): void {
+    for (let tick = 0; tick < seconds * 2; tick++) {
+      this.bench.wait(500);
+      for (const { op, address, path } of this.bench.pages.splice(0)) {
+        const page = this.#page(address, path);
+        const body = page === null ? null : new TextEncoder().encode(JSON.stringify(page));
+        this.bench.feed({ kind: "http_got", op, body });
+      }
+    }
+  }
+
+  reports<Type extends Report["type"]>(type: Type): readonly Extract<Report, { type: Type }>[] {
+    return this.bench.reports.filter((each): each is Extract<Report, { type: Type }> => each.type === type);
+  }
+
+  /** The reported causes of one server, in order. */
+  causesOf(number: number): readonly (string | undefined)[] {
+    const changed = this.reports("waiting").flatMap((report) => report.changed);
+    return changed.filter(({ address }) => address === addressOf(number)).map(({ cause }) => cause);
+  }
+
+  get outcome(): "waiting" | "succeeded" | "failed" {
+    return !this.bench.stopped ? "waiting" : succeeded(this.bench.state) ? "succeeded" : "failed";
+  }
+
+  #numberAt(address: Address | undefined): number {
+    return Number(/\.(\d+):/.exec(address ?? "")?.[1]);
+  }
+
+  #page(address: Address, path: string): object | null {
+    const number = this.#numberAt(address);
+    const { isUp, peers, silent, status, peerFields, downloading } = this.server(number);
+    if (!isUp) return null;
+    const rowOf = (peer: number) => ({ addr: addressOf(peer), name: "pool" });
+    const list = { known: peers.length, resolved: true, silent: silent.map(rowOf), ...peerFields };
+    const pages: Readonly<Record<string, object>> = {
+      "/status/": { machine_id: idOf(number), run: "first", peers: list, ...status },
+      "/peers/": Object.fromEntries(peers.map((peer) => [idOf(peer), rowOf(peer)])),
+      "/configs/": { site: {} },
+      "/cluster/configs/": {},
+      "/downloading/": downloading,
+    };
+    return pages[path] ?? null;
+  }
+}
+
+const MODES = [null, "all"] as const;
+
+test.each(MODES)(
+  "with --confirm %s, waits for a stopped server until every peer list has dropped it",
+  (confirm) => {
+    const cluster = new Cluster(confirm).deliver();
+    cluster.wait(10);
+    cluster.remove(3, 1);
+    cluster.wait(20);
+    expect(cluster.outcome).toBe("waiting");
+    cluster.remove(3, 2);
+    cluster.wait(6);
+    expect(cluster.outcome).toBe("succeeded");
+    expect(cluster.reports("membership")).toMatchObject([
+      { change: "left", server: { address: addressOf(3) } },
+    ]);
+    expect(cluster.reports("finished")).toMatchObject([{ known: 2, missing: [] }]);
+  },
+);
+
+test.each<[string, (server: Server) => void]>([
+  ["does not respond", (server) => void (server.isUp = false)],
+  ["has restarted and never seen it", (server) => Object.assign(server, { peers: [1], silent: [3] })],
+  [
+    "has restarted and not resolved its peer list",
+    (server) =>
+      Object.assign(server, { peers: [], status: { run: "second" }, peerFields: { resolved: false } }),
+  ],
+  [
+    "sends an incomplete peer page",
+    (server) => Object.assign(server, { peers: [], peerFields: { known: 2 } }),
+  ],
+])("keeps waiting when the last server that lists it %s", (_, change) => {
+  for (const confirm of MODES) {
+    const cluster = new Cluster(confirm).deliver();
+    cluster.wait(4);
+    cluster.remove(3, 1);
+    change(cluster.server(2));
+    cluster.wait(25);
+    expect([cluster.outcome, cluster.reports("membership")]).toEqual(["waiting", []]);
+  }
+});
+
+test("keeps waiting when the servers are too old to report silent peers", () => {
+  const cluster = new Cluster().deliver();
+  for (const number of [1, 2]) cluster.server(number).peerFields = { silent: undefined };
+  cluster.remove(3, 1, 2);
+  cluster.wait(25);
+  expect(cluster.outcome).toBe("waiting");
+});
+
+test("--confirm all keeps a server that was never seen when its only lister stops responding", () => {
+  const cluster = new Cluster("all", { isThirdKnown: false });
+  cluster.remove(3, 1);
+  cluster.wait(4);
+  cluster.deliver();
+  cluster.wait(4);
+  cluster.server(2).isUp = false;
+  cluster.wait(25);
+  expect(cluster.outcome).toBe("waiting");
+});
+
+test("drops servers that are removed together, although they listed each other", () => {
+  const cluster = new Cluster();
+  cluster.bench.receipt(cluster.conns[1] as ConnId, 1, null);
+  cluster.wait(4);
+  cluster.server(2).isUp = false;
+  cluster.remove(2, 1);
+  cluster.remove(3, 1);
+  cluster.wait(10);
+  expect([cluster.outcome, cluster.reports("membership").length]).toEqual(["succeeded", 2]);
+});
+
+test("waits for the server that replaces a removed one", () => {
+  const cluster = new Cluster().deliver();
+  cluster.wait(4);
+  cluster.server(4).isUp = true;
+  cluster.remove(3, 1, 2, 4);
+  for (const number of [1, 2]) cluster.server(number).peers.push(4);
+  cluster.wait(10);
+  const changes = cluster.reports("membership").map(({ change, server }) => `${change} ${server.address}`);
+  expect([cluster.outcome, changes]).toEqual(["waiting", [`joined ${addressOf(4)}`, `left ${addressOf(3)}`]]);
+  const receipt = { image: IMAGE, path: PATH, machine: idOf(4), hostname: "pool", forwarded: true };
+  const notification = { type: "ReceivedImage", ...receipt } as const;
+  cluster.bench.say(cluster.conns[1] as ConnId, { kind: "notification", notification });
+  expect(cluster.outcome).toBe("succeeded");
+});
+
+test("reports an unreachable server once, and never as fetching", () => {
+  const cluster = new Cluster().deliver();
+  const fetching = { [PATH]: { image_id: IMAGE, new_blocks: 4, missing_blocks: 2 } };
+  Object.assign(cluster.server(3), { isUp: true, downloading: fetching });
+  cluster.wait(5);
+  cluster.server(3).isUp = false;
+  cluster.wait(20);
+  expect(cluster.causesOf(3)).toEqual(["fetching", "unreachable"]);
+  const facts = createFacts();
+  const [upload] = cluster.bench.reports.flatMap((report) => learn(facts, report) ?? []);
+  if (upload === undefined) throw new Error("no upload");
+  expect(drawUploads([upload], { columns: 120, rows: 24, color: false })[1]).toMatch(
+    /; unreachable: [^;]*3:1\)?$/,
+  );
+  expect(missingSentences(upload)).toEqual([expect.stringMatching(/3:1\)?: does not answer[^%]*$/)]);
+});
+
+test.each([
+  ["check", { downloading: { [PATH]: { image_id: IMAGE, is_checked: true } } }],
+  ["canary", { downloading: { [PATH]: { image_id: IMAGE, waits_for: ["n1"] } } }],
+  ["no_source", { downloading: { [PATH]: { image_id: IMAGE, has_source: false } } }],
+  ["after", { status: { after_pending: [{ path: PATH, image: IMAGE }] } }],
+  ["pending", {}],
+])("reports the cause %s", (cause, state) => {
+  const cluster = new Cluster().deliver();
+  Object.assign(cluster.server(3), { isUp: true, ...state });
+  cluster.wait(8);
+  expect(cluster.causesOf(3)).toEqual([cause]);
+});
+
+test("names a server that has a receipt but has not confirmed, while waiting and at the deadline", () => {
+  const cluster = new Cluster("all").deliver();
+  const receipt = { image: IMAGE, path: PATH, machine: idOf(3), hostname: "pool", forwarded: true };
+  const notification = { type: "ReceivedImage", ...receipt } as const;
+  cluster.bench.say(cluster.conns[1] as ConnId, { kind: "notification", notification });
+  cluster.wait(8);
+  expect(cluster.causesOf(3)).toEqual(["unconfirmed"]);
+  cluster.bench.wait(1_800_000);
+  const facts = createFacts();
+  const [upload] = cluster.bench.reports.flatMap((report) => learn(facts, report) ?? []);
+  expect(upload === undefined ? [] : missingSentences(upload)).toEqual([
+    expect.stringMatching(/^missing: pool \(10.0.0.3:1\): it has sent a receipt, but has not confirmed/),
+  ]);
+});
+
+test("reports that --confirm requires more servers than remain", () => {
+  const cluster = new Cluster(3).deliver();
+  cluster.remove(3, 1, 2);
+  cluster.wait(15);
+  const shortfalls = cluster.reports("waiting").flatMap(({ shortfall }) => shortfall ?? []);
+  expect([cluster.outcome, shortfalls]).toEqual(["waiting", [{ required: 3, confirmed: 2 }]]);
+});

@@ -1,0 +1,56 @@
+/** Uploads that are waiting for a stopped server of a closed cluster when it is removed from peers.txt. */
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { build } from "../adapters/built.ts";
+import { closeServer } from "../rig/closed.ts";
+import { endOf, until } from "../rig/process.ts";
+import { plant, Rig, rowsOf } from "../rig/rig.ts";
+
+let rig: Rig;
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.130");
+  for (const server of [1, 2, 3]) {
+    rig.configure(server, [1, 2, 3]);
+    closeServer(rig.configOf(server));
+  }
+  await rig.startAll(3);
+});
+afterAll(() => rig.close());
+
+test("each client names the stopped server, and succeeds once it is removed", async () => {
+  const words = (name: string, ...more: readonly string[]): readonly string[] => {
+    const source = plant(rig.path(name), { "index.html": name });
+    return [
+      ...rig.signed("sync", "-t", "90s", ...more, "--replace", `${source}:/site/${name}`),
+      rig.addressOf(1),
+    ];
+  };
+  const first = await rig.client(words("first", "--confirm", "3"));
+  expect(first.status, first.stderr).toBe(0);
+  await rig.stop(3);
+  const stopped = `${rig.addressOf(3)}:${rig.port}`;
+
+  const clients = [words("lines"), words("json", "--json", "--confirm", "all")].map((each) => {
+    const child = rig.spawnClient(each);
+    const client = { output: "", ended: endOf(child) };
+    for (const stream of [child.stdout, child.stderr])
+      stream?.on("data", (text) => (client.output += String(text)));
+    return client;
+  });
+  await until("both report the wait", () =>
+    clients.every(({ output }) => output.includes(`${stopped}: does not answer`)),
+  );
+  for (const server of [1, 2]) rig.configure(server, [1, 2]);
+  const [lines, json] = await Promise.all(clients.map(({ ended }) => ended));
+
+  expect([lines?.status, json?.status], lines?.stderr).toEqual([0, 0]);
+  expect(lines?.stderr.split(`waiting for ${stopped}: does not answer`)).toHaveLength(2);
+  expect(lines?.stderr).toContain(`${stopped} is no longer in the peer list`);
+  const rows = rowsOf({ stdout: json?.stdout ?? "" });
+  expect(rows.findLast(({ type }) => type === "waiting")).toMatchObject({
+    servers: [{ address: stopped, cause: "unreachable" }],
+  });
+  expect(rows.filter(({ type }) => type === "membership")).toMatchObject([
+    { change: "left", address: stopped },
+  ]);
+}, 120_000);
