@@ -4,8 +4,9 @@
  *
  * An error that `osErrorName` recognizes is a failure of the environment. It fails one operation and is never reported as a bug.
  */
-import { closeSync, rmSync } from "node:fs";
+import { closeSync } from "node:fs";
 import { constants } from "node:os";
+import { removeRecursively } from "./disk/remove-directory.ts";
 
 /** Error numbers that Node does not list, but that file systems, encryption and block devices return. */
 const LINUX_ERRNOS = {
@@ -86,7 +87,7 @@ export function isDiskFull(error: unknown): boolean {
 /** Removes a temporary file or directory. A failure leaves it behind, and does not replace the result of the operation. */
 export function removeQuietly(path: string): void {
   try {
-    rmSync(path, { recursive: true, force: true });
+    removeRecursively(path);
   } catch (error) {
     if (osErrorName(error) === null) throw error;
   }

@@ -1,10 +1,11 @@
 /** A throw-away cluster: daemons as processes on loopback addresses, one folder for all of it. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { removeRecursively } from "../disk/remove-directory.ts";
 import { newKeyPair } from "../keys/pair.ts";
 
 const SERVER = fileURLToPath(new URL("../daemon/main.js", import.meta.url));
@@ -99,7 +100,7 @@ export async function createCluster(servers: number): Promise<Cluster> {
     },
     async close() {
       await Promise.all([...processes.values()].map(endOf));
-      rmSync(folder, { recursive: true, force: true });
+      removeRecursively(folder);
     },
   };
 }

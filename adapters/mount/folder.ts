@@ -16,6 +16,7 @@ import {
 import { homedir } from "node:os";
 import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
+import { removeRecursively } from "../disk/remove-directory.ts";
 import { removeQuietly } from "../os-error.ts";
 import { CONTROL } from "./control.ts";
 import { type FolderLock, openLock } from "./lock.ts";
@@ -203,7 +204,7 @@ function removeAtOnce(path: string): void {
   try {
     renameSync(path, `${path}${GONE}`);
   } catch {
-    return rmSync(path, { recursive: true, force: true }); // some file systems need room for a new name
+    return removeRecursively(path); // some file systems need room for a new name
   }
   removeQuietly(`${path}${GONE}`);
 }

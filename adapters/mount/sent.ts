@@ -7,6 +7,7 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync
 import { join } from "node:path";
 import type { ImageId } from "../../kernel/ids.ts";
 import { indexOfText, type Printed } from "../cli/steps/local-index.ts";
+import { removeRecursively } from "../disk/remove-directory.ts";
 import { osErrorName } from "../os-error.ts";
 import { syncFolder } from "./tree/journal.ts";
 
@@ -118,7 +119,7 @@ export function openSent(folder: string): SentNotes {
     },
     clear() {
       try {
-        rmSync(folder, { recursive: true, force: true });
+        removeRecursively(folder);
       } catch {
         // Notes of another version say nothing.
       }

@@ -1,0 +1,35 @@
+/** `rm -rf` for temporary and state directories that storage programs do not manage. Unlike `rmSync`, it stops at mount points. */
+import { existsSync, readdirSync, realpathSync, rmSync } from "node:fs";
+import { constants } from "node:os";
+import { basename, dirname, join } from "node:path";
+import { readMountTable } from "./mount-table.ts";
+
+/** Removes a file or directory. If it contains mount points, removes everything else and throws EBUSY. */
+export function removeRecursively(path: string): void {
+  if (!existsSync(dirname(path))) return;
+  const top = join(realpathSync(dirname(path), "latin1"), Buffer.from(basename(path)).toString("latin1"));
+  const mounts = readMountTable()
+    .map((mount) => mount.path)
+    .filter((mount) => isAtOrBelow(mount, top));
+  removeAround(top, mounts);
+  const [first] = mounts;
+  if (first === undefined) return;
+  const message = `EBUSY: ${bytesOf(first).toString()} is a mount point, and was not deleted`;
+  throw Object.assign(new Error(message), { code: "EBUSY", errno: -constants.errno.EBUSY, syscall: "rmdir" });
+}
+
+/** Paths are byte strings, as in the mount table. */
+function removeAround(path: string, mounts: readonly string[]): void {
+  if (mounts.includes(path)) return;
+  if (!mounts.some((mount) => isAtOrBelow(mount, path)))
+    return rmSync(bytesOf(path), { recursive: true, force: true });
+  for (const name of readdirSync(bytesOf(path), "latin1")) removeAround(`${path}/${name}`, mounts);
+}
+
+function isAtOrBelow(path: string, directory: string): boolean {
+  return `${path}/`.startsWith(`${directory}/`);
+}
+
+function bytesOf(path: string): Buffer {
+  return Buffer.from(path, "latin1");
+}
