@@ -144,6 +144,12 @@ export function createDiskCalls(
     return { node: mount.volume, origin: { ...parent, mount } };
   }
   function checkVolume(call: FsCall): void {
+    if (call.call === "rename" && opened(call.fromDir).node !== opened(call.toDir).node) {
+      // A whole tree changes its name within its base directory. Any other rename would take a mount into another version.
+      const moved = directory(call.fromDir).entries.get(call.from);
+      if (moved?.kind === "directory" && mounts.below(moved).length > 0)
+        volumeWrite ??= `rename of ${call.from}, which contains a mount point`;
+    }
     const handle = modifiedBy(call);
     const mount = handle === null ? null : (handles.get(handle)?.mount ?? null);
     if (mount === null) return;

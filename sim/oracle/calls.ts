@@ -52,6 +52,8 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
   return {
     damaged: (host) => void damagedHosts.add(host),
     performed(site, call) {
+      const outside = site.disk.volumeWrite();
+      if (outside !== null) throw new Violation("outside_modified", `${site.host} calls ${outside}`);
       switch (call.call) {
         case "write":
           judgeChange(trees, site, call);

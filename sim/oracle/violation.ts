@@ -9,6 +9,7 @@ export const PROMISES = {
   time_not_later: "other content of a file has a later time, and none is far ahead of the clock",
   stray_entry: "nothing but images lies in a base directory",
   foreign_deleted: "a directory that others have put where an image comes is never deleted",
+  outside_modified: "a server never modifies or moves a volume that is mounted inside one of its trees",
   went_back: "a path never shows an older version than before, or nothing",
   acked_lost: "what a server has reported survives everything but the loss of its disk",
   append_replaced: "an append-only path keeps its first image",

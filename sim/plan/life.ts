@@ -48,6 +48,22 @@ const LIFE: Readonly<Record<string, Fault>> = {
     add(at, `put ${host} images ${verb.path}p`);
     add(at + lasting(), { ...verb, client: "c52", path: `${verb.path}p`, old: null });
   }),
+  // Inside an image that is then replaced, uploaded again, or left alone.
+  mount: fault(10, (dice) => {
+    const { add, host, uploads, one, chance, lasting } = dice;
+    const { at, verb } = one(uploads);
+    const mountedAt = at + SECOND + lasting() / 4;
+    add(mountedAt, `mount ${host} ${drawVolume(dice)}`);
+    if (chance(3, 4))
+      add(mountedAt + SECOND, {
+        ...verb,
+        client: "c49",
+        old: null,
+        content: verb.content + (chance(1, 3) ? 0 : 1),
+      });
+    if (chance(1, 3)) add(mountedAt + 2 * SECOND + lasting(), `restart ${host}`);
+    add(mountedAt + 3 * SECOND + lasting(), chance(1, 2) ? `unmount ${host}` : `look ${host}`);
+  }),
   space: fault(14, ({ add, at, host, below, chance, lasting }) => {
     const space = `space ${host} ${chance(3, 4) ? "images" : "indexes"}`;
     add(at, `${space} free=${below(300)}`);
@@ -131,4 +147,10 @@ export function drawChange({ levels, append, one }: Dice): string {
 export function drawTerm({ at, one, ms }: Dice & { readonly at: number }): string {
   const end = `${at + ms(0, 5_000)}us`;
   return one(["no", "yes", "retired", end, end]);
+}
+
+/** The arguments of `mount`. */
+export function drawVolume({ below }: Pick<Dice, "below">): string {
+  const flags = `${below(2) === 0 ? " bind=yes" : ""}${below(5) === 0 ? " readonly=yes" : ""}`;
+  return `${below(3) === 0 ? "hidden" : "visible"} nth=${below(24)}${flags}`;
 }

@@ -4,6 +4,7 @@
  */
 import { SMALL_CHANGES } from "../disk/content.ts";
 import type { Draw } from "./dice.ts";
+import { drawVolume } from "./life.ts";
 
 /** `nth`: the upload that it follows. `upload`: the line of the version of that number once more, from another client. */
 type Moment = Draw & {
@@ -31,6 +32,20 @@ const TROUBLES: readonly ((moment: Moment) => string)[] = [
   // A program adds names in a replaced tree, before or after that is trimmed.
   ({ at, below, time, apartMs }) =>
     [100, apartMs - 200].map((after) => `${at(time + after)} litter n1 nth=${below(12)}`).join("\n"),
+  // A volume is mounted in the current version, or in a replaced tree that would be recycled. It may outlast a restart.
+  (moment) => {
+    const { at, one, below, time, apartMs } = moment;
+    const mount = `${at(time + (below(2) === 0 ? 500 : apartMs - 200))} mount n1 ${drawVolume(moment)}`;
+    return (
+      mount +
+      one(
+        "",
+        "",
+        `\n${at(time + 2 * apartMs + 300)} restart n1`,
+        `\n${at(time + (1 + below(3)) * apartMs)} unmount n1`,
+      )
+    );
+  },
   // A rollback.
   ({ at, below, time, nth, upload }) => {
     const back = nth - 1 - below(2);

@@ -9,6 +9,7 @@ import { leave } from "./faults.ts";
 import { CALM, type Station, TRAFFIC } from "../network/network.ts";
 import { healSecurity } from "./security.ts";
 import { freeSpace } from "./operator.ts";
+import { unmountVolumes } from "./volumes.ts";
 import { deedOf } from "../script/script.ts";
 
 const CLOCK_ERROR_MS_MAX = 150_000; // the operator sets a clock right that is further off
@@ -31,6 +32,7 @@ export function heal(cluster: Cluster): void {
     host.setSlowness(1);
     host.unhang();
     freeSpace(cluster, host);
+    unmountVolumes(cluster, host);
     host.station.readsAt = 0;
     if (!nodes.has(name) || cluster.left.has(name)) continue;
     const error = host.clock.errorMs();

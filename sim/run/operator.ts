@@ -19,6 +19,7 @@ import { lookAt } from "./look.ts";
 import { deceive } from "./outsider.ts";
 import { setLeads } from "./peer-names.ts";
 import { secure } from "./security.ts";
+import { mountVolume, unmountVolumes } from "./volumes.ts";
 import type { Cast, KeyRule, NodeSpec } from "./participants.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
@@ -70,6 +71,10 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
       tellSpace(cluster, host);
       return true;
     }
+    case "mount":
+      return mountVolume(cluster, host, verb);
+    case "unmount":
+      return unmountVolumes(cluster, host);
     case "look":
       return lookAt(cluster, host);
     case "names":

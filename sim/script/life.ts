@@ -103,6 +103,15 @@ export const LIFE = {
     literal("images", "only images have paths"),
     word("path", PATH, "a path"),
   ),
+  mount: form(
+    "an operator mounts a volume on a directory or file of an image, or of a hidden tree; a power cut unmounts it",
+    host,
+    word("tree", oneOf(["visible", "hidden"]), "a kind of tree"),
+    needed("nth", whole(0, 1e6)),
+    flag("bind as isBind", "it has the device number of the disk"),
+    flag("readonly as isReadOnly", "it is read-only"),
+  ),
+  unmount: form("all its volumes are unmounted", host),
   space: form(
     "free MiB on a disk of 100 GiB; `indexes` is the disk of the database",
     host,

@@ -47,6 +47,8 @@ const AT_ONCE: Readonly<Record<string, string>> = {
   rot: "disks",
   edit: "disks",
   litter: "disks",
+  mount: "disks",
+  unmount: "disks",
   remove: "disks",
   save: "disks",
   config: "members",

@@ -187,10 +187,10 @@ test("a seed is one plan, and every kind of line is planned by some seed", () =>
   for (let seed = 0; seed < 200; seed++)
     for (const { verb } of planScript(seed).lines) kinds.add(verb.kind).add(deedOf(verb).kind);
   const all =
-    "betray clock config crash cut deceive disable edit fail flap freeze halve hang heal join keep keys leave link litter look lose names pause peers put rate read";
+    "betray clock config crash cut deceive disable edit fail flap freeze halve hang heal join keep keys leave link litter look lose mount names pause peers put rate read";
   expect([...kinds].toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
     ...all.split(" "),
-    ..."record reload remove reset restart resume rot run save secure slow space speak split stall start upload when".split(
+    ..."record reload remove reset restart resume rot run save secure slow space speak split stall start unmount upload when".split(
       " ",
     ),
   ]);

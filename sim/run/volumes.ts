@@ -1,0 +1,54 @@
+/** The verbs `mount` and `unmount`: an operator mounts volumes inside the trees of a server. */
+import type { ByteString } from "../../kernel/text.ts";
+import type { Space } from "../../kernel/event.ts";
+import { IMAGES } from "../network/addresses.ts";
+import type { LifeVerb } from "../script/life.ts";
+import type { Host } from "../world/host-types.ts";
+import { SECOND } from "../world/timeline.ts";
+import type { Cluster } from "./cluster.ts";
+
+/** The interval at which the daemon reads the mount table. */
+const POLL = 5 * SECOND;
+
+/** Mounts a volume on the `nth` entry of the visible or the hidden trees, counting the top of each tree. */
+export function mountVolume(
+  cluster: Cluster,
+  host: Host,
+  verb: Extract<LifeVerb, { kind: "mount" }>,
+): boolean {
+  const levels = cluster.nodes.get(host.name)?.levels ?? 1;
+  // Between the last check of a tree and its rename, no server could notice a mount.
+  const requests = host.requests();
+  if (cluster.healed || requests.has("commit") || requests.has("prepare_stage")) return false;
+  const candidates = [...host.disk.tree(IMAGES)].filter(([path, { kind }]) => {
+    const tree = path.split("/")[levels - 1];
+    return kind !== "link" && tree !== undefined && tree.startsWith(".tmp.") === (verb.tree === "hidden");
+  });
+  const [path] = candidates[verb.nth % Math.max(1, candidates.length)] ?? [];
+  const isFirst = host.disk.mountPoints(IMAGES).length === 0;
+  const options = { isBind: verb.isBind === true, isReadOnly: verb.isReadOnly === true };
+  if (path === undefined || !host.disk.mount(IMAGES, path, options)) return false;
+  cluster.oracle.disturbed(host.name); // calls fail at the mount point
+  if (isFirst) pollMounts(cluster, host);
+  return true;
+}
+
+export function unmountVolumes(cluster: Cluster, host: Host): boolean {
+  if (!host.disk.unmountAll()) return false;
+  reportMounts(cluster, host);
+  return true;
+}
+
+function pollMounts(cluster: Cluster, host: Host): void {
+  if (reportMounts(cluster, host)) cluster.world.timeline.after(POLL, () => pollMounts(cluster, host));
+}
+
+/** Sends the server the mount table, together with the free space that the script has set. False if nothing is mounted. */
+function reportMounts({ nodes }: Cluster, host: Host): boolean {
+  const mounts = host.disk.mountPoints(IMAGES) as readonly ByteString[];
+  const { space = [], directories = [] } = nodes.get(host.name) ?? {};
+  const root = directories[0]?.root ?? IMAGES;
+  const images: Space = space.find((each) => each.root === root) ?? { root, totalBytes: 0, freeBytes: 0 };
+  host.feed({ kind: "space", places: [...space.filter((each) => each !== images), { ...images, mounts }] });
+  return mounts.length > 0;
+}
