@@ -91,8 +91,8 @@ export const PROBLEMS = {
     "check the kernel's log (dmesg); thaw the file system (`fsfreeze --unfreeze`)",
   ],
   "start: PATH": [
-    "the start found a state or image that it cannot use: damaged, older than one published before, or removed before",
-    "follow the message; mostly another server brings the image again",
+    "the start found a leftover that it cannot delete, or a state or image that it cannot use: unreadable, damaged, older than one published before, or removed before",
+    "follow the message, and delete a damaged file that was kept under another name; the problem ends without a restart",
   ],
   "download PATH": [
     "an image cannot be stored here, neither the client nor a server has its data, or nothing of it has arrived for five minutes",
@@ -103,8 +103,12 @@ export const PROBLEMS = {
     "see Disk codes; the server retries automatically",
   ],
   "cleanup of PATH": [
-    "the disk does not let the server delete leftovers of a download, or a replaced version",
-    "see Disk codes; the server retries automatically",
+    "entries of a replaced version or of an abandoned download cannot be deleted; the message names them, and all others are gone",
+    "unmount or delete the named entries, or see Disk codes; the server retries automatically",
+  ],
+  "mount in PATH": [
+    "a volume is mounted inside the current or a replaced version of an image; the server leaves its files alone, but the mount does not move to the next version",
+    "unmount it, mount it outside the image, and link to it (applications.md)",
   ],
   "damage of PATH": [
     "a stored image differs from its index, or cannot be read; it is fetched again from another server",

@@ -29,24 +29,50 @@ export function cleaned(
   result: DiskResult,
 ): void {
   const { what, path, request, tries } = waiting;
-  const isMore = node.chores.uncleaned.some((each) => each.request.place.path === path);
-  if (result.ok) return isMore ? undefined : problem(node, aboutCleanup(path), null);
-  const { code, detail } = result;
-  if (tries === 0) trace(node, "disk_failed", { what, path, code, detail }); // once: it is tried for as long as it takes
-  // It belongs to an upload record, and stays.
-  if (code === "stage_incomplete" && !isMore) problem(node, aboutCleanup(path), null);
-  if (code === "stage_incomplete" || node.chores.uncleaned.length >= UNCLEANED_MAX) return;
-  if (!isServed(node, request)) return problem(node, aboutCleanup(path), null);
-  problem(node, aboutCleanup(path), `${wordsOfDisk(result)}; the server retries until it is deleted`);
-  node.chores.uncleaned.push({ what, request, tries: tries + 1, at: againAt(tries, node.now) });
+  const { uncleaned } = node.chores;
+  const before = uncleaned.findIndex((each) => isSameCleanup(each.request, request));
+  if (!result.ok && tries === 0)
+    trace(node, "disk_failed", { what, path, code: result.code, detail: result.detail }); // once: it is tried for as long as it takes
+  // With `stage_incomplete` the tree belongs to an upload record, and stays.
+  if (result.ok || result.code === "stage_incomplete" || !isServed(node, request)) {
+    if (before < 0) return;
+    uncleaned.splice(before, 1);
+  } else {
+    const failure = { code: result.code, detail: result.detail };
+    const retry = { what, request, tries: tries + 1, at: againAt(tries, node.now), failure };
+    if (before >= 0) uncleaned[before] = retry;
+    else if (uncleaned.length < UNCLEANED_MAX) uncleaned.push(retry);
+  }
+  reportCleanups(node, path);
 }
+
+function isSameCleanup(a: Cleanup, b: Cleanup): boolean {
+  return (
+    a.stage === b.stage && a.kind === b.kind && a.place.path === b.place.path && a.place.root === b.place.root
+  );
+}
+
+/** One problem covers all trees of a path that cannot be deleted. It names the oldest ones, so that its text is stable. */
+function reportCleanups(node: NodeState, path: VPath): void {
+  const failures = node.chores.uncleaned
+    .filter(({ request }) => request.place.path === path)
+    .map(({ failure }) => failure);
+  const [first] = failures;
+  if (first === undefined) return problem(node, aboutCleanup(path), null);
+  const others = failures.slice(1, NAMED_TREES_MAX).map(({ detail }) => detail);
+  if (failures.length > NAMED_TREES_MAX) others.push(`and ${failures.length - NAMED_TREES_MAX} more`);
+  const more = others.length === 0 ? "" : `; other trees of this path remain too (${others.join("; ")})`;
+  problem(node, aboutCleanup(path), `${wordsOfDisk(first)}; the server retries until it is deleted${more}`);
+}
+const NAMED_TREES_MAX = 3;
 
 /** Once a round. */
 export function cleanAgain(node: NodeState): void {
-  if (node.chores.uncleaned.length === 0) return;
-  for (const each of node.chores.uncleaned.splice(0)) {
-    if (each.at > node.now.mono) node.chores.uncleaned.push(each);
-    else cleanUp(node, each.what, each.request, each.tries);
+  const { uncleaned } = node.chores;
+  for (const [at, each] of uncleaned.entries()) {
+    if (each.at > node.now.mono) continue;
+    uncleaned[at] = { ...each, at: Infinity as MonoMs };
+    cleanUp(node, each.what, each.request, each.tries);
   }
 }
 

@@ -63,12 +63,13 @@ export type Heir = {
 
 /** What is to go from a disk. */
 export type Cleanup = Extract<DiskRequest, { kind: "delete_old" | "abort" }>;
-/** A cleanup that has failed, and when it is tried again. */
+/** A cleanup that has failed. It is tried again at `at`, which is infinite while the retry is in flight. */
 export type Uncleaned = {
   readonly what: string;
   readonly request: Cleanup;
   readonly tries: number;
   readonly at: MonoMs;
+  readonly failure: { readonly code: string; readonly detail: string };
 };
 
 /** The collection of unused indexes: `indexes.ts`. */

@@ -10,7 +10,10 @@
  */
 import type { About } from "../about.ts";
 import { deleteSoon } from "../chores/old-trees.ts";
-import { basesOf, setHidden } from "../catalog/catalog.ts";
+import { basesOf, getEntry, setHidden } from "../catalog/catalog.ts";
+import { rareAt } from "../catalog/rare.ts";
+import { forgetLineages } from "../chores/spares.ts";
+import type { Download } from "../fetch/state.ts";
 import type { DirectoryConfig, KeyRing } from "../config.ts";
 import { askLongListsAgain } from "../gossip/view.ts";
 import { type MonoMs, type Now, type VPath, keyOf } from "../ids.ts";
@@ -239,8 +242,8 @@ const LOOK_MS_MIN = 8_000;
 const LOOK_MS_MAX = 600_000;
 
 /**
- * Once a round: a directory of which the disk has shown no image is taken out, and comes back with what the disk shows now. Nothing
- * may be known of it: of a directory in use a part would be taken for left over.
+ * Once a round: takes a partly read directory out of service, so that it is adopted again. A scan of a directory in use would mistake
+ * stages for leftovers. If some of its images are being served, this waits until the directory is readable and idle.
  */
 export function lookAgain(node: NodeState): void {
   const { partlyRead, scans, wanted } = node.directories;
@@ -250,16 +253,31 @@ export function lookAgain(node: NodeState): void {
     const { key } = directory;
     const known = partlyRead.get(key);
     if (known === undefined || node.now.mono < known.againAt || isBusy(node, key)) continue;
-    if (basesOf(node.catalog).some((base) => keyOf(base) === key)) continue;
+    const isInUse = basesOf(node.catalog).some((base) => keyOf(base) === key);
+    if (isInUse && (known.isReadable !== true || !isIdle(node, key))) continue;
+    // Spares are deleted first: that may take long, and the directory would not be served meanwhile.
+    if (forgetLineages(node, (each) => each.key === key)) continue;
     keyForgotten(node, key);
     node.directories.wanted = directories;
     const inventory = { found: [], kept: [], problems: [], unread: known.unread, complete: true };
     scans.set(key, { directory, inventory, scans: SCANS_AGAIN_MAX, at: node.now.mono });
-    return setDirectories(
+    setDirectories(
       node,
       directories.filter((each) => each !== directory),
     );
+    if (!isInUse) return;
+    drop(node, directory);
+    return leaveCleanups(node);
   }
+}
+
+/** No accepted upload, hook or canary release would be interrupted. A download that restores a missing image starts again by itself. */
+function isIdle({ catalog, downloads, hooks, canary }: NodeState, key: string): boolean {
+  const isRestoring = ({ path, promised }: Download): boolean =>
+    rareAt(catalog.rare, path).isMissing && getEntry(catalog, path).committed?.image === promised.image;
+  const uploads = [...downloads.running.values()].filter((each) => !isRestoring(each));
+  const paths = [...[...uploads, ...hooks.due].map(({ path }) => path), ...hooks.running.keys()];
+  return canary.running.size === 0 && paths.every((path) => keyOf(path) !== key);
 }
 
 function aboutDirectory(key: string): About {

@@ -30,15 +30,21 @@ export function againAt(node: NodeState, { unread }: Inventory, scans: number): 
 /** A later look takes the place of an earlier one; what that has set aside stays said. */
 export function mergeScans(before: Inventory, after: Inventory): Inventory {
   const problems = [...new Set([...before.problems, ...after.problems])];
-  return { ...after, problems, complete: before.complete && after.complete };
+  const kept = (before.checks ?? []).filter(
+    ({ what }) => before.problems.includes(what) && !after.problems.includes(what),
+  );
+  const checks = [...kept, ...(after.checks ?? [])];
+  return { ...after, problems, checks, complete: before.complete && after.complete };
 }
 
 /** What the disk could not read or understand; a look that is over. */
-export function tellFound(node: NodeState, { problems, unread, complete }: Inventory): void {
+export function tellFound(node: NodeState, { problems, unread, complete, checks = [] }: Inventory): void {
   if (!complete || unread.length > 0) keepAllIndexes(node.chores);
   const roots = node.config.directories.map(({ root }) => partOfRoot(root));
-  for (const what of [...problems, ...unread.map((each) => each.what)]) {
+  const checked = new Set(checks.map(({ what }) => what));
+  const unchecked = [...problems, ...unread.map(({ what }) => what)].filter((what) => !checked.has(what));
+  for (const { what, check } of [...unchecked.map((text) => ({ what: text, check: null })), ...checks]) {
     const part = roots.find((each) => what.startsWith(`${each}: `)) ?? what.split(": ", 1)[0];
-    tellStart(node, part ?? what, what);
+    tellStart(node, part ?? what, what, check);
   }
 }

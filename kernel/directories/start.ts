@@ -36,13 +36,13 @@ import { problem } from "../problems/state.ts";
 export function recovered(node: NodeState, result: DiskResult): void {
   if (node.life.phase !== "starting") return; // it is to stop
   if (!result.ok || result.value.kind !== "recovered") return startFailed(node, failureOf(result));
-  const { transfer, wasClean, ranUntil, listed, problems, complete } = result.value;
+  const { transfer, wasClean, ranUntil, listed, problems, complete, checks = [] } = result.value;
   transferRead(node.chores, transfer);
   if (!wasClean) scrubAtOnce(node.scrub, node.now.mono);
   for (const key of listed) namesKnown(node.retention, key);
   const clock = lastRunKnown(node.retention.clock, ranUntil, node.now);
   if (clock !== null) problem(node, "clock", clock);
-  tellFound(node, { found: [], kept: [], problems, unread: [], complete });
+  tellFound(node, { found: [], kept: [], problems, unread: [], complete, checks });
   node.directories.wasClean = wasClean;
 }
 

@@ -2,6 +2,7 @@
 import type { DirectoryConfig } from "../config.ts";
 import type { Digest, MonoMs, VPath } from "../ids.ts";
 import type { Inventory } from "../storage/request.ts";
+import type { StartCheck } from "../storage/start-checks.ts";
 import { digestOfConfigList } from "../wire/state-file.ts";
 
 export type DirectoriesState = {
@@ -20,6 +21,8 @@ export type DirectoriesState = {
   readonly scans: Map<string, Scan>;
   /** Keys of which the disk did not show everything: their images may be at paths that count as empty. */
   readonly partlyRead: Map<string, PartlyRead>;
+  /** A check of a start-up problem is in flight. */
+  isChecking: boolean;
 };
 
 export type Scan = {
@@ -35,6 +38,8 @@ export type PartlyRead = {
   readonly since: MonoMs;
   readonly againAt: MonoMs;
   readonly unread: Inventory["unread"];
+  /** A check has succeeded since, so the directory is scanned again even if some of its images are known. */
+  readonly isReadable?: true;
 };
 export const SEEN = Infinity as MonoMs;
 
@@ -42,6 +47,7 @@ export type Failure = { readonly code: string; readonly detail: string };
 
 export type DirectoriesWaiting =
   | { readonly kind: "recover" }
+  | { readonly kind: "check_start"; readonly check: StartCheck }
   | { readonly kind: "adopt"; readonly directory: DirectoryConfig };
 
 export function createDirectories(directories: readonly DirectoryConfig[]): DirectoriesState {
@@ -55,6 +61,7 @@ export function createDirectories(directories: readonly DirectoryConfig[]): Dire
     refused: new Map(),
     scans: new Map(),
     partlyRead: new Map(),
+    isChecking: false,
   };
 }
 

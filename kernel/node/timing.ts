@@ -34,6 +34,7 @@ import { next } from "../prng.ts";
 import { expire, hasCalls } from "../rpc/links.ts";
 import { lookAtClocks } from "../peers/clocks.ts";
 import { cleanAgain } from "../chores/cleaning.ts";
+import { checkStartProblems } from "../directories/start-problems.ts";
 import { lookForClosed } from "../trust/following.ts";
 import { lookAtModes } from "../trust/modes.ts";
 import { lookAtTrust } from "../trust/problems.ts";
@@ -106,6 +107,7 @@ function round(node: NodeState): void {
   tellEnded(node);
   judgeWaiting(node);
   checkKeyNames(node);
+  checkStartProblems(node);
   lookAgain(node);
   endStuck(node);
   retain(node);

@@ -1,12 +1,23 @@
 /** Problems that an operator should know about, and what the log says of them. */
 import type { MonoMs, Now } from "../ids.ts";
 import { type About, ByAbout } from "../about.ts";
+import type { StartCheck } from "../storage/start-checks.ts";
 
 export type ProblemsState = {
   readonly list: ByAbout<string>;
   readonly telling: Telling;
   /** Of the problems those that last as long as they are seen. */
   readonly sightings: ByAbout<Sighting>;
+  /** The findings that each `start:` problem consists of. An entry whose problem has ended is stale. */
+  readonly startFindings: Map<About, readonly StartFinding[]>;
+};
+
+/** `check` detects that the cause is gone. It has failed `failures` times, and runs again at `dueAt`. */
+export type StartFinding = {
+  readonly text: string;
+  readonly check: StartCheck | null;
+  readonly failures: number;
+  readonly dueAt: MonoMs;
 };
 
 /** `toldUntil`: of several things that are one problem, how long the one that is told counts as seen. */
@@ -35,6 +46,7 @@ export function createProblems(): ProblemsState {
     list: new ByAbout(),
     telling: { changed: new Set(), told: new Map(), gone: new Map() },
     sightings: new ByAbout(),
+    startFindings: new Map(),
   };
 }
 

@@ -7,12 +7,13 @@ import { type Address, type MonoMs, type Now, type VPath, keyOf, levelOf } from 
 import type { Upload } from "../publish/state.ts";
 import { scrubForget } from "../scrub/state.ts";
 import type { RootName } from "../storage/call.ts";
+import type { StartCheck } from "../storage/start-checks.ts";
 import { rfc3339 } from "../rfc3339.ts";
 import { type DISK_WORDS, wordsOfDisk } from "../storage/words.ts";
 import { avoidFor } from "../downloads/avoided.ts";
 import { tellSeen } from "./sightings.ts";
 import type { NodeState } from "../node/state.ts";
-import { problem } from "./state.ts";
+import { problem, type StartFinding } from "./state.ts";
 
 export function aboutImages(key: string): About {
   return `images of ${key}`;
@@ -28,15 +29,36 @@ export function missingOver(node: NodeState, path: VPath): boolean {
 }
 
 /** All findings of a start about one part, such as a path or a directory, are one problem. */
-export function tellStart(node: NodeState, part: string, found: string): void {
+export function tellStart(
+  node: NodeState,
+  part: string,
+  found: string,
+  check: StartCheck | null = null,
+): void {
   const about = aboutStart(part);
-  const what = found.startsWith(`${part}: `) ? found.slice(part.length + 2) : found;
-  const before = node.problems.list.get(about);
-  if (before === undefined) problem(node, about, what);
-  else if (!before.includes(what) && before.length < START_CHARACTERS_MAX)
-    problem(node, about, `${before}; ${what}`);
+  const text = found.startsWith(`${part}: `) ? found.slice(part.length + 2) : found;
+  const before = node.problems.list.has(about) ? (node.problems.startFindings.get(about) ?? []) : [];
+  if (before.length >= START_FINDINGS_MAX) return;
+  const dueAt = (node.now.mono + FIRST_CHECK_MS) as MonoMs;
+  setStartFindings(node, about, [...before, { text, check, failures: 0, dueAt }]);
 }
+const FIRST_CHECK_MS = 1_000;
+/** Per part. The next start finds the others. */
+const START_FINDINGS_MAX = 1_000;
 const START_CHARACTERS_MAX = 1_000;
+
+/** Rewrites a start-up problem from its findings, or ends it if there are none. */
+export function setStartFindings(node: NodeState, about: About, findings: readonly StartFinding[]): void {
+  let what: string | null = null;
+  for (const { text } of findings) {
+    if (what === null) what = text;
+    else if (what.length >= START_CHARACTERS_MAX) break;
+    else if (!what.includes(text)) what = `${what}; ${text}`;
+  }
+  problem(node, about, what);
+  if (node.problems.list.has(about)) node.problems.startFindings.set(about, findings);
+  else node.problems.startFindings.delete(about);
+}
 
 function aboutStart(part: string): About {
   return `start: ${part}`;

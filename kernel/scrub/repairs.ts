@@ -49,6 +49,8 @@ function requestOf(node: NodeState, asked: ScrubAsk): DiskRequest {
 
 /** A part was read. What is not as its index says is told, and fetched anew; what is whole there is linked. */
 export function scrubAnswered(node: NodeState, asked: VPath, result: DiskResult): void {
+  // An image that is itself a mount point cannot be read, but is not damaged. It has the problem `mount in PATH`.
+  const isMounted = !result.ok && result.code === "other_device";
   if (!result.ok && result.code !== "index_missing")
     trace(node, "disk_failed", { what: "scrub", path: asked, code: result.code, detail: result.detail });
   const read = scrubbed(node, answerOf(result));
@@ -56,7 +58,7 @@ export function scrubAnswered(node: NodeState, asked: VPath, result: DiskResult)
   const { path, image, is } = read;
   if (is.kind === "whole") return problem(node, aboutDamage(path), null);
   if (is.kind === "unread") {
-    if (isKnownWrong(node.scrub, path)) return;
+    if (isMounted || isKnownWrong(node.scrub, path)) return;
     const why = result.ok ? "unexpected" : wordsOfDisk(result);
     const what = `the stored image cannot be read: ${why}; the server retries later`;
     return problem(node, aboutDamage(path), what);

@@ -14,7 +14,7 @@ import { readOwn, replaceFile, setAside } from "./own-file.ts";
 import type { Handle, RootName, StorageProgram } from "./call.ts";
 import { digest, list, orElse, root, unless, unlink, usingMadePath, usingPath } from "./calls.ts";
 import { keepParsed, lentIndex, takeParsed } from "./parsed-indexes.ts";
-import { INDEX_FOLDERS, INDEX_SUFFIX, indexFile, indexFolder, indexFolders } from "./names.ts";
+import { INDEX_FOLDERS, isIndexFolder, INDEX_SUFFIX, indexFile, indexFolder, indexFolders } from "./names.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
 
@@ -111,7 +111,7 @@ export function refuseNoText(index: PackedIndex): void {
 /** Folders that may hold indexes, sorted. */
 export function* listIndexFolders(db: RootName): StorageProgram<readonly string[]> {
   const names = yield* unless("missing", usingPath(yield* root(db), INDEX_FOLDERS, list));
-  return (names ?? []).filter((name) => /^[0-9a-f]{2}$/.test(name)).toSorted(compareText);
+  return (names ?? []).filter(isIndexFolder).toSorted(compareText);
 }
 
 /** Images whose indexes are in one folder; files with other names are ignored. */

@@ -13,10 +13,10 @@ import { decodeStateFile, encodeState } from "../wire/state-file.ts";
 import { usingBase } from "./base-directory.ts";
 import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
 import { checkpoint, list, root, statName, unless, sync, unlink, usingMadePath, usingPath } from "./calls.ts";
+import { removeEach, type Undeleted } from "./leftovers.ts";
 import { imageName, parseTag, recordFile, recordFolders, stageName } from "./names.ts";
 import { readOwn, replaceFile } from "./own-file.ts";
 import { refuse } from "./refusal.ts";
-import { removeTree } from "./remove-tree.ts";
 import type { DiskRequest, KeptTree, Place } from "./request.ts";
 
 /** Temporary name of a record; its path's lock excludes other writers. */
@@ -52,20 +52,27 @@ export function* dropRecord(db: RootName, path: VPath, stage: string): StoragePr
   );
 }
 
-/** Kept versions of a directory by their records, sorted by path. What is no record is deleted. */
-export function* readKept(db: Handle, key: string): StorageProgram<readonly KeptTree[]> {
-  const found = yield* unless("missing", usingPath(db, recordFolders(key), readAll));
+/** Kept versions of a directory by their records, sorted by path. Other entries are deleted, or added to `undeleted`. */
+export function* readKept(
+  db: Handle,
+  key: string,
+  undeleted: Undeleted[],
+): StorageProgram<readonly KeptTree[]> {
+  const found = yield* unless(
+    "missing",
+    usingPath(db, recordFolders(key), (records) => readAll(records, undeleted)),
+  );
   return (found ?? []).toSorted((a, b) => compareVPath(a.path, b.path));
 }
 
-function* readAll(records: Handle): StorageProgram<readonly KeptTree[]> {
+function* readAll(records: Handle, undeleted: Undeleted[]): StorageProgram<readonly KeptTree[]> {
   const found: KeptTree[] = [];
   for (const [at, file] of (yield* list(records)).entries()) {
     if (at % FILES_AT_ONCE === FILES_AT_ONCE - 1) yield* checkpoint();
     const own = yield* readOwn(records, file, RECORD_BYTES_MAX);
     const record = own.kind === "bytes" ? decodeRecord(own.bytes) : null;
     if (record !== null && recordFile(record.path, record.stage) === file) found.push(record);
-    else yield* removeTree(records, file);
+    else undeleted.push(...(yield* removeEach(records, [file])));
   }
   return found;
 }

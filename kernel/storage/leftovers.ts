@@ -1,9 +1,13 @@
-/** What only a process that has ended can have been working on. Foreign trees stay for their owner. */
+/**
+ * The start-up sweep: deletes the temporary files and trees that an earlier process has left. Foreign trees stay for their owner.
+ *
+ * A leftover that cannot be deleted does not stop the sweep. It is returned, so that the server reports it and retries.
+ */
 import { nameOf, type VPath } from "../ids.ts";
 import type { ByteString } from "../text.ts";
-import type { FileName, Handle, StorageProgram } from "./call.ts";
-import { list, openDirectory, orElse, statName, sync, unless, using, usingPath } from "./calls.ts";
-import { FOREIGN, INDEX_FOLDERS, parseTag, stageName, TEMPORARY } from "./names.ts";
+import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
+import { list, openDirectory, orElse, sync, using } from "./calls.ts";
+import { FOREIGN, parseTag, stageName, TEMPORARY, TRASH, trashName } from "./names.ts";
 import { below } from "./other-levels.ts";
 import { removeTree } from "./remove-tree.ts";
 import type { LeftTree } from "./request.ts";
@@ -11,28 +15,61 @@ import type { LeftTree } from "./request.ts";
 /** Of a base directory: its large trees are noted in `left`, and deleted while the server serves. A spare is such a tree. */
 export type Postponing = { readonly base: VPath; readonly entriesMin: number; readonly left: LeftTree[] };
 
-export function* sweep(dir: Handle, live: ReadonlySet<FileName>, later?: Postponing): StorageProgram<void> {
+export type Undeleted = { readonly name: FileName; readonly failure: FsFailure };
+
+export function* sweep(
+  dir: Handle,
+  live: ReadonlySet<FileName>,
+  later?: Postponing,
+): StorageProgram<readonly Undeleted[]> {
   const isLeft = (name: FileName): boolean =>
     name.startsWith(TEMPORARY) && !name.startsWith(FOREIGN) && !live.has(name);
   const left = (yield* list(dir)).filter(isLeft);
   // Another try may have just given it that name: after a power cut it would be back under the one before, without its files.
   if (left.length > 0) yield* sync(dir);
+  const now: FileName[] = [];
   for (const name of left)
-    if (later === undefined || !(yield* isPostponed(dir, name, later))) yield* removeTree(dir, name);
+    if (later === undefined || !(yield* isPostponed(dir, name, live, later))) now.push(name);
+  return yield* removeEach(dir, now);
+}
+
+export function* removeEach(dir: Handle, names: readonly FileName[]): StorageProgram<readonly Undeleted[]> {
+  const undeleted: Undeleted[] = [];
+  for (const name of names) {
+    try {
+      yield* removeTree(dir, name);
+    } catch (failure) {
+      if (!(failure instanceof FsFailure)) throw failure;
+      undeleted.push({ name, failure });
+    }
+  }
+  return undeleted;
 }
 
 function* isPostponed(
   dir: Handle,
   name: FileName,
+  live: ReadonlySet<FileName>,
   { base, entriesMin, left }: Postponing,
 ): StorageProgram<boolean> {
-  const dot = name.lastIndexOf(".");
-  const path = below(base, name.slice(TEMPORARY.length, dot) as ByteString);
-  const stage = parseTag(name.slice(dot + 1));
-  if (path === null || stage === null || stageName(nameOf(path), stage) !== name) return false;
+  // `.tmp.old.a.1` could also be a stage of `old.a`. A cleanup of `a` deletes it in either case, and does not rename it again.
+  const tree = parseTree(base, name, TRASH, trashName) ?? parseTree(base, name, TEMPORARY, stageName);
+  if (tree === null || live.has(stageName(nameOf(tree.path), tree.stage))) return false;
   if ((yield* countEntries(dir, name, entriesMin)) < entriesMin) return false;
-  left.push({ path, stage });
+  left.push(tree);
   return true;
+}
+
+function parseTree(
+  base: VPath,
+  name: FileName,
+  prefix: string,
+  format: (image: string, stage: string) => FileName,
+): LeftTree | null {
+  const dot = name.lastIndexOf(".");
+  const path = below(base, name.slice(prefix.length, dot) as ByteString);
+  const stage = parseTag(name.slice(dot + 1));
+  return path !== null && stage !== null && format(nameOf(path), stage) === name ? { path, stage } : null;
 }
 
 /** Below a name; it stops counting at `enough`. What is no directory, or cannot be listed, has none. */
@@ -46,15 +83,4 @@ function countEntries(dir: Handle, name: FileName, enough: number): StorageProgr
       return count;
     }),
   );
-}
-
-export function* sweepIndexes(db: Handle): StorageProgram<void> {
-  yield* unless("missing", usingPath(db, INDEX_FOLDERS, sweepFolders));
-}
-
-function* sweepFolders(indexes: Handle): StorageProgram<void> {
-  for (const name of yield* list(indexes)) {
-    if ((yield* statName(indexes, name)).kind !== "directory") continue;
-    yield* using(openDirectory(indexes, name), (dir) => sweep(dir, new Set()));
-  }
 }

@@ -14,9 +14,21 @@ export function stateFolders(path: VPath): readonly FileName[] {
   return [...keyFolders(path), ...imageFolders(path)];
 }
 
+/** Directories from the root of the database to the states in a base directory, or in a directory above base directories. */
+export function stateDirectory(directory: VPath): readonly FileName[] {
+  return [...keyFolders(directory), ...directoriesBelowRoot(directory)];
+}
+
+/** Directories from the configured directory to the one at this path. */
+export function directoriesBelowRoot(directory: VPath): readonly FileName[] {
+  return suffixOf(directory).map(component);
+}
+
+export const SIGNATURES = "signatures" as FileName;
+
 /** The first of them, which all images of a key have. */
 export function keyFolders(path: VPath): readonly FileName[] {
-  return ["signatures", keyOf(path)].map(component);
+  return [SIGNATURES, keyOf(path)].map(component);
 }
 
 /** Folders from the configured directory to the base directory of an image. */
@@ -54,6 +66,10 @@ export const INDEX_SUFFIX = ".ds1";
 /** Of the folders of indexes. */
 export const INDEX_FOLDERS: readonly FileName[] = [component("indexes")];
 
+export function isIndexFolder(name: string): boolean {
+  return /^[0-9a-f]{2}$/.test(name);
+}
+
 export function indexFolders(image: ImageId): readonly FileName[] {
   return indexFolder(image.slice(0, 2));
 }
@@ -80,6 +96,7 @@ export function recordFile(path: VPath, stage: string): FileName {
 
 /** What begins so is gone after a start, unless it is kept for its owner. */
 export const TEMPORARY = ".tmp.";
+export const TRASH = ".tmp.old.";
 export const FOREIGN = ".tmp.foreign.";
 
 /** The image directory under its own name. */
@@ -94,7 +111,7 @@ export function stageName(name: string, tag: string): FileName {
 
 /** A displaced image being deleted. */
 export function trashName(name: string, tag: string): FileName {
-  return around(".tmp.old.", byteStringOfText(name), `.${tag}`);
+  return around(TRASH, byteStringOfText(name), `.${tag}`);
 }
 
 /** A tree that is not ours and stood where a replace went; kept for its owner. */

@@ -17,6 +17,7 @@ import type { FsCode, RootName } from "./call.ts";
 import type { Descent, Heritage, Inherited, Present, Spare } from "./descent.ts";
 import type { Known, Shelf } from "./known-digests.ts";
 import type { Observations } from "./stamps.ts";
+import type { CheckedProblem, StartCheck } from "./start-checks.ts";
 
 /** Where an image lives: its base directory below the configured one, and its own name. */
 export type Place = { readonly path: VPath; readonly root: RootName };
@@ -45,6 +46,8 @@ type Members = {
     /** A tree that is left over and has so many entries is reported, and not deleted: that may take minutes. */
     leftEntriesMin?: number;
   };
+  /** Succeeds if the cause of a start-up problem is gone. `tag`: as in `adopt`. */
+  check_start: { check: StartCheck; tag: string };
   /** U3: makes an accepted upload durable. `stage` names the stage directory to be. */
   put_promise: {
     place: Place;
@@ -359,7 +362,7 @@ export type LastRun = {
   readonly ranUntil: UnixMs | "unknown" | null;
   /** Directories whose keep list has had names. */
   readonly listed: readonly string[];
-} & Pick<Inventory, "problems" | "complete">;
+} & Pick<Inventory, "problems" | "complete" | "checks">;
 
 /** A replaced version that stays: its tree has the name of this stage. */
 export type KeptTree = {
@@ -382,6 +385,8 @@ export type Inventory = {
   readonly problems: readonly string[];
   /** Parts that could not be read now, in words: the inventory of that directory is incomplete. */
   readonly unread: readonly { readonly key: string; readonly what: string }[];
+  /** For entries of `problems` and `unread`: how to detect that the cause is gone. */
+  readonly checks?: readonly CheckedProblem[];
   /** Apart from that, all states of the database are known: no index is needed by one that could not be read. */
   readonly complete: boolean;
 };

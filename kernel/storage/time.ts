@@ -13,7 +13,7 @@ import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
 import { root } from "./calls.ts";
 import type { DiskRequest, LastRun } from "./request.ts";
 
-const FILE = "time" as FileName;
+export const TIME_FILE = "time" as FileName;
 const BYTES_MAX = 256 * 1024; // a number and a check have less than 50, the name of a directory at most 255
 const LISTED_MAX = 1_000; // directories that are remembered
 const TAG = "clock";
@@ -25,21 +25,21 @@ export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time
     ["check", checkOf(time)],
     ...(listed.length === 0 ? [] : ([["listed", listed.slice(0, LISTED_MAX)]] as const)),
   ]);
-  yield* replaceFile(yield* root(db), FILE, encodeCbor(members), TAG);
+  yield* replaceFile(yield* root(db), TIME_FILE, encodeCbor(members), TAG);
 }
 
 /** Null where the file does not say: then it is set aside. Where there is none, no server has run. */
 export function* loadTime(
   db: Handle,
   tag: string,
-  problems: string[],
+  report: (what: string, backup: FileName) => void,
 ): StorageProgram<Pick<LastRun, "ranUntil" | "listed"> | null> {
-  const own = yield* readOwn(db, FILE, BYTES_MAX);
+  const own = yield* readOwn(db, TIME_FILE, BYTES_MAX);
   if (own.kind === "missing") return { ranUntil: null, listed: [] };
   const read = own.kind === "bytes" ? decodeTime(own.bytes) : null;
   if (read !== null) return read;
-  const backup = yield* setAside(db, FILE, tag);
-  problems.push(`when this server last ran is unreadable: kept as ${backup}`);
+  const backup = yield* setAside(db, TIME_FILE, tag);
+  report(`when this server last ran is unreadable: kept as ${backup}`, backup);
   return null;
 }
 

@@ -6,7 +6,7 @@ import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
 import { root } from "./calls.ts";
 import type { Amount, DiskRequest, Transfer } from "./request.ts";
 
-const FILE = "transfer" as FileName;
+export const TRANSFER_FILE = "transfer" as FileName;
 const BYTES_MAX = 4096;
 const TAG = "counters";
 const NOTHING: Amount = { bytes: 0, blocks: 0 };
@@ -23,15 +23,20 @@ export function* saveTransfer(
       [bytes, blocks],
     ]),
   );
-  yield* replaceFile(yield* root(db), FILE, encodeCbor(cbor), TAG);
+  yield* replaceFile(yield* root(db), TRANSFER_FILE, encodeCbor(cbor), TAG);
 }
 
-export function* loadTransfer(db: Handle, tag: string, problems: string[]): StorageProgram<Transfer> {
-  const own = yield* readOwn(db, FILE, BYTES_MAX);
+export function* loadTransfer(
+  db: Handle,
+  tag: string,
+  report: (what: string, backup: FileName) => void,
+): StorageProgram<Transfer> {
+  const own = yield* readOwn(db, TRANSFER_FILE, BYTES_MAX);
   if (own.kind === "missing") return NO_TRANSFER;
   const transfer = own.kind === "bytes" ? decodeTransfer(own.bytes) : null;
   if (transfer !== null) return transfer;
-  problems.push(`transfer counters unreadable, start at 0; kept as ${yield* setAside(db, FILE, tag)}`);
+  const backup = yield* setAside(db, TRANSFER_FILE, tag);
+  report(`transfer counters unreadable, start at 0; kept as ${backup}`, backup);
   return NO_TRANSFER;
 }
 

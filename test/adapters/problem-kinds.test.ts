@@ -22,6 +22,7 @@ import type { Space } from "../../kernel/event.ts";
 import type { Digest, UnixMs, VPath } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
+import type { ByteString } from "../../kernel/text.ts";
 import { encodeFrame } from "../../kernel/wire/frame.ts";
 import { NO_MARK } from "../../kernel/wire/hook-file.ts";
 import {
@@ -290,6 +291,15 @@ const WAYS: Readonly<Record<Kind, Way>> = {
   "cleanup of PATH": [
     () => refused(committed(), "delete_old"),
     /the disk has failed .*; check the kernel.*; the server retries until it is deleted/,
+  ],
+  "mount in PATH": [
+    () => {
+      const rig = started({}, [HERE]);
+      const place = { root: "/srv/site" as RootName, totalBytes: 0, freeBytes: 0 };
+      rig.feed({ kind: "space", places: [{ ...place, mounts: ["/a/photos" as ByteString] }] });
+      return rig;
+    },
+    /a volume is mounted at \/srv\/site\/a\/photos; .*: unmount it, mount it outside the image/,
   ],
   "damage of PATH": [
     () => {

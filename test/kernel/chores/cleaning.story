@@ -62,3 +62,14 @@ left; config site root=/mnt/site; done adopt; wait 2min
 ----
   problem: cleanup of /site/a
   problem over: cleanup of /site/a
+
+# the problem names every tree that remains, and lasts while a retry is in flight
+start peers=0; put a A@0; put a B@1; skip 3s; watch problems=what
+fail delete_old io "at one"; fail delete_old io "at two"; wait 1s; done delete_old
+----
+  problem: cleanup of /site/a: the disk has failed (io: at one); check the kernel's log (dmesg): the disk may be failing; the server retries until it is deleted
+  problem: cleanup of /site/a: the disk has failed (io: at one); check the kernel's log (dmesg): the disk may be failing; the server retries until it is deleted; other trees of this path remain too (at two)
+  problem: cleanup of /site/a: the disk has failed (io: at two); check the kernel's log (dmesg): the disk may be failing; the server retries until it is deleted
+done delete_old
+----
+  problem over: cleanup of /site/a

@@ -162,7 +162,7 @@ function diskValue(
     case "adopt": {
       const key = String(fields["key"]);
       const given = filled(
-        { kept: [] as (Version & Fields)[], problems: [], unread: false, complete: true },
+        { kept: [] as (Version & Fields)[], problems: [], unread: false, complete: true, checks: undefined },
         options,
       );
       const kept = given.kept.map((each) => ({

@@ -163,6 +163,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
       identity: undefined,
       isFrozen: undefined,
       refusal: undefined,
+      mounts: undefined,
     };
     feed(scene, { kind: "space", places: [filled(place, options) as unknown as Space] });
   },

@@ -25,6 +25,7 @@ type Topic = DiskRequest["kind"] | Effect["kind"] | Message["type"];
 const MEMBERS = {
   recover: [],
   adopt: ["root"],
+  check_start: ["check"],
   put_promise: ["mode", "canary"],
   put_state: ["supersedes", "canary", "state"],
   revert_records: ["committed", "pending", "published", "refusedStages", "resignedImages"],

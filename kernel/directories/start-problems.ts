@@ -1,0 +1,62 @@
+/**
+ * Ends start-up problems whose cause is gone, without a restart.
+ *
+ * Each finding of a start may have a check (`storage/start-checks.ts`), which is repeated with backoff until it succeeds. One check
+ * runs at a time. Findings without a check concern one image, and end when that image is stored or removed.
+ */
+import type { About } from "../about.ts";
+import { againAt } from "../chores/cleaning.ts";
+import { keyOf, type MonoMs } from "../ids.ts";
+import { disk, type NodeState } from "../node/state.ts";
+import { next } from "../prng.ts";
+import type { StartFinding } from "../problems/state.ts";
+import { setStartFindings } from "../problems/texts.ts";
+import type { DiskResult } from "../storage/request.ts";
+import { describeLeftover, type StartCheck } from "../storage/start-checks.ts";
+
+/** Starts the next check that is due. Called once a round, and after each check. */
+export function checkStartProblems(node: NodeState): void {
+  const { startFindings, list } = node.problems;
+  if (startFindings.size === 0 || node.directories.isChecking || node.life.phase !== "running") return;
+  for (const [about, findings] of startFindings) {
+    if (!list.has(about)) {
+      startFindings.delete(about); // ended by a commit or a change of the configuration
+      continue;
+    }
+    const check = findings.find((each) => each.check !== null && each.dueAt <= node.now.mono)?.check;
+    if (check == null) continue;
+    node.directories.isChecking = true;
+    const tag = next(node.life.prng).toString(16);
+    return disk(node, { kind: "check_start", check }, { kind: "check_start", check, tag });
+  }
+}
+
+/** Applies the result to all findings that have this check. */
+export function startChecked(node: NodeState, check: StartCheck, result: DiskResult): void {
+  node.directories.isChecking = false;
+  const id = JSON.stringify(check);
+  const isChecked = (finding: StartFinding): boolean =>
+    finding.check?.kind === check.kind && JSON.stringify(finding.check) === id;
+  const isAwaitingRescan = result.ok && requestRescan(node, check);
+  const update = (finding: StartFinding): readonly StartFinding[] => {
+    if (!isChecked(finding)) return [finding];
+    if (isAwaitingRescan) return [{ ...finding, dueAt: Infinity as MonoMs }];
+    if (result.ok) return [];
+    const text = check.kind === "leftover" ? describeLeftover(result) : finding.text;
+    return [{ text, check, failures: finding.failures + 1, dueAt: againAt(finding.failures + 1, node.now) }];
+  };
+  const affected: [About, readonly StartFinding[]][] = [...node.problems.startFindings].filter(
+    ([about, findings]) => node.problems.list.has(about) && findings.some(isChecked),
+  );
+  for (const [about, findings] of affected) setStartFindings(node, about, findings.flatMap(update));
+  checkStartProblems(node);
+}
+
+/** The catalog lacks the images whose records were unreadable. So the problem lasts until the directory is scanned again. */
+function requestRescan({ directories: { partlyRead } }: NodeState, check: StartCheck): boolean {
+  const key = check.kind === "readable" ? keyOf(check.base) : null;
+  const known = key === null ? undefined : partlyRead.get(key);
+  if (key === null || known === undefined) return false;
+  partlyRead.set(key, { ...known, isReadable: true });
+  return true;
+}

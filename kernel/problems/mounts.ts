@@ -1,0 +1,59 @@
+/**
+ * Reports volumes that are mounted inside a version of an image. The server leaves them alone, but a mount stays with its version,
+ * so the volume disappears from the image's path at the next upload.
+ *
+ * A tree that is being deleted is not reported here: the failed deletion names the mount point.
+ */
+import type { About } from "../about.ts";
+import { getEntry } from "../catalog/catalog.ts";
+import type { DirectoryConfig } from "../config.ts";
+import type { Space } from "../event.ts";
+import { keptAt } from "../history/state.ts";
+import { nameOf, parentOf, parseVPath, type VPath } from "../ids.ts";
+import type { NodeState } from "../node/state.ts";
+import { describePath } from "../storage/call.ts";
+import { stageName } from "../storage/names.ts";
+import { type ByteString, byteStringOfText, textOfByteString } from "../text.ts";
+import { problem } from "./state.ts";
+
+const ABOUT = "mount in ";
+const NAMED_MAX = 3;
+
+export function reportMounts(node: NodeState, places: readonly Space[]): void {
+  const found = new Map<About, string[]>();
+  for (const directory of node.config.directories) {
+    for (const mount of places.find(({ root }) => root === directory.root)?.mounts ?? []) {
+      const path = imageAround(node, directory, mount);
+      if (path === null) continue;
+      const about: About = `${ABOUT}${path}`;
+      found.set(about, [...(found.get(about) ?? []), `${directory.root}${describePath(mount)}`]);
+    }
+  }
+  for (const about of node.problems.list.keys())
+    if (about.startsWith(ABOUT) && !found.has(about)) problem(node, about, null);
+  for (const [about, mounts] of found) problem(node, about, describeMounts(mounts));
+}
+
+function describeMounts(mounts: readonly string[]): string {
+  const more = mounts.length > NAMED_MAX ? ` and ${mounts.length - NAMED_MAX} more` : "";
+  const effect =
+    "the server leaves its files alone, but a mount stays with the old version when the image is replaced";
+  const remedy = "unmount it, mount it outside the image, and put a symbolic link to it into the image";
+  return `a volume is mounted at ${mounts.slice(0, NAMED_MAX).join(", ")}${more}; ${effect}: ${remedy}`;
+}
+
+/** The image whose current or replaced version contains a mount point. Null for a base directory and the directories above it. */
+function imageAround(node: NodeState, { key, numLevels }: DirectoryConfig, mount: ByteString): VPath | null {
+  const names = mount.split("/").slice(1, numLevels + 1) as ByteString[];
+  const text = names.length < numLevels ? null : textOfByteString(names.join("/") as ByteString);
+  const path = text === null ? null : parseVPath(`/${key}/${text}`);
+  if (path === null) return null;
+  if (getEntry(node.catalog, path).committed !== null) return path;
+  const tree = byteStringOfText(nameOf(path));
+  const isTree = (image: VPath, stage: string): boolean =>
+    parentOf(image) === parentOf(path) && stageName(nameOf(image), stage) === tree;
+  const kept = [...node.history.kept.keys()].find((image) =>
+    keptAt(node.history, image).some(({ stage }) => isTree(image, stage)),
+  );
+  return kept ?? node.chores.oldTrees.find((old) => isTree(old.path, old.stage))?.path ?? null;
+}

@@ -1,0 +1,55 @@
+/** A real server with a volume that is mounted inside an image. */
+import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { expect, onTestFinished, test } from "vitest";
+import { build } from "../adapters/built.ts";
+import { until } from "../rig/process.ts";
+import { Rig } from "../rig/rig.ts";
+import { canMountVolumes, mountTmpfs, unmountBelow } from "../rig/volumes.ts";
+
+test.runIf(canMountVolumes)(
+  "a volume is reported, survives uploads and a restart, and its problem ends with the mount (needs root)",
+  async () => {
+    await build();
+    const rig = await Rig.create("127.0.107");
+    onTestFinished(async () => {
+      unmountBelow(rig.folder);
+      await rig.close();
+    });
+    const untilProblem = (about: string, text: string): Promise<unknown> =>
+      until(about, async () =>
+        (await problems()).some((each) => each.about === about && each.what.includes(text)),
+      );
+    const problems = async () =>
+      ((await rig.page(1)) as { problems: { about: string; what: string }[] }).problems;
+    async function upload(content: string): Promise<void> {
+      mkdirSync(rig.path("source/photos"), { recursive: true });
+      writeFileSync(rig.path("source/index.html"), content);
+      expect((await rig.sync("--replace", `${rig.path("source")}:/site/shop`, rig.addressOf(1))).status).toBe(
+        0,
+      );
+    }
+
+    rig.configure(1, [1]);
+    await rig.start(1, "--keep-replaced", "2s");
+    await upload("one");
+    const photos = `${rig.rootOf(1)}/shop/photos`;
+    mountTmpfs(photos);
+    writeFileSync(`${photos}/1.jpg`, "a photo");
+    await upload("one");
+    expect(readdirSync(photos)).toEqual(["1.jpg"]);
+    await untilProblem("mount in /site/shop", photos);
+
+    await upload("two");
+    await untilProblem("cleanup of /site/shop", "/photos");
+    expect(rig.logOf(1)).not.toContain("image_damaged");
+    await rig.stop(1);
+    await rig.start(1);
+    await untilProblem("start: /site", "/photos");
+    const [trash] = readdirSync(rig.rootOf(1));
+    expect(readdirSync(`${rig.rootOf(1)}/${trash}`, { recursive: true })).toEqual(["photos", "photos/1.jpg"]);
+
+    unmountBelow(rig.folder);
+    await until("no problem is left", async () => (await problems()).length === 0);
+    expect(readdirSync(rig.rootOf(1))).toEqual(["shop"]);
+  },
+);

@@ -1,0 +1,13 @@
+// Volumes that are mounted inside the trees of an image.
+
+# a mount in an image is a problem until it is unmounted; one beside the images is none
+has a A@0; start; watch problems=what; space mounts=["/a/photos" "/lost+found" "/other/x"]; space
+----
+  problem: mount in /site/a: a volume is mounted at /srv/site/a/photos; the server leaves its files alone, but a mount stays with the old version when the image is replaced: unmount it, mount it outside the image, and put a symbolic link to it into the image
+  problem over: mount in /site/a
+
+# an image that is itself a mount point is not reported as damaged, and is not repaired
+has a A@0; start scrubAfterMs=1s; watch problems put_promise; space mounts=["/a"]; wait 2s until=scrub_shape
+fail scrub_shape other_device "open_directory: mount point"
+----
+  problem: mount in /site/a

@@ -1,0 +1,122 @@
+/** Each problem of a start comes with a check that fails while its cause lasts, and succeeds afterwards. */
+import { describe, expect, test } from "vitest";
+import type { VPath } from "../../kernel/ids.ts";
+import type { FsCall } from "../../kernel/storage/call.ts";
+import * as calls from "../../kernel/storage/calls.ts";
+import { removeTree } from "../../kernel/storage/remove-tree.ts";
+import type { DiskRequest } from "../../kernel/storage/request.ts";
+import type { CheckedProblem } from "../../kernel/storage/start-checks.ts";
+import {
+  adoptRequest,
+  done,
+  failing,
+  fileName,
+  freshWorld,
+  inFolder,
+  isCall,
+  placeAt,
+  plant,
+  put,
+  recoverRequest,
+  run,
+  type World,
+  worlds,
+} from "./world.ts";
+
+/** Restarts, and returns the problems with their checks. */
+function start(world: World, numLevels = 2): readonly CheckedProblem[] {
+  world.restart();
+  const database = done(world, "recovered", recoverRequest());
+  const directory = done(world, "adopted", adoptRequest(world, "r1", numLevels));
+  const checks = [...(database.checks ?? []), ...(directory.checks ?? [])];
+  const reported = [...database.problems, ...directory.problems, ...directory.unread.map(({ what }) => what)];
+  expect(checks.map(({ what }) => what).toSorted()).toEqual(reported.toSorted());
+  return checks;
+}
+
+const passes = (world: World, { check }: CheckedProblem): boolean =>
+  run(world, { kind: "check_start", check, tag: "c1" }).ok;
+
+describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
+  const world = freshWorld(make);
+  const leftovers = (): readonly string[] =>
+    [world.roots.db, world.roots.images].flatMap((root) =>
+      [...world.tree(root).keys()].filter((path) => /(^|\/)\.tmp\.[^/]*$/.test(path)),
+    );
+
+  test.each([
+    ["images", "group"],
+    ["db", ""],
+    ["db", "signatures/key/group"],
+    ["db", "indexes/ab"],
+  ] as const)(
+    "the sweep of %s/%s continues past a leftover that it cannot delete, and the check deletes that",
+    (root, directory) => {
+      put(world, { file: "1" });
+      const names = directory.split("/").filter((name) => name !== "");
+      for (const tree of [".tmp.a.1", ".tmp.b.1", ".tmp.c.1"])
+        plant(world, world.roots[root], { [tree === ".tmp.b.1" ? "stuck" : "file"]: "x" }, [...names, tree]);
+      const denied = failing(world, isCall("unlink", "stuck"), "not_permitted");
+      const [problem, ...others] = start(denied);
+      expect([problem?.what, others]).toEqual([expect.stringContaining(".tmp.b.1/stuck"), []]);
+      expect(leftovers()).toEqual([[...names, ".tmp.b.1"].join("/")]);
+      expect([denied, world].map((each) => passes(each, problem!))).toEqual([false, true]);
+      expect(leftovers()).toEqual([]);
+    },
+  );
+
+  test.each<[string, (call: FsCall) => boolean]>([
+    ["the directory of images is not writable", (call) => call.call === "make_directory"],
+    ["a state is unreadable", isCall("open_file", "app.state")],
+    ["a base directory is unreadable", isCall("open_directory", "group")],
+    ["the records of kept versions are unreadable", isCall("open_directory", "history")],
+    ["the time of the last run is unreadable", isCall("open_file", "time")],
+    ["the indexes are unreadable", isCall("open_directory", "indexes")],
+    ["the mark of a clean end cannot be removed", isCall("unlink", "clean")],
+  ])("the check fails only while %s", (_, fails) => {
+    put(world, { file: "1" });
+    const denied = failing(world, fails, "not_permitted");
+    const problems = start(denied);
+    expect(problems).not.toEqual([]);
+    for (const problem of problems)
+      expect([denied, world].map((each) => passes(each, problem))).toEqual([false, true]);
+  });
+
+  test.each([
+    ["signatures/key/group", "other.state"],
+    ["", "time"],
+    ["", "transfer"],
+  ])("the problem of a damaged %s/%s lasts until its backup is deleted", (directory, file) => {
+    put(world, { file: "1" });
+    inFolder(world, world.roots.db, directory, (dir) =>
+      calls.using(calls.createFile(dir, fileName(file)), (handle) =>
+        calls.write(handle, 0, Uint8Array.of(1)),
+      ),
+    );
+    const [problem] = start(world);
+    expect(passes(world, problem!)).toBe(false);
+    inFolder(world, world.roots.db, directory, (dir) => calls.unlink(dir, fileName(`.${file}.backup.r1`)));
+    expect(passes(world, problem!)).toBe(true);
+  });
+
+  test.each([1, 3])(
+    "with num-levels %i, the problem of other levels lasts until all their states are gone",
+    (numLevels) => {
+      for (const group of ["one", "two"])
+        put(world, { file: "1" }, { place: placeAt(world, `/key/${group}/app` as VPath) });
+      const [problem] = start(world, numLevels);
+      for (const group of ["one", "two"]) {
+        expect(passes(world, problem!)).toBe(false);
+        inFolder(world, world.roots.db, "signatures/key", (dir) => removeTree(dir, fileName(group)));
+      }
+      expect(passes(world, problem!)).toBe(true);
+    },
+  );
+
+  test("a large tree whose deletion has begun is left to the cleanup of its own image", () => {
+    put(world, { file: "1" });
+    plant(world, world.roots.images, { a: "x", b: "x" }, ["group", ".tmp.old.app.s9"]);
+    const { left } = done(world, "adopted", { ...adoptRequest(world), leftEntriesMin: 2 } as DiskRequest);
+    expect(left).toEqual([{ path: "/key/group/app", stage: "s9" }]);
+  });
+});
