@@ -1,55 +1,97 @@
 /**
- * A server as a client sees 0.6.12: its recorded pages, no feature, and its way of storing an upload. It requests each file that the
- * version before does not have at the same path, and reads blocks of a path from the new version as soon as that is uploaded.
+ * A stand-in for a 0.6.12 server: its recorded pages, no features, and its way of storing an upload. It requests each file that the
+ * previous version does not have at the same path, and reads blocks of a path from the new version as soon as that is uploaded.
  *
- * The tests of clients use it where no real 0.6.12 is installed.
+ * With peers it also gossips and reconciles as 0.6.12 does: it cannot cancel a download, compares each digest only once, and gives a
+ * download up only when the whole cluster reports the image as stalled or deleted. It does not verify signatures.
  */
 import { createServer } from "node:http";
-import { type WebSocket, WebSocketServer } from "ws";
+import { setTimeout as sleep } from "node:timers/promises";
+import { WebSocket, WebSocketServer } from "ws";
 import { indexOfText } from "../../adapters/cli/steps/local-index.ts";
-import { type MachineId, nameOf, type VPath } from "../../kernel/ids.ts";
+import { type Digest, type ImageId, type MachineId, nameOf, type VPath } from "../../kernel/ids.ts";
 import { BLOCK_BYTES, KIND_EXECUTABLE, type PackedIndex } from "../../kernel/index/packed.ts";
 import { requestedOf } from "../../kernel/index/requested.ts";
 import { findFile, firstBlockOf, hashOfBlock, kindOf, pathOf, sizeOf } from "../../kernel/index/view.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../../kernel/text.ts";
 import { decodeFrame, encodeFrame } from "../../kernel/wire/frame.ts";
 import type { Message, Request, Response } from "../../kernel/wire/message.ts";
+import { type BaseDirs, MASK_INDEX } from "../../kernel/wire/packet.ts";
+import type { Listing, Signature } from "../../kernel/wire/signed-state.ts";
+import { digestOfListing } from "../../kernel/wire/state-file.ts";
+import { BASE, OldGossip } from "./old-gossip.ts";
 import { oldPage, oldStatus } from "./old-pages.ts";
 
 type Upload = Extract<Request, { type: "AppendDir" | "ReplaceDir" }>;
 /** By their paths in the image. */
 type Files = Map<ByteString, Uint8Array>;
-type Stored = {
-  readonly upload: Upload;
-  readonly index: PackedIndex;
-  readonly text: Uint8Array;
-  files: Files;
-};
+/** `signatures` are sorted by time. */
+type Version = { readonly image: ImageId; readonly signatures: Signature[]; readonly files: Files };
+type Stored = Version & { readonly index: PackedIndex; readonly text: Uint8Array };
+type Download = Version & { readonly path: VPath; client: Ask | null; stalled: boolean; lastBlockAt: number };
 type Ask = (request: Request) => Promise<Response>;
+type Step = "blocks" | "commit";
+
+/** `patienceMs` is the time without a block before a download may be given up: 120 s in the real program. */
+export type OldCluster = { readonly peers: readonly string[]; readonly patienceMs: number };
 
 const MACHINE = oldStatus()["machine_id"] as MachineId;
+const RETRY_MS = 100;
+const CLOSED: Response = { type: "Error", text: "connection closed" };
 
 export class OldServer {
   /** It had to ask for a block of a file whose name is not UTF-8: the real one ends there. */
   hasCrashed = false;
+  /** Reasons of the uploads that it rejected, including those of its own reconciliation. */
+  readonly rejections: string[] = [];
+  /** The step at which downloads wait until a test clears this field. */
+  holdAt: Step | null = null;
+  /** Whether a download is waiting there. */
+  isHeld = false;
   readonly #stored = new Map<VPath, Stored>();
-  /** What has come of downloads. */
-  readonly #stages = new Map<VPath, Files>();
+  readonly #downloads = new Map<VPath, Download>();
+  readonly #aborted = new Map<VPath, ImageId>();
+  /** Digests that it has had or compared. The real program forgets them after five minutes, which no test waits for. */
+  readonly #contained = new Set<Digest>();
+  readonly #watchers = new Map<WebSocket, Set<VPath>>();
+  readonly #dialled = new Map<string, { readonly socket: WebSocket; readonly ask: Ask }>();
+  readonly #port: number;
+  readonly #cluster: OldCluster;
+  #gossip: OldGossip | null = null;
+  #isClosed = false;
   readonly #http = createServer(({ url = "" }, response) => {
     const page = this.#page(url);
     response.writeHead(page === null ? 404 : 200).end(JSON.stringify(page));
   });
   readonly #sockets = new WebSocketServer({ server: this.#http });
 
-  static async listen(address: string, port: number): Promise<OldServer> {
-    const server = new OldServer();
+  private constructor(port: number, cluster: OldCluster) {
+    this.#port = port;
+    this.#cluster = cluster;
+  }
+
+  static async listen(
+    address: string,
+    port: number,
+    cluster: OldCluster = { peers: [], patienceMs: Infinity },
+  ): Promise<OldServer> {
+    const server = new OldServer(port, cluster);
     server.#sockets.on("connection", (socket) => server.#serve(socket));
     await new Promise<void>((done) => server.#http.listen(port, address, done));
+    if (cluster.peers.length === 0) return server;
+    server.#gossip = new OldGossip(port, cluster.peers, {
+      machine: MACHINE,
+      report: () => server.#report(),
+      digestReceived: (peer, digest) => void server.#reconcile(peer, digest),
+    });
+    await server.#gossip.listen(address);
     return server;
   }
 
   close(): void {
-    for (const socket of this.#sockets.clients) socket.terminate();
+    this.#isClosed = true;
+    this.#gossip?.close();
+    for (const socket of this.#watchers.keys()) socket.terminate();
     this.#http.close();
   }
 
@@ -64,85 +106,215 @@ export class OldServer {
     );
   }
 
+  /** A running download hides the stored version. */
+  #listing(): Listing {
+    return [...new Map<VPath, Version>([...this.#stored, ...this.#downloads])]
+      .map(([path, { image, signatures }]) => [nameOf(path), { image, signatures }] as const)
+      .toSorted(([a], [b]) => (a < b ? -1 : 1));
+  }
+
+  #report(): BaseDirs {
+    const digest = digestOfListing(this.#listing());
+    this.#contained.add(digest);
+    const progress = [...this.#downloads].map(
+      ([path, { image, client, stalled }]) =>
+        [path, { image, mask: MASK_INDEX, source: client !== null, stalled }] as const,
+    );
+    return {
+      type: "BaseDirs",
+      inProgress: new Map(progress),
+      watching: [...this.#watchers.values()].flatMap((paths) => [...paths]),
+      deleted: [...this.#aborted],
+      baseDirs: new Map([[BASE, digest]]),
+      complete: new Map(),
+    };
+  }
+
   #page(url: string): unknown {
-    const now = [...this.#stored.values()].map(({ upload }) => upload);
     if (url === "/list-dir/site")
       return Object.fromEntries(
-        now.map(({ path, image, timestamp }) => {
-          const signing = { timestamp: new Date(timestamp).toISOString(), signature: "ssh-ed25519 " };
-          return [nameOf(path), { image, signatures: [signing] }];
+        this.#listing().map(([name, { image, signatures }]) => {
+          const times = signatures.map(({ timestamp }) => new Date(timestamp).toISOString());
+          return [
+            name,
+            { image, signatures: times.map((timestamp) => ({ timestamp, signature: "ssh-ed25519 " })) },
+          ];
         }),
+      );
+    if (url === "/downloading/")
+      return Object.fromEntries(
+        [...this.#report().inProgress].map(([path, { image, ...rest }]) => [
+          path,
+          { image_id: image, ...rest },
+        ]),
       );
     return url === "/peers/" || url.startsWith("/cluster/") ? {} : oldPage(url);
   }
 
-  #serve(socket: WebSocket): void {
-    const open = new Map<number, (response: Response) => void>();
-    const say = (message: Message): void => socket.send(encodeFrame(message));
-    const ask: Ask = (request) =>
-      new Promise((done) => {
-        const id = open.size + 1;
-        open.set(id, done);
-        say({ kind: "request", id, request });
+  /** Answers the requests of a connection, and returns the function that sends requests on it. */
+  #serve(socket: WebSocket): Ask {
+    const pending = new Map<number, (response: Response) => void>();
+    const opened = new Promise((done) => {
+      if (socket.readyState === socket.OPEN) done(null);
+      socket.once("open", done).once("close", done);
+    });
+    const ask: Ask = async (request) => {
+      await opened;
+      if (socket.readyState !== socket.OPEN) return CLOSED;
+      return new Promise((done) => {
+        const id = pending.size + 1;
+        pending.set(id, done);
+        send(socket, { kind: "request", id, request });
       });
-    const answer = (id: number, response: Response): void => say({ kind: "response", id, response });
+    };
+    const watched = new Set<VPath>();
+    this.#watchers.set(socket, watched);
+    let hasPublished = false;
+    socket.on("error", () => undefined);
+    socket.on("close", () => {
+      this.#watchers.delete(socket);
+      for (const download of this.#downloads.values()) if (download.client === ask) download.client = null;
+      for (const done of pending.values()) done(CLOSED);
+    });
     socket.on("message", (data) => {
       const read = decodeFrame(Uint8Array.from(data as Buffer));
       if (!read.ok) throw new Error(`0.6.12 cannot read this: ${read.code}`);
       const { message } = read;
-      if (message.kind === "response") open.get(message.id)?.(message.response);
-      if (message.kind !== "request") return;
+      if (message.kind === "response") return pending.get(message.id)?.(message.response);
+      if (message.kind === "notification")
+        return void (hasPublished ||= message.notification.type === "PublishImage");
       const { id, request } = message;
       if (request.type !== "AppendDir" && request.type !== "ReplaceDir")
-        return answer(id, this.#answer(request));
-      const { path, image } = request;
-      const isBusy = this.#stages.has(path);
-      const reason = isBusy ? "already_uploading_different_version" : null;
-      answer(id, { type: request.type, accepted: !isBusy, reason, hosts: new Map() });
-      if (isBusy) return;
-      void this.#download(request, ask).then((isDone) => {
-        const receipt = { image, path, machine: MACHINE, hostname: "n1", forwarded: false };
-        if (isDone) say({ kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
+        return send(socket, { kind: "response", id, response: this.#answer(request) });
+      watched.add(request.path);
+      const reason = this.#upload(request, hasPublished ? ask : null);
+      const hosts = new Map(this.#gossip?.machines);
+      send(socket, {
+        kind: "response",
+        id,
+        response: { type: request.type, accepted: reason === null, reason, hosts },
       });
     });
+    return ask;
+  }
+
+  #askPeer(peer: string, request: Request): Promise<Response> {
+    let link = this.#dialled.get(peer);
+    if (link === undefined || link.socket.readyState > WebSocket.OPEN) {
+      const socket = new WebSocket(`ws://${peer}:${this.#port}/`);
+      link = { socket, ask: this.#serve(socket) };
+      this.#dialled.set(peer, link);
+    }
+    return link.ask(request);
   }
 
   #answer(request: Exclude<Request, Upload>): Response {
     if (request.type === "GetIndexAt")
       return { type: "GetIndexAt", data: this.#stored.get(request.path)?.text ?? null, hosts: new Map() };
+    if (request.type === "GetBaseDir") {
+      const unused = digestOfListing([]);
+      return { type: "GetBaseDir", configHash: unused, keepListHash: unused, listing: this.#listing() };
+    }
     if (request.type !== "GetBlock" || request.hint === null) return { type: "Error", text: "not found" };
     const { path, file, offset } = request.hint;
-    const files = this.#stages.get(path) ?? this.#stored.get(path)?.files;
-    const bytes = files?.get(byteStringOfText(file));
+    const bytes = (this.#downloads.get(path) ?? this.#stored.get(path))?.files.get(byteStringOfText(file));
     return bytes === undefined
       ? { type: "Error", text: "No such file or directory (os error 2)" }
       : { type: "GetBlock", data: bytes.slice(offset, offset + BLOCK_BYTES) };
   }
 
-  /** False when the client does not give a block: the real one goes on asking. */
-  async #download(upload: Upload, ask: Ask): Promise<boolean> {
-    const { path, image } = upload;
-    const files: Files = new Map();
-    this.#stages.set(path, files);
-    const got = await ask({ type: "GetIndex", image, hint: path });
-    if (got.type !== "GetIndex") return false;
-    const index = await indexOfText(got.data);
-    const before = upload.type === "ReplaceDir" ? this.#stored.get(path) : undefined;
+  /** A version that is rejected here is not tried again: the digest counts as compared. */
+  async #reconcile(peer: string, digest: Digest): Promise<void> {
+    if (this.#contained.has(digest)) return;
+    this.#contained.add(digest);
+    const got = await this.#askPeer(peer, { type: "GetBaseDir", path: BASE });
+    if (got.type !== "GetBaseDir" || digestOfListing(got.listing) !== digest)
+      return void this.#contained.delete(digest);
+    const own = new Map(this.#listing());
+    for (const [name, { image, signatures }] of got.listing) {
+      const [first] = signatures;
+      const local = own.get(name);
+      if (first === undefined || local?.image === image) continue;
+      if (local?.signatures.some(({ timestamp }) => timestamp >= first.timestamp)) continue;
+      const upload = {
+        path: `${BASE}/${name}` as VPath,
+        image,
+        timestamp: first.timestamp,
+        signatures: [first.bytes],
+      };
+      this.#upload({ type: "ReplaceDir", oldImage: local?.image ?? null, ...upload }, null);
+    }
+  }
+
+  /** Returns the reason for a rejection, or null. Timestamps are not compared. */
+  #upload(upload: Upload, client: Ask | null): string | null {
+    const { path, image, timestamp } = upload;
+    const running = this.#downloads.get(path);
+    const head = running ?? this.#stored.get(path);
+    const signatures = upload.signatures.map((bytes) => ({ timestamp, bytes }));
+    if (head?.image === image) {
+      if (!head.signatures.some((each) => each.timestamp === timestamp)) head.signatures.push(...signatures);
+      head.signatures.sort((a, b) => a.timestamp - b.timestamp);
+      if (running === undefined) this.#sendReceipts(path, image);
+      else running.client ??= client;
+      return null;
+    }
+    const reason = head === undefined ? null : rejectionOf(upload, head.image, running !== undefined);
+    if (reason !== null) {
+      this.rejections.push(reason);
+      return reason;
+    }
+    const download = {
+      path,
+      image,
+      signatures,
+      files: new Map(),
+      client,
+      stalled: false,
+      lastBlockAt: Date.now(),
+    };
+    this.#downloads.set(path, download);
+    if (this.#aborted.get(path) === image) this.#aborted.delete(path);
+    this.#gossip?.broadcast({
+      type: "Downloading",
+      path,
+      image,
+      mask: 0,
+      source: client !== null,
+      watches: [],
+    });
+    void this.#download(download, upload.type === "ReplaceDir" ? this.#stored.get(path) : undefined);
+    return null;
+  }
+
+  async #download(download: Download, before: Stored | undefined): Promise<void> {
+    const { path, image, signatures, files } = download;
+    const text = await this.#fetch(download, { type: "GetIndex", image, hint: path });
+    if (text === null) return;
+    const index = await indexOfText(text);
+    await this.#reach("blocks");
     const requested = before === undefined ? null : requestedOf(index, before.index);
     for (let entry = 0; entry < index.entryCount; entry++) {
       if (sizeOf(index, entry) === 0) continue;
       const file = pathOf(index, entry);
       const kept = requested?.some((each) => each.entry === entry) === false ? before?.files.get(file) : null;
-      const bytes = kept ?? (await this.#fetch(index, entry, path, ask));
-      if (bytes === null) return false;
+      const bytes = kept ?? (await this.#fetchFile(download, index, entry));
+      if (bytes === null) return;
       files.set(file, bytes);
     }
-    this.#stages.delete(path);
-    this.#stored.set(path, { upload, index, text: got.data, files });
-    return true;
+    await this.#reach("commit");
+    if (this.#isClosed) return;
+    this.#downloads.delete(path);
+    this.#stored.set(path, { image, signatures, index, text, files });
+    this.#sendReceipts(path, image);
+    this.#gossip?.broadcast({ type: "Complete", path, image });
   }
 
-  async #fetch(index: PackedIndex, entry: number, path: VPath, ask: Ask): Promise<Uint8Array | null> {
+  async #reach(step: Step): Promise<void> {
+    while ((this.isHeld = this.holdAt === step && !this.#isClosed)) await sleep(RETRY_MS);
+  }
+
+  async #fetchFile(download: Download, index: PackedIndex, entry: number): Promise<Uint8Array | null> {
     const file = textOfByteString(pathOf(index, entry));
     if (file === null) {
       this.hasCrashed = true;
@@ -150,11 +322,58 @@ export class OldServer {
     }
     const parts: Uint8Array[] = [];
     for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
-      const hint = { path, file, offset: parts.length * BLOCK_BYTES };
-      const got = await ask({ type: "GetBlock", hash: hashOfBlock(index, block), hint });
-      if (got.type !== "GetBlock") return null;
-      parts.push(got.data);
+      const hint = { path: download.path, file, offset: parts.length * BLOCK_BYTES };
+      const data = await this.#fetch(download, { type: "GetBlock", hash: hashOfBlock(index, block), hint });
+      if (data === null) return null;
+      parts.push(data);
     }
     return Buffer.concat(parts);
   }
+
+  /** Tries the client and every peer until one of them answers. Null once the download is given up. */
+  async #fetch(download: Download, request: Request): Promise<Uint8Array | null> {
+    const { path, image } = download;
+    const { peers, patienceMs } = this.#cluster;
+    await sleep(0); // the response to the upload goes first
+    while (!this.#isClosed) {
+      const sources = peers.map(
+        (peer): Ask =>
+          (each) =>
+            this.#askPeer(peer, each),
+      );
+      for (const ask of download.client === null ? sources : [download.client, ...sources]) {
+        const got = await ask(request);
+        if (got.type !== "GetIndex" && got.type !== "GetBlock") continue;
+        Object.assign(download, { stalled: false, lastBlockAt: Date.now() });
+        return got.data;
+      }
+      download.stalled = true;
+      if (Date.now() - download.lastBlockAt > patienceMs && this.#gossip?.isClusterStalled(path, image)) {
+        this.#downloads.delete(path);
+        this.#aborted.set(path, image);
+        return null;
+      }
+      await sleep(RETRY_MS);
+    }
+    return null;
+  }
+
+  #sendReceipts(path: VPath, image: ImageId): void {
+    const receipt = { image, path, machine: MACHINE, hostname: "n1", forwarded: false };
+    for (const [socket, paths] of this.#watchers)
+      if (paths.has(path))
+        send(socket, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
+  }
+}
+
+/** For an upload to a path that has, or is downloading, another image. */
+function rejectionOf(upload: Upload, present: ImageId, isDownloading: boolean): string | null {
+  if (upload.type === "ReplaceDir" && (upload.oldImage ?? present) !== present)
+    return "replace_doesnt_match_index";
+  if (isDownloading) return "already_uploading_different_version";
+  return upload.type === "AppendDir" ? "already_exists" : null;
+}
+
+function send(socket: WebSocket, message: Message): void {
+  socket.send(encodeFrame(message));
 }

@@ -52,7 +52,8 @@ export async function make(commit: string, checkout: string, shelf: string): Pro
     await run("tar", ["-xf", archive, "-C", folder]);
     rmSync(archive);
     await run("npm", ["ci", "--ignore-scripts"], { cwd: folder });
-    await run(process.execPath, ["node_modules/tsx/dist/cli.mjs", "esbuild.config.ts"], { cwd: folder });
+    const script = existsSync(join(folder, "esbuild.config.ts")) ? "esbuild.config.ts" : "packaging/build.ts";
+    await run(process.execPath, ["node_modules/tsx/dist/cli.mjs", script], { cwd: folder });
     await run("npm", ["prune", "--omit=dev", "--ignore-scripts"], { cwd: folder });
     if (!existsSync(programs)) renameSync(folder, kept);
     return { ok: true, programs };

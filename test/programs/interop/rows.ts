@@ -10,11 +10,13 @@ import { JOINS } from "./rows-join.ts";
 import { MIXED } from "./rows-mixed.ts";
 import { PAGES } from "./rows-page.ts";
 import { REFUSALS } from "./rows-refusal.ts";
+import { STOPS } from "./rows-stop.ts";
 import { SYNCS } from "./rows-sync.ts";
 import { UPLOADS } from "./rows-upload.ts";
 import { WIRES } from "./rows-wire.ts";
 
 export const ROWS: readonly Row[] = [
+  ...STOPS,
   ...CLEANUPS,
   ...UPLOADS,
   ...SYNCS,
