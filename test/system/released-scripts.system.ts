@@ -1,113 +1,204 @@
 /**
- * A script that was written for release f5469f16 gives the same with its client and with this one: exit statuses, stdout, objects of
- * `--json` and files. Another key has signed each version that it changes. Needs git, the whole history and a package registry.
+ * A script written for an earlier release sees the same results with this one: exit statuses, stdout, files, and every field of every
+ * `--json` object. Fields and objects may be added; none may disappear or change its value or type.
+ *
+ * The baseline is a cluster and a client of that release. All servers have `check` and `after` hooks, and another key has signed each
+ * version that the script changes. Needs git, the whole history and a package registry.
  */
 import { spawn } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterEach, beforeAll, expect, test } from "vitest";
-import { build } from "../adapters/built.ts";
+import { beforeAll, describe, expect, test } from "vitest";
+import { build, PROGRAMS } from "../adapters/built.ts";
 import { release } from "../programs/interop/first-release.ts";
 import { closeServer } from "../rig/closed.ts";
 import { OldServer } from "../rig/old-server.ts";
-import { endOf } from "../rig/process.ts";
-import { plant, Rig, rowsOf } from "../rig/rig.ts";
-import { CLIENT, SERVER } from "../rig/server.ts";
+import { type Ended, endOf } from "../rig/process.ts";
+import { plant, Rig, type Row, rowsOf } from "../rig/rig.ts";
+import { SERVER } from "../rig/server.ts";
+import { lostFields } from "./rig/lost-fields.ts";
 
+const RELEASES = ["f5469f161d7c914e53be383f436fee202844970f", "4c84d8d2a2362cf01d0ee35d7aa6e7b73efa3860"];
 const PATH = "/site/current";
-const STEPS = [
-  "put-file -s local -f /rates",
-  "put-file -s local -f /rates --json",
-  "edit -f /rates",
-  "edit -f /rates --json",
-  "edit -f /missing",
-  "patch --put local:/new --remove /page",
-  "patch --put local:/new --json",
-  "patch --remove /page --dry-run",
-  "patch --remove /page --trusted-keys key.pub",
-  "rollback",
-  "rollback --json",
-  "rollback --dry-run",
+/** With two servers a receipt may come directly or through the other server, and in either order. One server gives exact values. */
+const RACY = [
+  "host",
+  "hostname",
+  "forwarded",
+  "hooks",
+  "received",
+  "accepted",
+  "waiting_for",
+  "servers",
+  "bytes",
+];
+const TIMEOUT_MS = 1_800_000;
+
+/** Commands with their exit statuses: on our servers, and against 0.6.12, where null skips the command. */
+type Step = readonly [command: string, status: number, statusWithOld: number | null];
+/** Each group starts from a fresh version, or from two where it uses the history. */
+const SCRIPT: readonly (readonly Step[])[] = [
+  [["put-file -s local -f /rates", 0, 0]],
+  [["put-file -s local -f /rates --json", 0, 0]],
+  [["edit -f /rates", 0, 0]],
+  [
+    ["edit -f /missing", 3, 3],
+    ["patch --remove /page --dry-run", 0, 0],
+    ["patch --remove /page --dry-run --json", 0, 0],
+    ["patch --remove /page --trusted-keys key.pub", 65, 65],
+    ["ls --json", 0, 0],
+    ["cat -f /rates --json", 0, 0],
+    ["status --json", 0, null],
+    ["audit --json", 0, null],
+    ["edit -f /rates --json", 0, 0],
+  ],
+  [["patch --put local:/new --remove /page", 0, 0]],
+  [["patch --put local:/new --json", 0, 0]],
+  [["rollback", 0, 3]],
+  [
+    ["history --json", 0, null],
+    ["diff --json", 0, null],
+    ["rollback --dry-run", 0, 3],
+    ["rollback --dry-run --json", 0, 3],
+    ["rollback --json", 0, 3],
+  ],
+  [
+    [`sync --replace good:${PATH} --confirm all --json`, 0, 0],
+    ["sync --replace refused:/site/refused --json", 3, null],
+    ["sync --replace failing-1:/site/failing --json", 3, null],
+    ["sync --replace failing-2:/site/failing --json", 3, null],
+    ["history -d /site/failing --json", 0, null],
+  ],
 ];
 
-let programs: string;
-let rig: Rig;
-let old: OldServer | null = null;
-beforeAll(async () => {
-  await build();
-  const made = await release("f5469f161d7c914e53be383f436fee202844970f");
-  if (!made.ok) throw new Error(made.why);
-  programs = made.programs;
-}, 600_000);
-afterEach(async () => {
-  old?.close();
-  await rig.close();
-});
+type Outcome = { step: string; status: number | null; output: string | readonly Row[]; files: unknown };
+/** Directories with the programs of each role. `servers` is null for a stand-in of 0.6.12. */
+type Setup = { readonly mode: string; readonly client: string; readonly servers: readonly string[] | null };
 
-/** What a script can rely on, step by step. */
-async function runScript(client: string, there: () => unknown): Promise<readonly unknown[]> {
-  const env = rig.environment({
-    HOME: rig.path(`home-${client === CLIENT}`),
-    CIRUELA_EDITOR: rig.script('echo edited > "$1"'),
-  });
-  const run = (key: string, ...words: readonly string[]) => {
-    const all = [client, "--port", String(rig.port), ...words, "-i", rig.path(key), rig.addressOf(1)];
-    return endOf(spawn(process.execPath, all, { cwd: rig.folder, env, stdio: ["ignore", "pipe", "pipe"] }));
-  };
-  const seen: unknown[] = [];
-  for (const [at, step] of STEPS.entries()) {
-    for (const version of ["before", "present"]) {
-      plant(rig.path("source"), { page: `${version} ${at}`, rates: "1" });
-      expect(await run("ci", "sync", "--replace", `source:${PATH}`)).toMatchObject({ status: 0 });
-    }
-    const ended = await run("key", ...step.split(" "), "-d", PATH);
-    const result = step.endsWith("--json") ? rowsOf(ended).at(-1) : null;
-    const { type, ok, status, image, reason } = result ?? {};
-    const stdout =
-      result === null
-        ? ended.stdout.replace(/\d+ servers/, "N servers")
-        : { type, ok, status, image, reason };
-    seen.push({ step, status: ended.status, stdout, there: there() });
+async function startServers(rig: Rig, mode: string, servers: readonly string[]): Promise<void> {
+  const masterKeys = [rig.publicKey, rig.newKey("ci").publicLine];
+  const hook = (file: string): string => `[sh, -c, 'echo looking for ${file}; test ! -e ${file}']`;
+  const settings = `keep-versions: 2\ncheck: ${hook("refuse")}\nafter: ${hook("fail")}\n`;
+  for (const [at, programs] of servers.entries()) {
+    const server = at + 1;
+    rig.writeFiles(
+      server,
+      servers.map((_, peer) => peer + 1),
+      { site: {} },
+      { masterKeys },
+    );
+    if (mode === "closed") closeServer(rig.configOf(server));
+    writeFileSync(join(rig.configOf(server), "server.yaml"), settings, { flag: "a" });
+    const program = join(programs, "daemon/main.js");
+    await rig.run(
+      server,
+      rig.commandOf(server).map((word) => (word === SERVER ? program : word)),
+    );
   }
-  return seen;
 }
 
-async function compare(there: () => unknown): Promise<readonly unknown[]> {
-  plant(rig.folder, { local: "local", "key.pub": rig.publicKey });
-  const released = await runScript(join(programs, "cli/main.js"), there);
-  expect(await runScript(CLIENT, there)).toEqual(released);
-  return released.map((each) => (each as { status: number }).status);
+/** Replaces what differs from one cluster to the next. */
+function anonymized(rig: Rig, text: string): string {
+  return text
+    .replaceAll(rig.folder, "DIR")
+    .replace(/DIR\/tmp\/[\w-]+/g, "TMP")
+    .replaceAll(`:${rig.port}`, ":PORT")
+    .replace(/ssh-ed25519 [\w+/=]+|SHA256:[\w+/=]+/g, "KEY")
+    .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, "TIME");
 }
 
-test.each([
-  ["closed", 1],
-  ["closed", 2],
-  ["open", 1],
-])(
-  "%s, with server %i of that release beside one of this",
-  async (mode, released) => {
-    rig = await Rig.create("127.0.231");
-    const masterKeys = [rig.publicKey, rig.newKey("ci").publicLine];
-    for (const server of [1, 2]) {
-      rig.writeFiles(server, [1, 2], { site: {} }, { masterKeys });
-      if (mode === "closed") closeServer(rig.configOf(server));
-      writeFileSync(join(rig.configOf(server), "server.yaml"), "keep-versions: 2\n", { flag: "a" });
-      const program = server === released ? join(programs, "daemon/main.js") : SERVER;
-      await rig.run(
-        server,
-        rig.commandOf(server).map((word) => (word === SERVER ? program : word)),
-      );
+async function runScript({ mode, client, servers }: Setup): Promise<readonly Outcome[]> {
+  const rig = await Rig.create("127.0.231");
+  const old = servers === null ? await OldServer.listen(rig.addressOf(1), rig.port) : null;
+  try {
+    if (servers === null) rig.newKey("ci");
+    else await startServers(rig, mode, servers);
+    plant(rig.folder, { local: "local", "key.pub": rig.publicKey, "good/rates": "2", "refused/refuse": "1" });
+    plant(rig.folder, { "failing-1/fail": "1", "failing-2/fail": "22" });
+    const env = rig.environment({ CIRUELA_EDITOR: rig.script('echo edited > "$1"') });
+    const run = (key: string, step: string): Promise<Ended> => {
+      const path = /^sync| -d /.test(step) ? [] : ["-d", PATH];
+      const words = [...step.split(" "), ...path, "-i", rig.path(key), rig.addressOf(1)];
+      const all = [join(client, "cli/main.js"), "--port", String(rig.port), ...words];
+      return endOf(spawn(process.execPath, all, { cwd: rig.folder, env, stdio: ["ignore", "pipe", "pipe"] }));
+    };
+    const outcomes: Outcome[] = [];
+    for (const [at, group] of SCRIPT.entries()) {
+      const usesHistory = group.some(([step]) => step.startsWith("rollback"));
+      for (const version of usesHistory ? ["oldest", "before", "present"] : ["present"]) {
+        rmSync(rig.path("source"), { recursive: true, force: true });
+        plant(rig.path("source"), { page: `${version} ${at}`, rates: "1" });
+        expect(await run("ci", `sync --replace source:${PATH} --confirm all`)).toMatchObject({ status: 0 });
+      }
+      for (const [step, inCluster, withOld] of group) {
+        const status = old === null ? inCluster : withOld;
+        if (status === null) continue;
+        const ended = await run("key", step);
+        expect.soft(ended.status, `${step}: ${ended.stderr}`).toBe(status);
+        const stdout = anonymized(rig, ended.stdout);
+        const output = step.endsWith("--json")
+          ? rowsOf({ stdout })
+          : stdout.replace(/\d+ servers/, "N servers");
+        const files = old?.tree(PATH) ?? readFileSync(join(rig.rootOf(1), "current/rates"), "utf8");
+        outcomes.push({ step, status: ended.status, output, files });
+      }
     }
-    const there = () => readFileSync(join(rig.rootOf(1), "current/rates"), "utf8");
-    expect(await compare(there)).toEqual([0, 0, 0, 0, 3, 0, 0, 0, 65, 0, 0, 0]);
-  },
-  600_000,
-);
+    return outcomes;
+  } finally {
+    old?.close();
+    await rig.close();
+  }
+}
 
-test("open, with a server as 0.6.12 answers", async () => {
-  rig = await Rig.create("127.0.231");
-  rig.newKey("ci");
-  const server = await OldServer.listen(rig.addressOf(1), rig.port);
-  old = server;
-  expect(await compare(() => server.tree(PATH))).toEqual([0, 0, 0, 0, 3, 0, 0, 0, 65, 3, 3, 3]);
-}, 600_000);
+function differences(
+  baseline: readonly Outcome[],
+  current: readonly Outcome[],
+  racy: readonly string[] = [],
+): readonly string[] {
+  return baseline.flatMap((outcome, at) =>
+    lostFields(outcome, current[at], racy).map((lost) => `${outcome.step}: ${lost}`),
+  );
+}
+
+beforeAll(build);
+
+describe.each(RELEASES)("release %s", (commit) => {
+  let released: string;
+  const baselines = new Map<string, readonly Outcome[]>();
+  beforeAll(async () => {
+    const made = await release(commit);
+    if (!made.ok) throw new Error(made.why);
+    released = made.programs;
+  }, 600_000);
+
+  test.each([
+    ["open", "current", ["current"]],
+    ["open", "current", ["released"]],
+    ["open", "released", ["current"]],
+    ["open", "current", ["released", "current"]],
+    ["closed", "current", ["released", "current"]],
+    ["closed", "current", ["current", "released"]],
+  ])(
+    "%s cluster, %s client, servers %j",
+    async (mode, client, servers) => {
+      const programsOf = (role: string): string => (role === "released" ? released : PROGRAMS);
+      const key = `${mode} ${servers.length}`;
+      const baseline =
+        baselines.get(key) ??
+        (await runScript({ mode, client: released, servers: servers.map(() => released) }));
+      baselines.set(key, baseline);
+      const current = await runScript({ mode, client: programsOf(client), servers: servers.map(programsOf) });
+      expect(differences(baseline, current, servers.length > 1 ? RACY : [])).toEqual([]);
+    },
+    TIMEOUT_MS,
+  );
+
+  test(
+    "a server that answers as 0.6.12 does",
+    async () => {
+      const run = (client: string) => runScript({ mode: "open", client, servers: null });
+      expect(differences(await run(released), await run(PROGRAMS))).toEqual([]);
+    },
+    TIMEOUT_MS,
+  );
+});

@@ -1,0 +1,67 @@
+/** Compares JSON output with that of an earlier release. Additions are allowed; everything else is reported. */
+
+/** Only their type is compared: they name the release, a duration, or are prose for people. */
+const TYPE_ONLY = ["version", "elapsed_ms", "message"];
+
+/**
+ * Describes each field of `before` that is missing or different in `after`. The order of array elements does not matter.
+ *
+ * @param racy  fields that only have to be present, because their value depends on which server answers first
+ */
+export function lostFields(
+  before: unknown,
+  after: unknown,
+  racy: readonly string[],
+  path = "",
+): readonly string[] {
+  if (typeOf(before) !== typeOf(after)) return [changed(path, before, after)];
+  if (Array.isArray(before) && Array.isArray(after))
+    return before
+      .filter((each) => !isProgress(each))
+      .flatMap((each) => lostInBestMatch(each, after, racy, path));
+  if (!isObject(before) || !isObject(after)) return before === after ? [] : [changed(path, before, after)];
+  return Object.entries(before).flatMap(([name, value]) => {
+    if (racy.includes(name) && name in after) return [];
+    if (TYPE_ONLY.includes(name) && typeOf(value) === typeOf(after[name])) return [];
+    // Null means that the results are unknown, as they always were in `rollback` of 4c84d8d2.
+    if (name === "hooks" && value === null && name in after) return [];
+    return lostFields(value, after[name], racy, `${path}.${name}`);
+  });
+}
+
+function lostInBestMatch(
+  element: unknown,
+  candidates: readonly unknown[],
+  racy: readonly string[],
+  path: string,
+): readonly string[] {
+  const kind = kindOf(element);
+  const place = `${path}[${kind}]`;
+  const [best] = candidates
+    .filter((each) => kindOf(each) === kind)
+    .map((each) => lostFields(element, each, racy, place))
+    .toSorted((a, b) => a.length - b.length);
+  return best ?? [changed(place, element, undefined)];
+}
+
+/** A run prints these objects or not, depending on its speed. */
+function isProgress(value: unknown): boolean {
+  const kind = kindOf(value);
+  return kind === "progress" || (kind === "scan" && isObject(value) && value["done"] === false);
+}
+
+function kindOf(value: unknown): string {
+  return isObject(value) && typeof value["type"] === "string" ? value["type"] : "";
+}
+
+function changed(path: string, before: unknown, after: unknown): string {
+  return `${path} was ${JSON.stringify(before)}, and is ${after === undefined ? "missing" : JSON.stringify(after)}`;
+}
+
+function typeOf(value: unknown): string {
+  return value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
+}
+
+function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeOf(value) === "object";
+}
