@@ -114,6 +114,8 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         return ports.ready?.();
       case "settle_mode":
         return ports.settleMode?.(effect.mode);
+      case "measure_space":
+        return ports.measureSpace?.();
       case "failed":
         return ports.failed?.(effect.code, effect.detail);
       case "stopped":

@@ -102,6 +102,8 @@ export type Ports = {
   ready?(): void;
   /** Of a new server: it keeps this mode from now on. */
   settleMode?(mode: KeyedMode): void;
+  /** Of a server alone: measures its disks now, and feeds a `space` event. */
+  measureSpace?(): void;
   /** Of a server alone: it cannot begin. */
   failed?(code: string, detail: string): void;
   /** Called once, after `stopped`. */

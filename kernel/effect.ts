@@ -77,6 +77,8 @@ export type Effect =
   | { readonly kind: "ready" }
   /** A new server has learnt its mode from the others; answered by `security_changed`. */
   | { readonly kind: "settle_mode"; readonly mode: KeyedMode }
+  /** Requests a `space` event before the next periodic one. */
+  | { readonly kind: "measure_space" }
   /** Answers `want_blocks`, once for each block: its verified bytes, or why it does not come. */
   | {
       readonly kind: "block";

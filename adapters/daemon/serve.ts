@@ -180,6 +180,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     tracer: traceTo([options.changeLog, log]),
     ready: () => void listen(),
     settleMode: (mode) => tell({ events: options.files.settle(mode, log), peers: null }),
+    measureSpace: () => space.measure(),
     failed: (code, detail) => void close({ kind: "failed", code, detail }),
     stopped: () => void close({ kind: "stopped" }),
   });

@@ -21,7 +21,7 @@ export function createSpaceWatch({
   roots,
   found,
   freeze = createFreezeWatch(() => performance.now()),
-}: SpaceWatchOptions): { close(): void } {
+}: SpaceWatchOptions): { measure(): void; close(): void } {
   let looking = false;
   let closed = false;
 
@@ -53,6 +53,7 @@ export function createSpaceWatch({
   timer.unref();
   void look();
   return {
+    measure: () => void look(),
     close() {
       closed = true;
       clearInterval(timer);

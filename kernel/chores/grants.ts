@@ -58,6 +58,21 @@ export function grantsAnew(node: NodeState, places: readonly Space[]): void {
   }
 }
 
+/** Runs at each sweep. Requests the measurement that stages wait for, once the deletions that free space have ended. */
+export function requestMeasurement(node: NodeState): void {
+  const { awaited, lookedAt } = node.chores.room;
+  const due = [...awaited].filter(([, after]) => lookedAt < after && after <= node.now.mono);
+  if (due.length === 0) return;
+  const isDeleting = [...node.life.operations.waiting.values()].some(({ kind }) => kind === "cleanup");
+  if (isDeleting) for (const [stage] of due) awaited.set(stage, (node.now.mono + DELETING_MS) as MonoMs);
+  else node.out.push({ kind: "measure_space" });
+}
+
+/** Whether a stage that did not fit has the measurement that it was waiting for. */
+export function isMeasured({ chores: { room } }: NodeState, { promised }: Download): boolean {
+  return room.lookedAt >= (room.awaited.get(promised.stage) ?? Infinity);
+}
+
 /** Adds to a disk request the space that it may use for copies. */
 export function withRoom(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
   const { reservations } = node.chores.room;
@@ -85,7 +100,9 @@ export function updateReservation(
   purpose: DiskPurpose,
   result: DiskResult,
 ): void {
-  const reservation = node.chores.room.reservations.get(download.promised.stage);
+  const { reservations, awaited } = node.chores.room;
+  if (!result.ok) awaited.delete(download.promised.stage); // the backoff of this failure applies
+  const reservation = reservations.get(download.promised.stage);
   if (reservation === undefined) return;
   // After a failure the download forgets which blocks it has stored.
   if (!result.ok) deductWritten(reservation, download);
@@ -131,6 +148,7 @@ export function grant(node: NodeState, download: Download, stage: Stage): "now" 
   const awaited = room.awaited.get(promised.stage);
   if (awaited !== undefined && room.lookedAt < awaited) return "later";
   const isSure = awaited !== undefined || fullRoots.has(root) || fullRoots.has(null);
+  room.awaited.delete(promised.stage);
   if (bytes <= spare + advancesOn(node, root)) return "later";
   if (bytes <= most && (makeRoom(node, root) || !isSure)) {
     room.awaited.set(promised.stage, (node.now.mono + DELETING_MS) as MonoMs);

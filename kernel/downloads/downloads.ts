@@ -17,6 +17,7 @@ import {
   indexGiven,
   isRefusal,
   recordStored,
+  retryNow,
   sourcesChanged,
   startDownload,
   tick,
@@ -59,7 +60,7 @@ import { beginBytes, endBytes } from "../rpc/pace.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { BUSY, type Notification, type Request, type Response } from "../wire/message.ts";
 import { type GossipMessage, MASK_INDEX, MASK_WHOLE } from "../wire/packet.ts";
-import { grant, updateReservation, withRoom } from "../chores/grants.ts";
+import { grant, isMeasured, requestMeasurement, updateReservation, withRoom } from "../chores/grants.ts";
 import { heirAnswered, withSpare } from "../chores/spares.ts";
 import { countMoved } from "../chores/transfer.ts";
 import { happened } from "../node/facts.ts";
@@ -295,14 +296,13 @@ export function cancelDownload(node: NodeState, path: VPath, stage: string, by: 
 export function sweepDownloads(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     followAgain(node, download);
-    const reason = checkShortage(node, download);
-    fetchOuts(
-      node,
-      reason === null ? tick(download, fetchView(node)) : [{ kind: "aborted", download, reason }],
-    );
+    if (isMeasured(node, download)) retryNow(download, node.now.mono);
+    if (download.shortage !== null) fetchOuts(node, checkShortage(node, download, fetchView(node)));
+    if (isRunning(node, download)) fetchOuts(node, tick(download, fetchView(node)));
   }
   shareLines(node.downloads, node.now);
   watchSources(node);
+  requestMeasurement(node);
   fetchOuts(node, shareBudget(node.downloads.running.values(), fetchView(node)));
 }
 

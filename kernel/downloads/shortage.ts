@@ -11,11 +11,13 @@
  */
 import { isMoving } from "../fetch/moved.ts";
 import type { Holder } from "../fetch/slots.ts";
-import { retrySource } from "../fetch/download.ts";
+import { probeSource, retrySource } from "../fetch/download.ts";
 import {
   type AskPurpose,
   type DiskPurpose,
   type Download,
+  type FetchOut,
+  type FetchView,
   hasStored,
   type Shortage,
 } from "../fetch/state.ts";
@@ -30,6 +32,7 @@ import { isUploader, servers } from "../receipts/watchers.ts";
 import { speaks } from "../rpc/links.ts";
 import { namesOf } from "../storage/words.ts";
 import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../wire/message.ts";
+import { MASK_WHOLE } from "../wire/packet.ts";
 import { giversOf } from "./lost-sources.ts";
 
 /** Time without new data before the problem is reported. */
@@ -38,7 +41,7 @@ const REPORT_MS = 2_000;
 export const SHORTAGE_ABORT_MS = 3_000;
 /** Sources are retried without their backoff at this interval, for at most `RETRYING_MS` after the last new data. */
 const RETRY_INTERVAL_MS = 500;
-const RETRYING_MS = 15_000;
+const RETRYING_MS = 60_000;
 const DECLINED_MAX = 256;
 const NAMED_SERVERS_MAX = 3;
 /** Stands for the index in `Shortage.declined`. */
@@ -122,37 +125,48 @@ export function hasSupplyingClient(node: NodeState, { promised, shortage, source
   );
 }
 
-/** Runs at each sweep. Returns the reason to abort the download, or null. */
-export function checkShortage(node: NodeState, download: Download): string | null {
+/** Runs at each sweep. Returns requests for the missing data, or the abort of the download. */
+export function checkShortage(node: NodeState, download: Download, view: FetchView): readonly FetchOut[] {
   const { shortage, index } = download;
-  if (shortage === null) return null;
-  const now = node.now.mono;
+  if (shortage === null) return [];
+  const { now } = view;
   for (const block of shortage.declined)
     if (block === INDEX ? index !== null : hasStored(download, block)) shortage.declined.delete(block);
   if (shortage.arrivals !== download.arrivals || !isWaitingForData(node, download)) {
     Object.assign(shortage, { arrivals: download.arrivals, since: now });
     shortage.exhausted.clear();
     withdrawReport(node, download, shortage);
-    return null;
+    return [];
   }
-  if (now >= shortage.retryAt && now - shortage.since < RETRYING_MS) retrySources(download, shortage, now);
   const [missing] = shortage.declined;
-  if (missing === undefined || now - shortage.since < REPORT_MS) return null;
+  if (
+    missing !== undefined &&
+    now - shortage.since >= REPORT_MS &&
+    report(node, download, shortage, missing)
+  ) {
+    shortage.isAborting = true;
+    const reason = missing === INDEX ? "cant_fetch_index" : "cluster_abort_no_file_source";
+    return [{ kind: "aborted", download, reason }];
+  }
+  const idleMs = now - shortage.since;
+  const isRetryDue = now >= shortage.retryAt && idleMs >= RETRY_INTERVAL_MS && idleMs < RETRYING_MS;
+  return isRetryDue ? retrySources(download, shortage, view) : [];
+}
+
+/** Updates the problem. Returns whether no source is left. */
+function report(node: NodeState, download: Download, shortage: Shortage, missing: number): boolean {
   if (giversOf(node, download) !== null || hasSupplyingClient(node, download)) {
     withdrawReport(node, download, shortage);
-    return null;
+    return false;
   }
   const undecided = undecidedPeers(node, download, shortage);
   const hasUploader = servers(node.watch, download.promised.image).length > 0;
-  const isHopeless = hasUploader && undecided.length === 0 && now - shortage.since >= SHORTAGE_ABORT_MS;
   const about = `download ${download.path}` as const;
   const text = describe(node, download, missing, undecided);
   problem(node, about, text);
   tellSeen(node, about, text); // it outlives the download for a while
   shortage.isReported = true;
-  if (!isHopeless) return null;
-  shortage.isAborting = true;
-  return missing === INDEX ? "cant_fetch_index" : "cluster_abort_no_file_source";
+  return hasUploader && undecided.length === 0 && node.now.mono - shortage.since >= SHORTAGE_ABORT_MS;
 }
 
 /** False while the disk or the bandwidth limit is the reason that nothing arrives. */
@@ -168,13 +182,22 @@ function withdrawReport(node: NodeState, { path }: Download, shortage: Shortage)
   shortage.isReported = false;
 }
 
-/** The backoff after a refusal can last half a minute. The client is retried until it declines a missing block, then the peers. */
-function retrySources({ sources }: Download, shortage: Shortage, now: MonoMs): void {
-  shortage.retryAt = (now + RETRY_INTERVAL_MS) as MonoMs;
-  const isClientsTurn = shortage.declined.size === 0;
-  for (const source of sources.values())
-    if (source.refuses && source.client === isClientsTurn && !shortage.exhausted.has(source.holder))
-      retrySource(source, now);
+/**
+ * The backoff after a refusal can last half a minute, and the scheduler sends each source another block. So the client is retried
+ * until it declines a missing block, and then each peer is probed for that block.
+ */
+function retrySources(download: Download, shortage: Shortage, view: FetchView): readonly FetchOut[] {
+  shortage.retryAt = (view.now + RETRY_INTERVAL_MS) as MonoMs;
+  const [missing] = shortage.declined;
+  const out: FetchOut[] = [];
+  for (const source of download.sources.values()) {
+    const isItsTurn = source.client === (missing === undefined);
+    if (!isItsTurn || source.inflight > 0 || shortage.exhausted.has(source.holder)) continue;
+    if (!source.client && source.mask === MASK_WHOLE) continue; // the scheduler is already using it
+    if (missing !== undefined && missing !== INDEX) out.push(...probeSource(download, source, missing, view));
+    else if (source.refuses) retrySource(source, view.now);
+  }
+  return out;
 }
 
 /** Names of the servers that may still have the data. */

@@ -334,6 +334,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
       tracer: { trace: counted((mark, fields) => observer.traced?.(host, mark, fields)) },
       ready: counted(listen),
       settleMode: counted((mode) => later(0, () => observer.settled?.(host, mode))),
+      measureSpace: counted(() => undefined), // the next periodic measurement has to suffice
       failed: counted(stop),
       ...(sign === undefined ? {} : { signer: signerOf(sign) }),
       ...(commands === null

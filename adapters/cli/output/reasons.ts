@@ -145,8 +145,8 @@ export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
     "let `check` in its server.yaml write elsewhere, then upload again",
   ],
   cluster_abort_no_file_source: [
-    "some blocks are on no server, and the client cannot supply them because it has ended, or a file was changed or removed",
-    "upload again, and do not change the source until the upload ends",
+    "some blocks are on no server, and the client cannot supply them: it has ended, a file was changed or removed, or a rollback or patch relies on a damaged copy",
+    "upload the complete directory again, and do not change it until the upload ends",
     "yes",
   ],
 };

@@ -21,8 +21,8 @@ import { seenAt } from "./surveys.ts";
 export type WaitLog = {
   /** The cause of each server at the previous evaluation. */
   previous: ReadonlyMap<string, WaitCause>;
-  /** The cause that was last reported for each server. */
-  readonly reported: Map<string, WaitCause>;
+  /** What was last reported for each server: `summaryOf`. */
+  readonly reported: Map<string, string>;
   isShortfallReported: boolean;
   reports: number;
   servedBytes: number;
@@ -62,19 +62,24 @@ export function reportWait(state: UploaderState, transfer: Transfer, now: Now, o
   log.previous = new Map(awaited.map((server) => [keyOf(server), server.cause ?? "pending"]));
   // While the client sends blocks, its progress report already explains a server that is merely not done.
   const changed = stable.filter(
-    ({ cause, ...server }) =>
-      log.reported.get(keyOf(server)) !== cause &&
-      !(isSending && (cause === "fetching" || cause === "pending")),
+    (server) =>
+      log.reported.get(keyOf(server)) !== summaryOf(transfer, server) &&
+      !(isSending && (server.cause === "fetching" || server.cause === "pending")),
   );
   const shortfall = log.isShortfallReported ? null : shortfallOf(state, transfer, awaited);
   if ((changed.length === 0 && shortfall === null) || now.mono < log.reportAt) return;
 
-  for (const server of changed) log.reported.set(keyOf(server), server.cause ?? "pending");
+  for (const server of changed) log.reported.set(keyOf(server), summaryOf(transfer, server));
   log.isShortfallReported ||= shortfall !== null;
   log.reports += 1;
   log.reportAt = (now.mono +
     Math.min(REPORT_INTERVAL_MS_MAX, log.reports * EVALUATION_INTERVAL_MS)) as MonoMs;
   report(out, { type: "waiting", servers: awaited, changed, shortfall, ...subject });
+}
+
+/** A server is reported again when a survey finds its problem with this download, which says more than the cause. */
+function summaryOf({ job }: Transfer, { cause = "pending", problems }: Missing): string {
+  return problems.some(({ about }) => about === `download ${job.path}`) ? `${cause} with problem` : cause;
 }
 
 function keyOf({ machine, address }: Pick<Missing, "machine" | "address">): string {

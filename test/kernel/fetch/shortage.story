@@ -20,7 +20,7 @@ start peers=1; lacks; declines
 wait 3min until=abort
 ----
   after 2s: problem: download /site/a: no source for the file file: this server has no intact copy, the client does not have it, and no other server has supplied it (waiting for n1); upload the complete directory with `ciruela sync`, or choose another version
-  after 126s: to c1: AbortedImage /site/a A cluster_abort_no_file_source
+  after 130s: to c1: AbortedImage /site/a A cluster_abort_no_file_source
 
 # the problem ends when a complete uploader supplies the block
 start peers=1; lacks; declines; wait 4s
@@ -40,3 +40,12 @@ wait 10s
 ----
   after 2s: problem: download /site/a: no source for the index: this server has no intact copy, the client does not have it, and no other server has it; upload the complete directory with `ciruela sync`, or choose another version
   after 3s: to c1: AbortedImage /site/a A cant_fetch_index
+
+# peers are probed for the block that the uploader has declined, and their refusals end the download
+start peers=2; gossip n1; gossip n2; always dial: done dial
+upload a A@40; done put_promise; done load_index blocks=60; done prepare_stage missing=all; watch receipts
+declines
+always GetBlocks: fail GetBlocks
+wait 10s
+----
+  after 3s: to c1: AbortedImage /site/a A cluster_abort_no_file_source
