@@ -5,6 +5,7 @@
  */
 import { assert } from "../assert.ts";
 import { getEntry } from "../catalog/catalog.ts";
+import { rareAt } from "../catalog/rare.ts";
 import { directoryAt } from "../config.ts";
 import { type HookEnd, NO_REPORT } from "../hook-report.ts";
 import type { ImageId, VPath } from "../ids.ts";
@@ -17,8 +18,9 @@ import { tellHooks } from "./telling.ts";
 import { tellTrouble, wordsOf } from "./trouble.ts";
 
 export const AFTER: Handler<"after"> = {
+  // If the tree was missing at start-up, the hook stays owed. The commit that restores the tree queues it again.
   subjectOf: ({ catalog }, due) =>
-    isSame(getEntry(catalog, due.path).committed, due)
+    isSame(getEntry(catalog, due.path).committed, due) && !rareAt(catalog.rare, due.path).isMissing
       ? { image: due.image, old: due.old, stage: null }
       : null,
   ended: afterEnded,

@@ -1,5 +1,6 @@
 /** Sends the reports of hooks to clients that wait for the image here, and to servers where clients wait. */
 import { getEntry } from "../catalog/catalog.ts";
+import { rareAt } from "../catalog/rare.ts";
 import { speaksFeature } from "../features/feature.ts";
 import { sendTo, sendWave } from "../gossip/rounds.ts";
 import { watchersOf } from "../gossip/view.ts";
@@ -19,6 +20,7 @@ const REPEATED_MAX = 8;
 /** The hooks of the image that is here have ended. */
 export function tellHooks(node: NodeState, path: VPath, image: ImageId): void {
   if (isOwing(node, path, image)) return; // signed again, it has the command run once more
+  if (rareAt(node.catalog.rare, path).isMissing) return; // The commit that restores the tree reports it.
   sendReceipts(node, path, image);
   sendWave(node.gossip.view, path, completeOf(node, path, image), node.life.prng, node.out);
 }
