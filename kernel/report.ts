@@ -30,6 +30,14 @@ export type Report =
       /** Some of the programs that lose their setuid or setgid bit; absent where none does. */
       readonly privileged?: readonly string[];
     }
+  /** `file` changed while the source was read. Scan number `attempt` of at most `attempts` follows. */
+  | {
+      readonly type: "rescan";
+      readonly source: string;
+      readonly file: string;
+      readonly attempt: number;
+      readonly attempts: number;
+    }
   /** Of a reader: how much of a directory it has. */
   | { readonly type: "fetching"; readonly path: VPath; readonly bytes: number; readonly bytesTotal: number }
   | ({ readonly type: "progress" } & Subject & Progress)

@@ -17,6 +17,7 @@ import { keyed } from "../prng.ts";
 import { answered, countRefusal, createLinks, expire, opened, send } from "../rpc/links.ts";
 import type { RootName } from "../storage/call.ts";
 import type { DiskResult } from "../storage/request.ts";
+import { createScan } from "../storage/source-scan.ts";
 import { createAddressBook } from "./uploader/addresses.ts";
 import {
   announce,
@@ -35,12 +36,12 @@ import { createMeter, measure } from "./uploader/meter.ts";
 import { lookedUp, resolve, resolved } from "./uploader/names.ts";
 import { isLooking, look, looked, verified } from "./uploader/newest.ts";
 import {
-  beginScan,
+  advanceScan,
   isRefusedAsEmpty,
-  planScan,
   planSign,
   reportScan,
-  scanned,
+  scanStepDone,
+  sealed,
   signed,
   SOURCE_EMPTY,
 } from "./uploader/scan.ts";
@@ -150,15 +151,13 @@ function newSource({ source: root, base, baseText, prepared, known: image }: Upl
     baseText: baseText ?? null,
     prepared: prepared ?? null,
     phase: image === undefined ? "walking" : "sealed",
+    scan: createScan(root),
     tree: null,
     known: null,
     skipped: [],
     closed: [],
     closedCount: 0,
     privileged: [],
-    dealt: 0,
-    running: 0,
-    digestedBytes: 0,
     index: image === undefined ? null : indexOfKnown(image),
     text: null,
     given: new Uint8Array(0),
@@ -243,7 +242,7 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
     case "frame":
       return frame(state, event.conn, event.bytes, now, out);
     case "disk_done":
-      return diskDone(state, event.op, event.result, out);
+      return diskDone(state, event.op, event.result, now, out);
     case "resolved": {
       const waiting = takeWaiting(state, event.op);
       if (waiting?.kind === "resolve") resolved(waiting, event.addresses, out);
@@ -289,8 +288,7 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
 function wake(state: UploaderState, now: Now, out: Effect[]): void {
   if (!state.started) {
     state.started = true;
-    for (const source of state.sources.values())
-      if (source.phase === "walking") beginScan(state, source, out);
+    for (const source of state.sources.values()) advanceScan(state, source, now, out);
     for (const cluster of state.clusters)
       for (const name of cluster.job.entryPoints) resolve(state, cluster, name, out);
   }
@@ -307,7 +305,7 @@ function wake(state: UploaderState, now: Now, out: Effect[]): void {
   for (const transfer of underWay(state)) reportWait(state, transfer, now, out);
   if (now.mono < state.progressAt) return;
   state.progressAt = (now.mono + state.config.progressMs) as MonoMs;
-  for (const source of state.sources.values()) if (source.phase === "digesting") reportScan(source, out);
+  for (const source of state.sources.values()) reportScan(source, out);
   for (const transfer of underWay(state)) {
     const subject = subjectOf(transfer);
     if (subject !== null && transfer.signed !== null && transfer.finished === null) {
@@ -322,7 +320,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
     state.transfers.filter((each) => isLooking(state, each, now)).map(({ source }) => source),
   );
   for (const source of state.sources.values()) {
-    planScan(state, source, out);
+    advanceScan(state, source, now, out);
     if (!looking.has(source)) planSign(state, source, now, out);
   }
   // A source that cannot be read ends everything, and then nothing shall have been announced.
@@ -351,22 +349,27 @@ function dialAhead(state: UploaderState, now: Now, out: Effect[]): void {
   for (const transfer of underWay(state)) connect(state, transfer, now, out);
 }
 
-function diskDone(state: UploaderState, op: OpId, result: DiskResult, out: Effect[]): void {
+function diskDone(state: UploaderState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
   const waiting = takeWaiting(state, op);
   if (waiting === null) return;
   if (waiting.kind === "index") return indexCut(state, waiting, result, out);
   if (waiting.kind === "blocks") return blocksRead(state, waiting, result, out);
   if (waiting.kind === "sums") return sumsRead(state, waiting, result, out);
   if (waiting.kind === "block") return blockRead(state, waiting, result, out);
-  if (waiting.kind !== "walk" && waiting.kind !== "seal" && waiting.kind !== "digest") return;
+  if (waiting.kind === "scan") {
+    const failure = scanStepDone(state, waiting, result, now, out);
+    if (failure !== null) sourceFailed(state, waiting.source, failure.code, failure.detail, out);
+  }
+  if (waiting.kind !== "seal") return;
   if (!result.ok) return sourceFailed(state, waiting.source, result.code, result.detail, out);
   const { value } = result;
-  if (value.kind === "sealed" && value.text.length > INDEX_FRAME_BYTES_MAX) {
+  if (value.kind !== "sealed") return;
+  if (value.text.length > INDEX_FRAME_BYTES_MAX) {
     const detail = `${value.text.length} bytes of index, at most ${INDEX_FRAME_BYTES_MAX}`;
     return sourceFailed(state, waiting.source, "index_too_large", detail, out);
   }
-  scanned(state, waiting, value, out);
-  if (value.kind === "sealed" && isRefusedAsEmpty(state, waiting.source))
+  sealed(state, waiting.source, value.index, value.text, out);
+  if (isRefusedAsEmpty(state, waiting.source))
     sourceFailed(state, waiting.source, SOURCE_EMPTY, "neither file nor link", out);
 }
 

@@ -6,6 +6,7 @@ import { createFacts, type Facts, learn, outstandingOf, tellOnce, type UploadFac
 import { type JsonObject, jsonObject, lineOfObject, type Members, type Part } from "./objects.ts";
 import type { Output } from "./output.ts";
 import { type Reason, type WARNING_REASONS, wordsOf } from "./reasons.ts";
+import { rescanSentence } from "./rescan.ts";
 import {
   failureSentence,
   clocksSentence,
@@ -74,6 +75,10 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
     case "scan": {
       const { source, bytes, bytesTotal, files } = report;
       return jsonObject("scan", { done: false, source, bytes, bytes_total: bytesTotal, files });
+    }
+    case "rescan": {
+      const reason = "source_rescanned";
+      return jsonObject("warning", { reason, message: rescanSentence(report) });
     }
     case "scanned": {
       const { bytes, closedCount, ...rest } = report;

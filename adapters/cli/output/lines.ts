@@ -20,6 +20,7 @@ import {
   uncheckedSentence,
   unreachableSentence,
 } from "./sentences.ts";
+import { rescanSentence } from "./rescan.ts";
 import { type Voice, withFail } from "./voice.ts";
 import { createOutageFilter, membershipSentence, waitingSentences } from "./waiting.ts";
 
@@ -48,6 +49,8 @@ export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: 
       switch (report.type) {
         case "scan":
           return say(scanSentence(report));
+        case "rescan":
+          return say(`warning: ${rescanSentence(report)}`);
         case "scanned": {
           if (!tellOnce(facts, `scanned ${report.source}`)) return;
           for (const sentence of sourceWarnings(report)) say(sentence);

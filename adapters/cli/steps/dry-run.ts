@@ -28,7 +28,7 @@ export async function dryRun(command: SyncCommand, voice: Voice): Promise<number
   const indexes = new Map<string, PackedIndex>();
   for (const job of command.uploads) {
     const known = indexes.get(job.source);
-    const index = known === undefined ? await indexOfDirectory(job.source) : null;
+    const index = known === undefined ? await indexOfDirectory(job.source, voice) : null;
     if (index?.ok === false) return voice.fail("source", index.detail, EXIT.destination);
     const own = known ?? index?.value;
     if (own === undefined) continue;

@@ -1,29 +1,48 @@
 /** The index of a local directory, and of a local file that holds one. */
 import { buffer } from "node:stream/consumers";
+import { setTimeout } from "node:timers/promises";
 import { assert } from "../../../kernel/assert.ts";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { DiskRequest, DiskResult } from "../../../kernel/storage/request.ts";
+import {
+  createScan,
+  finishScanStep,
+  planScan,
+  type ScanRequest,
+} from "../../../kernel/storage/source-scan.ts";
 import { streamOf } from "../../byte-stream.ts";
+import { now } from "../../clock.ts";
 import { errnoOf } from "../../os-error.ts";
 import { sourceSentence } from "../output/sentences.ts";
 import { quoted } from "../output/text.ts";
+import type { Voice } from "../output/voice.ts";
 
-export async function indexOfDirectory(directory: string): Promise<Result<PackedIndex, "source">> {
-  const root = directory as RootName;
-  const wrong = (result: DiskResult): Result<never, "source"> => {
-    const { code, detail } = result.ok ? { code: "io", detail: "" } : result;
-    return refused("source", sourceSentence({ source: directory, code, detail }));
-  };
-  const walked = await ask({ kind: "walk", root });
-  if (!walked.ok || walked.value.kind !== "tree") return wrong(walked);
-  const { tree } = walked.value;
-  const digested = await ask({ kind: "digest_files", root, tree, from: 0, to: tree.entryCount });
-  if (!digested.ok || digested.value.kind !== "digests") return wrong(digested);
-  tree.hashes.set(digested.value.hashes);
-  return accepted(await sealTree(tree));
+/** @param voice  warns of each rescan; omit it for a private temporary directory */
+export async function indexOfDirectory(
+  directory: string,
+  voice?: Voice,
+): Promise<Result<PackedIndex, "source">> {
+  const storage = await (await import("./source-storage.ts")).createSourceStorage(1);
+  const scan = createScan(directory as RootName);
+  const queue: ScanRequest[] = [];
+  for (;;) {
+    queue.push(...planScan(scan, now().mono));
+    const next = queue.shift();
+    if (next === undefined) {
+      assert(scan.phase.kind === "waiting", "a scan without requests waits for its next attempt");
+      await setTimeout(Math.max(1, scan.phase.until - now().mono));
+      continue;
+    }
+    const result = await new Promise<DiskResult>((done) => storage.run(next.request, done));
+    const outcome = finishScanStep(scan, next.step, result, now().mono);
+    if (outcome.kind === "complete") return accepted(await sealTree(outcome.scanned.tree));
+    if (outcome.kind === "failed")
+      return refused("source", sourceSentence({ source: directory, ...outcome }));
+    if (outcome.kind === "rescan") voice?.report({ type: "rescan", source: directory, ...outcome.rescan });
+  }
 }
 
 /** The index of a tree whose block hashes are known. */

@@ -1,9 +1,8 @@
 /**
- * From a directory to a signed image: listed, digested a run of entries at a time, printed, signed.
+ * From a directory to a signed image: scanned (`storage/source-scan.ts`), printed, signed.
  *
- *   walking -> digesting -> sealing -> sealed (until the newest signature is known) -> ready
+ *   walking (the first walk) -> digesting (the rest of the scan, and any rescans) -> sealing -> sealed (until the newest signature is known) -> ready
  */
-import { assert } from "../../assert.ts";
 import type { Effect } from "../../effect.ts";
 import type { ImageId, Now, VPath } from "../../ids.ts";
 import type { IndexBody } from "../../index/builder.ts";
@@ -11,34 +10,27 @@ import { KIND_LINK, type PackedIndex } from "../../index/packed.ts";
 import { overlaid } from "../../index/overlay.ts";
 import type { Printed } from "../../index/print.ts";
 import { chainedRuns } from "../../index/runs.ts";
-import { sliceOf } from "../../index/slice.ts";
-import { fileCount, firstBlockOf, sizeOf } from "../../index/view.ts";
+import { fileCount } from "../../index/view.ts";
 import { uploadPayload } from "../../signature/payload.ts";
 import { WAY_BACK_MS } from "../../catalog/version.ts";
-import type { Known } from "../../storage/known-digests.ts";
-import type { DiskValue } from "../../storage/request.ts";
+import type { DiskResult } from "../../storage/request.ts";
+import { finishScanStep, planScan, type ScannedTree, scanProgress } from "../../storage/source-scan.ts";
 import { type ByteString, textOfByteString } from "../../text.ts";
 import { momentOf } from "./newest.ts";
 import { blocksIn, blocksOfRuns } from "./own-blocks.ts";
 import { report, type Source, type Transfer, type UploaderState, type Waiting } from "./state.ts";
 import { operation } from "../../operations.ts";
 
-/** Bytes of files that are digested as one request. */
-const DIGEST_CHUNK_BYTES = 8 * 1024 * 1024;
-const DIGESTS_AT_ONCE = 8;
 const NAMES_MAX = 100;
 /** The code of a source that has neither file nor link, where an upload has asked for some. */
 export const SOURCE_EMPTY = "source_empty";
 
-type Scanning = Extract<Waiting, { kind: "walk" | "seal" | "digest" }>;
-
-export function beginScan(state: UploaderState, source: Source, out: Effect[]): void {
+/** Starts the disk requests that the scan of a source needs next. */
+export function advanceScan(state: UploaderState, source: Source, now: Now, out: Effect[]): void {
+  if (source.phase !== "walking" && source.phase !== "digesting") return;
   if (source.prepared !== null) return beginSeal(state, source, source.prepared.tree, out);
-  out.push({
-    kind: "disk",
-    op: operation(state, { kind: "walk", source }),
-    request: { kind: "walk", root: source.root },
-  });
+  for (const { step, request } of planScan(source.scan, now.mono))
+    out.push({ kind: "disk", op: operation(state, { kind: "scan", source, step }), request });
 }
 
 function beginSeal(
@@ -56,64 +48,31 @@ function beginSeal(
   });
 }
 
-/** What the disk has found out about a source. */
-export function scanned(state: UploaderState, waiting: Scanning, value: DiskValue, out: Effect[]): void {
-  const { source } = waiting;
-  if (waiting.kind === "walk" && value.kind === "tree") {
-    source.tree = value.tree;
-    source.known = value.known ?? null;
-    source.skipped = namesOf(value.skipped);
-    // What is put over a tree was prepared for that, with modes of its own.
-    const closed = source.base === null ? value.closed : [];
-    source.closed = namesOf(closed);
-    source.closedCount = closed.length;
-    source.privileged = source.base === null ? namesOf(value.privileged ?? []) : [];
-    source.phase = "digesting";
-    source.dealt = 0;
-    source.digestedBytes +=
-      value.tree.totalBytes - unknownBytes(value.tree, source.known, 0, value.tree.entryCount);
-  } else if (waiting.kind === "digest" && value.kind === "digests") {
-    const { tree } = source;
-    assert(tree !== null, "digests are of a tree");
-    putDigests(tree, waiting, source.known?.found ?? null, value.hashes);
-    source.running -= 1;
-    source.digestedBytes += unknownBytes(tree, source.known, waiting.from, waiting.to);
-  } else if (waiting.kind === "seal" && value.kind === "sealed") {
-    sealed(state, source, value.index, value.text, out);
-  }
+/** Returns why the source cannot be uploaded, or null. */
+export function scanStepDone(
+  state: UploaderState,
+  { source, step }: Extract<Waiting, { kind: "scan" }>,
+  result: DiskResult,
+  now: Now,
+  out: Effect[],
+): { readonly code: string; readonly detail: string } | null {
+  const outcome = finishScanStep(source.scan, step, result, now.mono);
+  source.phase = "digesting";
+  if (outcome.kind === "complete") sealScanned(state, source, outcome.scanned, out);
+  if (outcome.kind === "rescan") report(out, { type: "rescan", source: source.root, ...outcome.rescan });
+  return outcome.kind === "failed" ? outcome : null;
 }
 
-/** Deals out ranges of files to digest, then has the index printed. */
-export function planScan(state: UploaderState, source: Source, out: Effect[]): void {
-  const { tree, known } = source;
-  if (source.phase !== "digesting" || tree === null) return;
-  while (source.dealt < tree.entryCount && source.running < DIGESTS_AT_ONCE) {
-    const from = nextUnknown(tree, known, source.dealt);
-    let to = from;
-    for (let at = from, bytes = 0; at < tree.entryCount && bytes < DIGEST_CHUNK_BYTES; ) {
-      bytes += sizeOf(tree, at) + 1024;
-      to = at + 1;
-      at = nextUnknown(tree, known, to);
-    }
-    source.dealt = to;
-    if (to === from) break;
-    source.running += 1;
-    const op = operation(state, { kind: "digest", source, from, to });
-    const slice = sliceOf(tree, from, to); // the request travels to another thread, and a tree may be large
-    out.push({
-      kind: "disk",
-      op,
-      request: {
-        kind: "digest_files",
-        root: source.root,
-        tree: slice,
-        from: 0,
-        to: slice.entryCount,
-        ...(known === null ? {} : { found: known.found.slice(from, to) }),
-      },
-    });
-  }
-  if (source.dealt < tree.entryCount || source.running > 0) return;
+function sealScanned(state: UploaderState, source: Source, scanned: ScannedTree, out: Effect[]): void {
+  const { tree, known = null } = scanned;
+  source.tree = tree;
+  source.known = known;
+  source.skipped = namesOf(scanned.skipped);
+  // What is put over a tree was prepared for that, with modes of its own.
+  const closed = source.base === null ? scanned.closed : [];
+  source.closed = namesOf(closed);
+  source.closedCount = closed.length;
+  source.privileged = source.base === null ? namesOf(scanned.privileged ?? []) : [];
   if (source.base === null) return beginSeal(state, source, tree, out, known?.older);
   const { tree: all, runs } = overlaid(source.base, tree);
   const { baseText } = source;
@@ -121,48 +80,20 @@ export function planScan(state: UploaderState, source: Source, out: Effect[]): v
   beginSeal(state, source, all, out, older);
 }
 
-/** The first entry from one on that has to be digested, or the end. */
-function nextUnknown({ entryCount }: IndexBody, known: Known | null, from: number): number {
-  const entry = known?.found.indexOf(0, from) ?? from;
-  return entry < 0 ? entryCount : entry;
-}
-
-/** @param digests  of the files in a range that were not known, one after the other */
-function putDigests(
-  tree: IndexBody,
-  { from, to }: { readonly from: number; readonly to: number },
-  known: Uint8Array | null,
-  digests: Uint8Array,
-): void {
-  if (known === null) return tree.hashes.set(digests, firstBlockOf(tree, from) * 32);
-  let start = 0;
-  for (let entry = known.indexOf(0, from); entry >= 0 && entry < to; entry = known.indexOf(0, entry + 1)) {
-    const end = start + (firstBlockOf(tree, entry + 1) - firstBlockOf(tree, entry)) * 32;
-    tree.hashes.set(digests.subarray(start, end), firstBlockOf(tree, entry) * 32);
-    start = end;
-  }
-}
-
 export function reportScan(source: Source, out: Effect[]): void {
-  const { tree } = source;
-  if (tree === null) return;
+  const progress = scanProgress(source.scan);
+  if (progress === null) return;
+  const { tree, bytes } = progress;
   report(out, {
     type: "scan",
     source: source.root,
-    bytes: source.digestedBytes,
+    bytes,
     bytesTotal: tree.totalBytes,
     files: tree.entryCount,
   });
 }
 
-function unknownBytes(tree: IndexBody, known: Known | null, from: number, to: number): number {
-  let bytes = 0;
-  for (let entry = nextUnknown(tree, known, from); entry < to; entry = nextUnknown(tree, known, entry + 1))
-    bytes += sizeOf(tree, entry);
-  return bytes;
-}
-
-function sealed(
+export function sealed(
   state: UploaderState,
   source: Source,
   index: PackedIndex,

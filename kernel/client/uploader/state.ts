@@ -14,6 +14,7 @@ import type { Links } from "../../rpc/links.ts";
 import type { Signers } from "../../signature/signers.ts";
 import type { RootName } from "../../storage/call.ts";
 import type { Known } from "../../storage/known-digests.ts";
+import type { ScanStep, SourceScan } from "../../storage/source-scan.ts";
 import type { ByteString } from "../../text.ts";
 import type { Surveyed, SurveyState } from "../survey.ts";
 import type { ToldName } from "../told-name.ts";
@@ -100,6 +101,8 @@ export type Source = {
   readonly baseText: Printed | null;
   readonly prepared: Prepared | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
+  readonly scan: SourceScan;
+  /** From the end of the scan until the index is sealed. */
   tree: IndexBody | null;
   /** Of which entries an earlier upload has left digests; null where none are kept. */
   known: Known | null;
@@ -107,10 +110,6 @@ export type Source = {
   closed: readonly string[];
   closedCount: number;
   privileged: readonly string[];
-  /** Entries up to here were dealt out to digest. */
-  dealt: number;
-  running: number;
-  digestedBytes: number;
   index: PackedIndex | null;
   text: Uint8Array | null;
   /** One bit a block: it was given to a server. Empty before the first. */
@@ -286,10 +285,10 @@ export type Transfer = {
 export type Tag = { readonly kind: "upload" | "confirm"; readonly at: number; readonly conn: ConnId };
 
 export type Waiting =
-  | { readonly kind: "walk" | "seal"; readonly source: Source }
+  | { readonly kind: "scan"; readonly source: Source; readonly step: ScanStep }
+  | { readonly kind: "seal"; readonly source: Source }
   | { readonly kind: "keep" }
   | { readonly kind: "index"; readonly conn: ConnId; readonly request: number; readonly text: Uint8Array }
-  | { readonly kind: "digest"; readonly source: Source; readonly from: number; readonly to: number }
   | { readonly kind: "resolve"; readonly cluster: Cluster; readonly name: string }
   | { readonly kind: "look_up"; readonly cluster: Cluster; readonly name: ToldName }
   | {

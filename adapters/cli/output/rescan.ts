@@ -1,0 +1,14 @@
+/** The warning that a source changed while it was read. */
+import { join } from "node:path";
+import type { Report } from "../../../kernel/report.ts";
+import { quoted } from "./text.ts";
+
+export function rescanSentence({
+  source,
+  file,
+  attempt,
+  attempts,
+}: Extract<Report, { type: "rescan" }>): string {
+  const changed = file === "/" ? source : join(source, file);
+  return `${quoted(changed)} changed while the source was read; scanning again (attempt ${attempt} of ${attempts})`;
+}

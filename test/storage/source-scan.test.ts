@@ -1,0 +1,285 @@
+/** A source that changes during its scan: the sealed image is always a state that the source had. */
+import { linkSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { afterEach, describe, expect, test, vi } from "vitest";
+import { createUploader, step, UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
+import type { Effect } from "../../kernel/effect.ts";
+import type { MonoMs, UnixMs, VPath } from "../../kernel/ids.ts";
+import type { Report } from "../../kernel/report.ts";
+import {
+  type FileSystem,
+  type FsCall,
+  type Handle,
+  type NamesFound,
+  STAMP_WORDS,
+  type StorageProgram,
+} from "../../kernel/storage/call.ts";
+import * as calls from "../../kernel/storage/calls.ts";
+import type { ByteString } from "../../kernel/text.ts";
+import {
+  fileName,
+  freshWorld,
+  type Garden,
+  inFolder,
+  plant,
+  readOf,
+  realWorld,
+  run,
+  seal,
+  simWorld,
+  watched,
+  type World,
+} from "./world.ts";
+
+const TREE: Garden = {
+  "api/file": "blue",
+  "api/link": { to: "blue" },
+  "api/sub/inner": "api",
+  "media/one": "1",
+  "media/two": "2",
+  "web/file": "blue",
+  "web/link": { to: "blue" },
+  "web/sub/inner": "web",
+};
+/** Large enough for the digest cache, and for a scan that does not verify cached entries again. */
+const LARGE_TREE: Garden = {
+  ...TREE,
+  ...Object.fromEntries(Array.from({ length: 260 }, (_, at) => [`media/${at}`, ""])),
+};
+
+type Scanned = { readonly image: string | undefined; readonly reports: readonly Report[] };
+
+/** Runs an uploader until it has sealed its source, or has given up. */
+function scan(world: World, isCached = false): Scanned {
+  const { source, db } = world.roots;
+  const uploads = [{ source, path: "/site/x" as VPath, mode: "replace", oldImage: null } as const];
+  const now = { mono: 0 as MonoMs, wall: 1_800_000_000_000 as UnixMs };
+  const client = createUploader(
+    { ...UPLOADER_DEFAULTS, uploads, clusters: [{ name: "c", entryPoints: ["c"] }] },
+    "seed",
+    now,
+  );
+  const shelf = { folder: db, file: fileName("source.digests") };
+  const reports: Report[] = [];
+  while (!client.ended && client.sources.get(source)?.index === null) {
+    now.mono = (now.mono + 250) as MonoMs;
+    const effects: Effect[] = [...step(client, { kind: "wake" }, now)];
+    for (const effect of effects) {
+      if (effect.kind === "report") reports.push(effect.report);
+      if (effect.kind !== "disk") continue;
+      const { op, request } = effect;
+      const result = run(world, request.kind === "walk" && isCached ? { ...request, shelf } : request);
+      effects.push(...step(client, { kind: "disk_done", op, result }, now));
+    }
+  }
+  expect(world.openHandles()).toBe(0);
+  const image = client.sources.get(source)?.index?.image;
+  return { image, reports: reports.filter(({ type }) => type === "error" || type === "rescan") };
+}
+
+type Change = (dir: Handle) => StorageProgram<void>;
+
+const write =
+  (text: string): Change =>
+  (dir) =>
+    calls.using(calls.openForWrite(dir, fileName("file")), (file) => calls.write(file, 0, Buffer.from(text)));
+
+const CHANGES: Readonly<Record<string, Change>> = {
+  "overwritten in place": write("pink"),
+  truncated: (dir) =>
+    calls.using(calls.openForWrite(dir, fileName("file")), (file) => calls.truncate(file, 1)),
+  "made executable": (dir) =>
+    calls.using(calls.openFile(dir, fileName("file")), (file) => calls.setMode(file, 0o755)),
+  created: (dir) => calls.using(calls.createFile(dir, fileName("new")), (file) => calls.setMode(file, 0o644)),
+  removed: (dir) => calls.unlink(dir, fileName("file")),
+  renamed: (dir) => calls.rename(dir, fileName("file"), dir, fileName("moved"), "keep"),
+  "exchanged with a link": (dir) => calls.rename(dir, fileName("file"), dir, fileName("link"), "exchange"),
+  *"retargeted, as links"(dir) {
+    yield* calls.unlink(dir, fileName("link"));
+    yield* calls.makeLink(dir, fileName("link"), "pink" as ByteString);
+  },
+};
+
+/** Changes the first and the last directory at once, as a switch of branches does. */
+function changeBoth(world: World, change: Change): void {
+  for (const path of ["api", "web"]) inFolder(world, world.roots.source, path, change);
+}
+
+/** Scans a fresh world once for each disk call of the scan, with the change just before that call. */
+function expectNoMixture(prepare: () => World, change: Change, isCached = false): void {
+  for (let nth = 1, isReached = true; isReached; nth++) {
+    const world = prepare();
+    const states = [seal(world).index.image];
+    let count = 0;
+    const changing = watched(world, (call) => {
+      if (call.call !== "close" && call.call !== "digest" && ++count === nth) changeBoth(world, change);
+    });
+    const { image } = scan(changing, isCached);
+    isReached = count >= nth;
+    expect([...states, seal(world).index.image], `before call ${nth}`).toContain(image);
+  }
+}
+
+function planted(garden: Garden): World {
+  const world = simWorld("weak");
+  plant(world, world.roots.source, garden);
+  return world;
+}
+
+/** The same disk with timestamps that never advance, as within one tick of a coarse clock. */
+function withinOneTick(world: World): World {
+  const perform: FileSystem["perform"] = (call) => {
+    if (call.call === "digest_names")
+      return world.fs.perform({ ...call, expected: undefined } as unknown as FsCall);
+    if (call.call !== "stat_names") return world.fs.perform(call);
+    if (call.stamped !== undefined) return new Uint8Array(call.stamped.starts.length - 1).fill(1);
+    const found = world.fs.perform(call) as NamesFound;
+    const stamps = found.stamps.map((word, at) => (at % STAMP_WORDS < 5 ? word : 0));
+    return { ...found, stamps, settledAtMs: found.kinds.map(() => found.nowMs + 1) };
+  };
+  return { ...world, fs: { perform } };
+}
+
+describe.each(Object.entries(CHANGES))("files that are %s at any moment of the scan", (_, change) => {
+  test("never yield a mixture", () => expectNoMixture(() => planted(TREE), change));
+
+  test("never yield a mixture if the timestamps do not change", () =>
+    expectNoMixture(() => withinOneTick(planted(TREE)), change));
+});
+
+test.each(["overwritten in place", "created"])(
+  "cached files that are %s during the scan never yield a mixture",
+  (name) => {
+    const original = simWorld("weak");
+    plant(original, original.roots.source, LARGE_TREE);
+    scan(original, true);
+    const prepare = (): World => {
+      const world = simWorld("weak");
+      world.disk.continue(original.disk.snapshot());
+      return world;
+    };
+    expectNoMixture(prepare, CHANGES[name] as Change, true);
+  },
+);
+
+/** The calls that read content, and the number of entries whose stamps were compared. */
+function counting(world: World, before: (call: FsCall) => void = () => {}) {
+  const counts = { read: [] as string[], compared: 0 };
+  const counted = watched(world, (call) => {
+    before(call);
+    if (call.call === "digest_names") counts.read.push(...call.names);
+    if (call.call === "open_file" && !call.name.endsWith(".digests")) counts.read.push(call.name);
+    if (call.call === "stat_names" && call.stamped !== undefined)
+      counts.compared += call.stamped.starts.length - 1;
+  });
+  return { counted, counts };
+}
+
+const isVerifying = (call: FsCall): boolean => call.call === "stat_names" && call.stamped !== undefined;
+
+test("a cached update of one file stats the other files only once", () => {
+  const world = planted(LARGE_TREE);
+  scan(world, true);
+  inFolder(world, world.roots.source, "web", write("pink"));
+  const { counted, counts } = counting(world);
+  scan(counted, true);
+  expect(counts).toEqual({ read: ["file"], compared: seal(world).index.entryCount + 2 });
+});
+
+test("a rescan is reported, and reads only the files that changed", () => {
+  const world = planted(TREE);
+  let isChanged = false;
+  const { counted, counts } = counting(world, (call) => {
+    if (isChanged || !isVerifying(call)) return;
+    isChanged = true;
+    counts.read.length = 0;
+    changeBoth(world, write("pink"));
+  });
+  expect(scan(counted)).toEqual({
+    image: seal(world).index.image,
+    reports: [{ type: "rescan", source: "/source", file: "/api/file", attempt: 2, attempts: 4 }],
+  });
+  expect(counts.read).toEqual(["file", "file"]);
+});
+
+test("refuses a source that changes during every scan, even if each read finds the same content", () => {
+  const world = planted(TREE);
+  const { image, reports } = scan(watched(world, () => changeBoth(world, write("blue"))));
+  expect(image).toBeUndefined();
+  expect(reports).toMatchObject([
+    { attempt: 2 },
+    { attempt: 3 },
+    { attempt: 4 },
+    { code: "source_changed", detail: "/api/file" },
+  ]);
+});
+
+test("does not reuse digests that were read while two directories were exchanged", () => {
+  const world = planted({ "a/x": "1", "a/y": "2", "b/x": "3", "b/y": "4" });
+  const exchange = () =>
+    inFolder(world, world.roots.source, "", (top) =>
+      calls.rename(top, fileName("a"), top, fileName("b"), "exchange"),
+    );
+  let roots = 0;
+  // Each request opens the root: the second one digests.
+  const changing = watched(
+    world,
+    ({ call }) => void (call === "root" && [2, 3].includes(++roots) && exchange()),
+  );
+  expect(scan(changing).image).toBe(seal(world).index.image);
+});
+
+describe("on a real disk", () => {
+  const world = freshWorld(realWorld);
+  afterEach(() => vi.useRealTimers());
+  /** So far ahead that no timestamp is racy. */
+  const settle = () => vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 });
+  const nextTick = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12);
+
+  test("accepts a file to which hard links are made all the time, after reading it twice", () => {
+    plant(world, world.roots.source, { large: "x".repeat(2 ** 21) });
+    settle();
+    let links = 0;
+    const { counted, counts } = counting(world, () => {
+      nextTick();
+      linkSync(`${world.roots.source}/large`, `${world.roots.db}/${links++}`);
+    });
+    expect(scan(counted)).toEqual({ image: seal(world).index.image, reports: [] });
+    expect(counts.read).toEqual(["large", "large"]);
+  });
+
+  test("scans again when the content changes and the mtime is restored", () => {
+    plant(world, world.roots.source, TREE);
+    const resetMtime: Change = (dir) =>
+      calls.using(calls.openFile(dir, fileName("file")), (file) => calls.setTimes(file, 0));
+    changeBoth(world, resetMtime);
+    settle();
+    let isChanged = false;
+    const changing = watched(world, (call) => {
+      if (isChanged || call.call !== "digest_names") return;
+      isChanged = true;
+      nextTick();
+      for (const change of [write("pink"), resetMtime]) changeBoth(world, change);
+    });
+    expect(scan(changing)).toMatchObject({ image: seal(world).index.image, reports: [{ type: "rescan" }] });
+  });
+
+  test("scans the new directory when the source is swapped and the old one deleted, and serves blocks from it", () => {
+    const { source } = world.roots;
+    plant(world, source, TREE);
+    plant(world, world.roots.images, { new: "new" });
+    let isSwapped = false;
+    const changing = watched(world, ({ call }) => {
+      if (isSwapped || call !== "digest_names") return;
+      isSwapped = true;
+      rmSync(source, { recursive: true });
+      renameSync(world.roots.images, source);
+    });
+    const { image } = scan(changing);
+    const { index } = seal(world);
+    expect([image, index.entryCount]).toEqual([index.image, 2]);
+    renameSync(source, `${source}.old`);
+    mkdirSync(source);
+    writeFileSync(`${source}/new`, "two");
+    expect(run(world, readOf(world, index, 0))).toMatchObject({ ok: true });
+  });
+});
