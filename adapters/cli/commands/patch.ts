@@ -44,6 +44,7 @@ import { parseDestination } from "../words/upload-argument.ts";
 import { refusalOfRead } from "../steps/build-on.ts";
 import { tellDifferences } from "../steps/changes.ts";
 import { indexOfDirectory, sealTree } from "../steps/local-index.ts";
+import { awaitRescan } from "../steps/local-snapshot.ts";
 import { type Change, DIRECTIVES, parseChange, parseChanges } from "../steps/patch-changes.ts";
 import { expand, type Expanded, stagePuts, stageRequested } from "../steps/patch-files.ts";
 import { noteAdvice, noteInSources, noteInTargets } from "../steps/patch-notes.ts";
@@ -125,13 +126,24 @@ function parse({ dir, written, changesFile }: Values<typeof OPTIONS>, hosts: rea
 async function patch(command: PatchCommand, voice: Voice, keys: readonly SigningKey[]): Promise<number> {
   const changes = await changesOf(command);
   if (typeof changes === "string") return voice.fail("usage", changes, SYSEXIT.usage);
-  const expanded = await expand(changes);
-  if (!expanded.ok) return voice.fail("source", expanded.detail, SYSEXIT.noInput);
+  const first = await expand(changes);
+  if (!first.ok) return voice.fail("source", first.detail, SYSEXIT.noInput);
   const trust = await trustOf(command, command.path, keys);
   if (!trust.ok) return voice.fail("keys", trust.detail, SYSEXIT.config);
   const { path } = command;
-  let { edits } = expanded.value;
-  for (let left = command.redo; ; left--) {
+  let expanded = first.value;
+  let left = command.redo;
+  let scans = 1;
+  /** Null when the local files were listed again, for another try. */
+  const rescan = async (changed: Buffer): Promise<number | null> => {
+    const refusal = await awaitRescan(changed, scans++, voice);
+    if (refusal !== null) return voice.fail("source_changed", refusal, SYSEXIT.local);
+    const again = await expand(changes, expanded);
+    if (!again.ok) return voice.fail("source", again.detail, SYSEXIT.noInput);
+    expanded = again.value;
+    return null;
+  };
+  for (;;) {
     const reading = await readForChange(
       command,
       { kind: "index" },
@@ -148,9 +160,9 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
     const note = noteInTargets(changes, reading.index);
     if (note !== null)
       return voice.fail("usage", `--changes ${quoted(command.changesFile ?? "")}: ${note}`, SYSEXIT.usage);
-    const edited = applyEdits(reading.index, edits);
+    const edited = applyEdits(reading.index, expanded.edits);
     if (!edited.ok) {
-      const change = changes[expanded.value.changeOf[Number(edited.detail)] ?? 0];
+      const change = changes[expanded.changeOf[Number(edited.detail)] ?? 0];
       const advice = edited.code === "no_such_entry" ? noteAdvice(change) : "";
       const message = `${path}: ${printChange(change)}: ${edited.code}: ${sentenceOf(CHANGE_REASONS[edited.code])}${advice}`;
       return voice.fail(
@@ -166,11 +178,13 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
     const folder = made.value;
     /** Null when the change has to be made again. */
     const attempt = async (): Promise<number | null> => {
-      const staged = await stagePuts(edited.value, expanded.value, folder);
+      const staged = await stagePuts(edited.value, expanded, folder);
       if (!staged.ok) {
         const status = staged.code === "source" ? SYSEXIT.noInput : SYSEXIT.local;
         return voice.fail(staged.code, staged.detail, status);
       }
+      if (staged.value !== null) return await rescan(staged.value);
+      scans = 1;
       if (command.dryRun) return await dryRun(reading, edited.value, folder, voice);
       const missing = await stageForOld(command, reading, edited.value, folder);
       if (missing !== null) {
@@ -190,7 +204,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
         left,
         arriving: origin.arriving?.image ?? null,
         change: { before: index, base: edited.value.base, folder, trust: trust.value },
-        shown: (report) => ofPatch(report, path, expanded.value),
+        shown: (report) => ofPatch(report, path, expanded),
       });
       if (!("by" in ended)) return ended.status;
       const message = supersededSentence(path, ended.by);
@@ -199,7 +213,8 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
           winner: ended.by,
         });
       // Only the word of each server is lacking: a rename must not be made twice.
-      if (ended.isIn === true) edits = [];
+      if (ended.isIn === true) expanded = { ...expanded, edits: [], entries: new Map() };
+      left -= 1;
       voice.note(
         ended.isIn === true ? followedSentence(path, ended.by) : `${message}: applying the change to it`,
       );

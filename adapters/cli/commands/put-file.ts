@@ -6,10 +6,12 @@ import { command } from "../command.ts";
 import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { quoted } from "../output/text.ts";
+import type { Voice } from "../output/voice.ts";
 import { DIR, hidden, OLD_IMAGE, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
 import { type Changed, changeFile, parseFileCommand, stagingSentence } from "../steps/change-file.ts";
 import { isClosed } from "../steps/closed.ts";
 import { copyContent } from "../steps/copy-content.ts";
+import { awaitRescan, hasChanged, observeLocal } from "../steps/local-snapshot.ts";
 
 const SOURCE = required("-s, --source <FILE>", "local file to upload");
 
@@ -31,7 +33,7 @@ export default command({
     ...OLD_STATUSES,
     [EXIT.ok]: "the upload succeeded",
     [EXIT.destination]:
-      "a path is not valid, the local file cannot be read, or temporary files cannot be written",
+      "a path is not valid, the local file cannot be read or keeps changing, or temporary files cannot be written",
     [EXIT.upload]:
       "the servers have no such directory or file, the path is a directory, no key of `--trusted-keys` has signed the image, another change was uploaded first, a server refused the upload, no server answered, or the deadline passed",
   },
@@ -45,18 +47,23 @@ export default command({
     return changeFile(command, voice, keys, {
       mustExist: false,
       asks: false,
-      prepare: async ({ staged }, before) => (before === null ? take(local, staged) : null), // a pipe gives it once
+      prepare: async ({ staged }, before) => (before === null ? take(local, staged, voice) : null), // a pipe gives it once
       shown: (report) => ofFile(report, local),
     });
   }),
 });
 
-/** Copies the local file with its executable bit; returns why that failed, or null. */
-async function take(local: string, staged: string): Promise<Changed | null> {
+/** Copies the local file with its executable bit, again if it changes meanwhile; returns why that failed, or null. */
+async function take(local: string, staged: string, voice: Voice): Promise<Changed | null> {
   try {
-    await copyContent(local, staged);
-    chmodSync(staged, (statSync(local).mode & 0o100) === 0 ? 0o644 : 0o755);
-    return null;
+    for (let attempt = 1; ; attempt++) {
+      const entry = observeLocal(Buffer.from(local), true);
+      await copyContent(local, staged);
+      chmodSync(staged, (entry.stats.mode & 0o100) === 0 ? 0o644 : 0o755);
+      if (!entry.stats.isFile() || !hasChanged(entry, staged)) return null;
+      const message = await awaitRescan(entry.file, attempt, voice);
+      if (message !== null) return { kind: "failed", code: "source", message };
+    }
   } catch (error) {
     if (stagingSentence(staged, error) !== null) throw error;
     return { kind: "failed", code: "source", message: unreadableSentence(local, error) };

@@ -1,15 +1,5 @@
 /** The local files of `ciruela patch`: entry by entry, and copied into a temporary folder under their new paths. */
-import {
-  chmodSync,
-  lstatSync,
-  mkdirSync,
-  readdirSync,
-  readlinkSync,
-  type Stats,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { chmodSync, mkdirSync, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import type { Edit, Edited } from "../../../kernel/index/edit.ts";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
@@ -17,11 +7,12 @@ import { KIND_EXECUTABLE } from "../../../kernel/index/packed.ts";
 import type { Requested } from "../../../kernel/index/requested.ts";
 import { kindOf, pathOf } from "../../../kernel/index/view.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
-import { type ByteString, byteString, bytesOf, compareBytes } from "../../../kernel/text.ts";
+import { type ByteString, byteString, bytesOf } from "../../../kernel/text.ts";
 import { streamOf } from "../../byte-stream.ts";
 import { errnoOf } from "../../os-error.ts";
 import { isClosed, isTemporary } from "./closed.ts";
 import { copyContent } from "./copy-content.ts";
+import { hasChanged, isGone, type LocalEntry, observeLocal } from "./local-snapshot.ts";
 import type { Change } from "./patch-changes.ts";
 import { isOfWriting, temporarySentence } from "./temporary.ts";
 import { quoted, textOfPath } from "../output/text.ts";
@@ -46,6 +37,12 @@ export type Expanded = {
   readonly skipped: readonly string[];
   /** Local names that other users may not read. */
   readonly closed: readonly string[];
+  /** The local entry of each edit that has one, except pipes. */
+  readonly entries: ReadonlyMap<number, LocalEntry>;
+  /** The contents of pipes by the number of their change, for the next expansion. */
+  readonly pipes: ReadonlyMap<number, Uint8Array>;
+  /** An entry that disappeared while its directory was read. */
+  readonly vanished: Buffer | null;
 };
 
 type Found = {
@@ -53,17 +50,32 @@ type Found = {
   readonly locals: Map<number, Local>;
   readonly skipped: string[];
   readonly closed: string[];
+  readonly entries: Map<number, LocalEntry>;
+  readonly pipes: Map<number, Uint8Array>;
+  vanished: Buffer | null;
 };
 
-export async function expand(changes: readonly Change[]): Promise<Result<Expanded, "source">> {
-  const found: Found = { edits: [], locals: new Map(), skipped: [], closed: [] };
+/** @param previous  an expansion of the same changes whose files have changed since */
+export async function expand(
+  changes: readonly Change[],
+  previous?: Expanded,
+): Promise<Result<Expanded, "source">> {
+  const found: Found = {
+    edits: [],
+    locals: new Map(),
+    skipped: [],
+    closed: [],
+    entries: new Map(),
+    pipes: new Map(previous?.pipes),
+    vanished: null,
+  };
   const { edits } = found;
   const changeOf: number[] = [];
   for (const [at, change] of changes.entries()) {
     if (change.kind !== "put") edits.push(change);
     else {
       try {
-        await putNamed(Buffer.from(bytesOf(change.local)), change.path, found);
+        await putNamed(Buffer.from(bytesOf(change.local)), change.path, at, found);
       } catch (error) {
         return refused(
           "source",
@@ -77,60 +89,96 @@ export async function expand(changes: readonly Change[]): Promise<Result<Expande
 }
 
 /** A path that the user names stands for its contents, also if it is a link or a pipe such as `<(command)`. */
-async function putNamed(file: Buffer, path: ByteString, found: Found): Promise<void> {
-  const stats = statSync(file);
-  if (stats.isDirectory() || stats.isFile())
-    return putLocal(file, stats, path, found, stats.isDirectory() && isTemporary(file.toString()));
-  const { edits, locals } = found;
-  locals.set(edits.length, { kind: "piped", file, bytes: await buffer(streamOf(file)) });
+async function putNamed(file: Buffer, path: ByteString, change: number, found: Found): Promise<void> {
+  const { edits, locals, pipes } = found;
+  const entry = pipes.has(change) ? null : observeLocal(file, true);
+  if (entry !== null && (entry.stats.isDirectory() || entry.stats.isFile()))
+    return putLocal(entry, path, found, entry.stats.isDirectory() && isTemporary(file.toString()));
+  const bytes = pipes.get(change) ?? (await buffer(streamOf(file)));
+  pipes.set(change, bytes);
+  locals.set(edits.length, { kind: "piped", file, bytes });
   edits.push({ kind: "put", path, executable: false });
 }
 
 /** A directory entry by entry; pipes, sockets and devices are skipped and reported, as in an upload. */
-function putLocal(file: Buffer, stats: Stats, path: ByteString, found: Found, mayBeClosed = false): void {
-  const { edits, locals, skipped, closed } = found;
+function putLocal(entry: LocalEntry, path: ByteString, found: Found, mayBeClosed = false): void {
+  const { edits, locals, skipped, closed, entries } = found;
+  const { file, stats } = entry;
   const isNamed = !mayBeClosed && isClosed(stats);
   if (isNamed) closed.push(textOfPath(byteString(file)));
   if (stats.isDirectory()) {
+    entries.set(edits.length, entry);
     edits.push({ kind: "make_directory", path });
-    for (const name of readdirSync(file, { encoding: "buffer" }).toSorted(compareBytes)) {
+    for (const name of entry.names) {
       const inner = Buffer.concat([file, SLASH, name]);
-      putLocal(inner, lstatSync(inner), `${path}/${byteString(name)}` as ByteString, found, isNamed);
+      try {
+        putLocal(observeLocal(inner, false), `${path}/${byteString(name)}` as ByteString, found, isNamed);
+      } catch (error) {
+        if (!isGone(error)) throw error;
+        found.vanished ??= inner;
+      }
     }
   } else if (stats.isFile() || stats.isSymbolicLink()) {
+    entries.set(edits.length, entry);
     locals.set(edits.length, { kind: stats.isFile() ? "file" : "link", file });
     edits.push({ kind: "put", path, executable: stats.isFile() && (stats.mode & 0o100) !== 0 });
   } else skipped.push(textOfPath(byteString(file)));
 }
 
-/** Copies the local files into a folder, so that a file that changes during the upload is not uploaded in part. */
+/**
+ * Copies the local files into a directory, so that later changes do not affect the upload. Returns a local entry that has changed
+ * since `expand`, which makes the copies unusable, or null.
+ */
 export async function stagePuts(
   { puts }: Edited,
-  { locals }: Expanded,
+  { locals, entries, vanished }: Expanded,
   folder: string,
-): Promise<Result<true, "source" | "local_disk">> {
+): Promise<Result<Buffer | null, "source" | "local_disk">> {
+  if (vanished !== null) return accepted(vanished);
+  const copies = new Map<number, Buffer>();
   for (const { edit, path, executable } of puts) {
     const local = locals.get(edit);
     if (local === undefined) continue; // each edit that puts has one
     const target = Buffer.concat([Buffer.from(folder), bytesOf(path)]);
+    copies.set(edit, target);
     try {
-      mkdirSync(parentOf(target), { recursive: true });
-      if (local.kind === "link") {
-        symlinkSync(readlinkSync(local.file, { encoding: "buffer" }), target);
-        continue;
-      }
-      if (local.kind === "piped") writeFileSync(target, local.bytes);
-      else await copyContent(local.file, target);
-      chmodSync(target, executable ? 0o755 : 0o644);
+      await copyLocal(local, target, executable);
     } catch (error) {
       if (isOfWriting(error)) return refused("local_disk", temporarySentence(error));
-      return refused(
-        "source",
-        `${quoted(textOfPath(byteString(local.file)))} cannot be copied (${errnoOf(error)}): name a readable file`,
-      );
+      const changed = firstChanged(entries, new Map());
+      return changed.ok && changed.value !== null ? changed : notCopied(local.file, error);
     }
   }
-  return accepted(true);
+  return firstChanged(entries, copies);
+}
+
+async function copyLocal(local: Local, target: Buffer, executable: boolean): Promise<void> {
+  mkdirSync(parentOf(target), { recursive: true });
+  if (local.kind === "link") return symlinkSync(readlinkSync(local.file, { encoding: "buffer" }), target);
+  if (local.kind === "piped") writeFileSync(target, local.bytes);
+  else await copyContent(local.file, target);
+  chmodSync(target, executable ? 0o755 : 0o644);
+}
+
+function firstChanged(
+  entries: Expanded["entries"],
+  copies: ReadonlyMap<number, Buffer>,
+): Result<Buffer | null, "source"> {
+  for (const [edit, entry] of entries) {
+    try {
+      if (hasChanged(entry, copies.get(edit))) return accepted(entry.file);
+    } catch (error) {
+      return notCopied(entry.file, error);
+    }
+  }
+  return accepted(null);
+}
+
+function notCopied(file: Buffer, error: unknown): Result<never, "source"> {
+  return refused(
+    "source",
+    `${quoted(textOfPath(byteString(file)))} cannot be copied (${errnoOf(error)}): name a readable file`,
+  );
 }
 
 /** Writes files that the client gives though the version before has them, beside those that are put. */

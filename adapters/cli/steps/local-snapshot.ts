@@ -1,0 +1,118 @@
+/**
+ * Detects changes of the local files that `patch` and `put-file` copy to a temporary directory, so that the copies together are a
+ * state that those files really had.
+ *
+ * The files may be anywhere and may be named through symbolic links, so the kernel's walk of one root does not reach them. The rules
+ * are those of `kernel/storage/verify-source.ts`: observe each entry before it is read, and check all of them after the last copy.
+ */
+import * as fs from "node:fs";
+import { setTimeout } from "node:timers/promises";
+import { rescanDelayMs, SCANS_MAX } from "../../../kernel/storage/source-scan.ts";
+import { settledAtMs } from "../../../kernel/storage/stamps.ts";
+import { byteString, compareBytes } from "../../../kernel/text.ts";
+import { LOCAL } from "../../disk/file-system-types.ts";
+import { closeQuietly, errnoOf } from "../../os-error.ts";
+import { sourceSentence } from "../output/sentences.ts";
+import { textOfPath } from "../output/text.ts";
+import type { Voice } from "../output/voice.ts";
+
+export type LocalEntry = {
+  readonly file: Buffer;
+  /** The user named it, so a symbolic link stands for its target. */
+  readonly isNamed: boolean;
+  readonly stats: fs.Stats;
+  /** As in `kernel/storage/stamps.ts`. */
+  readonly isRacy: boolean;
+  /** Of a directory, in byte order. */
+  readonly names: readonly Buffer[];
+};
+
+const COMPARE_BYTES = 1024 * 1024;
+const EXECUTABLE_BIT = 0o100;
+
+export function observeLocal(file: Buffer, isNamed: boolean): LocalEntry {
+  const nowMs = Date.now();
+  const stats = isNamed ? fs.statSync(file) : fs.lstatSync(file);
+  const names = stats.isDirectory() ? namesIn(file) : [];
+  return { file, isNamed, stats, isRacy: settledAtMs(stats.ctimeMs) > nowMs, names };
+}
+
+/** Whether an error means that an entry which was seen before is gone, or has another type. */
+export function isGone(error: unknown): boolean {
+  return ["ENOENT", "ENOTDIR"].includes(errnoOf(error));
+}
+
+/** @param copy  the staged copy of a file or link, if it has one */
+export function hasChanged(entry: LocalEntry, copy?: fs.PathLike): boolean {
+  try {
+    return !readsTheSame(entry, copy);
+  } catch (error) {
+    if (isGone(error)) return true;
+    throw error;
+  }
+}
+
+function readsTheSame(
+  { file, isNamed, stats: before, isRacy, names }: LocalEntry,
+  copy?: fs.PathLike,
+): boolean {
+  const now = isNamed ? fs.statSync(file) : fs.lstatSync(file);
+  const modeBits = fs.constants.S_IFMT | EXECUTABLE_BIT;
+  if (now.dev !== before.dev || now.ino !== before.ino || (now.mode & modeBits) !== (before.mode & modeBits))
+    return false;
+  const isUnmodified = now.mtimeMs === before.mtimeMs && now.size === before.size;
+  if (isUnmodified && now.ctimeMs === before.ctimeMs && !isRacy) return true;
+  if (now.isDirectory()) {
+    // Some FUSE file systems report the current time as the mtime of every directory.
+    if (!isUnmodified && LOCAL.has(fs.statfsSync(file).type)) return false;
+    const listed = namesIn(file);
+    return listed.length === names.length && names.every((name, at) => listed[at]?.equals(name));
+  }
+  if (!isUnmodified || copy === undefined) return isUnmodified;
+  if (now.isSymbolicLink()) return fs.readlinkSync(file, "buffer").equals(fs.readlinkSync(copy, "buffer"));
+  // Files in /proc and /sys report a size that is not that of their content, which may differ at each read.
+  const isGenerated = now.blocks === 0 && fs.statSync(copy).size !== now.size;
+  return isGenerated || hasEqualContent(file, copy);
+}
+
+function namesIn(directory: Buffer): readonly Buffer[] {
+  return fs.readdirSync(directory, { encoding: "buffer" }).toSorted(compareBytes);
+}
+
+function hasEqualContent(file: fs.PathLike, copy: fs.PathLike): boolean {
+  const fds: number[] = [];
+  try {
+    for (const each of [file, copy]) fds.push(fs.openSync(each, "r"));
+    for (;;) {
+      const [original, copied] = fds.map(readChunk);
+      if (original === undefined || copied === undefined || !original.equals(copied)) return false;
+      if (original.length === 0) return true;
+    }
+  } finally {
+    for (const fd of fds) closeQuietly(fd);
+  }
+}
+
+const chunks: Buffer[] = [];
+
+/** Valid until the next call with the same `slot`. */
+function readChunk(fd: number, slot: number): Buffer {
+  const chunk = (chunks[slot] ??= Buffer.alloc(COMPARE_BYTES));
+  let length = 0;
+  for (let count = 1; count > 0 && length < chunk.length; length += count)
+    count = fs.readSync(fd, chunk, length, chunk.length - length, null);
+  return chunk.subarray(0, length);
+}
+
+/**
+ * Call it when `file` has changed during attempt number `attempt`. Warns and waits before the next attempt, and returns null;
+ * after the last attempt it returns the error message.
+ */
+export async function awaitRescan(file: Buffer, attempt: number, voice: Voice): Promise<string | null> {
+  const source = textOfPath(byteString(file));
+  const delayMs = rescanDelayMs(attempt);
+  if (delayMs === null) return sourceSentence({ source, code: "source_changed", detail: source });
+  voice.report({ type: "rescan", source, file: "/", attempt: attempt + 1, attempts: SCANS_MAX });
+  await setTimeout(delayMs);
+  return null;
+}

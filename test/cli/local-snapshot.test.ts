@@ -1,0 +1,61 @@
+/** Local files of `patch` that change between their listing and the end of their copying. */
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { hasChanged, observeLocal } from "../../adapters/cli/steps/local-snapshot.ts";
+import { expand, stagePuts } from "../../adapters/cli/steps/patch-files.ts";
+import { applyEdits } from "../../kernel/index/edit.ts";
+import { byteStringOfText } from "../../kernel/text.ts";
+import { BODY } from "./bench.ts";
+
+let directory: string;
+const at = (path: string): string => join(directory, path);
+beforeEach(() => {
+  directory = fs.mkdtempSync(join(tmpdir(), "ciruela-snapshot-"));
+  fs.mkdirSync(at("tree/sub"), { recursive: true });
+  fs.writeFileSync(at("tree/sub/file"), "blue");
+  fs.symlinkSync("file", at("tree/sub/link"));
+  for (const path of ["tree", "tree/sub", "tree/sub/file"]) fs.utimesSync(at(path), 1, 1);
+});
+afterEach(() => fs.rmSync(directory, { recursive: true }));
+
+test.each<[string, () => void, string | null]>([
+  ["nothing", () => {}, null],
+  ["a hard link elsewhere", () => fs.linkSync(at("tree/sub/file"), at("elsewhere")), null],
+  ["a write of the same size", () => fs.writeFileSync(at("tree/sub/file"), "pink"), "tree/sub/file"],
+  ["a new exec bit", () => fs.chmodSync(at("tree/sub/file"), 0o755), "tree/sub/file"],
+  ["a new name", () => fs.writeFileSync(at("tree/new"), ""), "tree"],
+  ["a removal", () => fs.rmSync(at("tree/sub/file")), "tree/sub"],
+  ["a renamed root", () => fs.renameSync(at("tree"), at("old")), "tree"],
+])("staging after %s reports what changed", async (_, change, changed) => {
+  const expanded = await expand([
+    { kind: "put", local: byteStringOfText(at("tree")), path: byteStringOfText("/to") },
+  ]);
+  const edited = expanded.ok ? applyEdits(BODY, expanded.value.edits) : null;
+  if (!expanded.ok || edited?.ok !== true) throw new Error("the tree is readable");
+  change();
+  expect(await stagePuts(edited.value, expanded.value, at("staged"))).toEqual({
+    ok: true,
+    value: changed === null ? null : Buffer.from(at(changed)),
+  });
+});
+
+test("compares a racy file with its copy, because its timestamps prove nothing", () => {
+  const entry = observeLocal(Buffer.from(at("tree/sub/file")), true);
+  const changedWith = (copy: string, isRacy: boolean): boolean => {
+    fs.writeFileSync(at("copy"), copy);
+    return hasChanged({ ...entry, isRacy }, at("copy"));
+  };
+  expect([changedWith("blue", true), changedWith("pink", true), changedWith("pink", false)]).toEqual([
+    false,
+    true,
+    false,
+  ]);
+});
+
+test("accepts a file of /proc whose content differs at each read", () => {
+  const entry = observeLocal(Buffer.from("/proc/sys/kernel/random/uuid"), true);
+  fs.writeFileSync(at("copy"), fs.readFileSync(entry.file));
+  expect(hasChanged({ ...entry, isRacy: true }, at("copy"))).toBe(false);
+});
