@@ -3,11 +3,13 @@
  * troubles, where its disk fails or is slow, or what servers send it is damaged.
  */
 import { below, chance, type Prng } from "../../kernel/prng.ts";
+import { SMALL_CHANGES } from "../disk/content.ts";
 import { one } from "./dice.ts";
 import type { UploadVerb, Verb } from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
 const CACHED = 15; // one in so many runs has a client that keeps digests
+const CHANGING = 3; // one in so many runs with faults has a client whose source changes during the scan
 const EMPTY = 24; // one in so many runs has one whose directory is empty
 const HALF = 2; // one in so many runs without other faults has a client that ends half way
 const TROUBLED = 14; // one in so many runs has such a client
@@ -33,6 +35,27 @@ export function addCached({ draw, uploads, add }: ClientOptions): void {
     add(time, { ...plain, ...sizes, client: "c75", path, old: null, skew: 0, caches: true });
     time += (500 + below(stream, 3_000)) * MILLISECOND;
   }
+}
+
+/** Another job switches the branch while a client scans its source, once or repeatedly. Some clients have a digest cache. */
+export function addChanging({ draw, uploads, add }: ClientOptions): void {
+  const stream = draw("changing");
+  if (!chance(stream, 1, CHANGING)) return;
+  const { at, verb } = one(stream, uploads);
+  const { confirm: _, ...plain } = verb;
+  const bits = below(stream, 2 ** SMALL_CHANGES.bits);
+  // Few differences: any changed file content already fails its digest, and would hide a missed name or link.
+  const flipped = (1 << below(stream, SMALL_CHANGES.bits)) | (1 << below(stream, SMALL_CHANGES.bits));
+  const isCached = plain.mode === "replace" && chance(stream, 1, 6);
+  const sizes = isCached
+    ? { files: 256, bytes: 20, caches: true as const }
+    : { files: below(stream, 6), bytes: 20 };
+  const upload = { ...plain, ...sizes, client: "c73", path: `${plain.path}s`, old: null, skew: 0 };
+  const other = SMALL_CHANGES.from + (bits ^ flipped);
+  if (isCached) add(at, { ...upload, content: other });
+  const switches = one(stream, [1, 1, 2, 3, 40]);
+  const every = 1 + below(stream, isCached ? 400 : 150);
+  add(at + 1_500 * MILLISECOND, { ...upload, content: SMALL_CHANGES.from + bits, other, switches, every });
 }
 
 /** A build has failed and left an empty directory, which must not take the place of the image. */

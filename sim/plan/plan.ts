@@ -10,7 +10,7 @@ import { drawKnobs } from "./knobs.ts";
 import { addAgain } from "./again.ts";
 import { addAim, AIMS_MAX } from "./aim.ts";
 import { addClean, addLate, CLEAN, drawRules } from "./clean.ts";
-import { addCached, addClientTrouble, addEmpty, addHalf, addToAll } from "./clients.ts";
+import { addCached, addChanging, addClientTrouble, addEmpty, addHalf, addToAll } from "./clients.ts";
 import { COMMON } from "./common.ts";
 import { type Dice, diceOf, drawsOf, one, type Plan, verbOf } from "./dice.ts";
 import { addHooks, HOOKED } from "./hooks.ts";
@@ -115,6 +115,7 @@ function drawScript(seed: number, asked: number | null): Script {
   const versions = append || cleaned ? null : addVersions({ draw, servers, uploads, moment, add });
   addCached({ draw, uploads, add });
   if (!calm && !append) addEmpty({ draw, uploads, add });
+  if (!calm) addChanging({ draw, uploads, add });
   if (!calm) addClientTrouble({ draw, uploads, add });
   else if (!cleaned) addHalf({ draw, servers, uploads, add });
   addReads({ draw, servers, uploads, calm, append, lasting, add });

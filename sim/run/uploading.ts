@@ -4,6 +4,7 @@ import type { Address, VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { addressOf, DB } from "../network/addresses.ts";
+import { startChanging } from "./changing-source.ts";
 import { type Cluster, secretOf } from "./cluster.ts";
 import { imageAt } from "./histories.ts";
 import { watchFaults } from "./failing-calls.ts";
@@ -19,6 +20,7 @@ import {
 import { type Part, partOf } from "../disk/part.ts";
 import type { UploadVerb } from "../script/script.ts";
 import type { Cast, ClientSpec } from "./participants.ts";
+import type { Host } from "../world/host-types.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
 const SOURCE = "/home/source" as RootName;
@@ -91,6 +93,29 @@ function partOfUpload(cluster: Cluster, { old, isPart, caches }: UploadVerb, con
   return partOf(content, contentOfUpload(before.upload));
 }
 
+function changingSourceOf(
+  cluster: Cluster,
+  host: Host,
+  verb: UploadVerb,
+  final: Content,
+): ReturnType<typeof startChanging> | null {
+  const { other, files, bytes, switches = 1, every = 10 } = verb;
+  if (other === undefined) return null;
+  const change = (from: Content, to: Content): void => {
+    host.disk.setFaultHook(null); // the faults of the script are for the client's calls
+    changeTree(host.disk, SOURCE, from, to);
+    watchFaults(cluster, host);
+  };
+  return startChanging({
+    client: host.name,
+    final,
+    other: contentOf(other, files, bytes),
+    switches,
+    every,
+    change,
+  });
+}
+
 /** Each upload is a process on a computer of its own, so that one name may upload twice. */
 export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, given?: Content): void {
   const back = cast.speaks ? broughtBack(cluster, verb) : null;
@@ -137,7 +162,7 @@ export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, give
     address: spec.address,
     listens: false,
     disk: "weak",
-    boot: (start) => cast.client(spec, start),
+    boot: (start) => wrap?.(cast.client(spec, start), start.crypto) ?? cast.client(spec, start),
   });
   host.disk.makeRoot(DB);
   host.disk.makeRoot(SOURCE);
@@ -150,6 +175,8 @@ export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, give
     host.disk.continue(disk);
     changeTree(host.disk, SOURCE, contentOfUpload(before.upload), content);
   }
+  const isScanned = cast.speaks && part === null && back === null;
+  const wrap = isScanned ? changingSourceOf(cluster, host, verb, content) : null;
   watchFaults(cluster, host);
   host.clock.stepWall(Math.round(verb.skew / MILLISECOND));
   host.start();

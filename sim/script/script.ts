@@ -287,6 +287,13 @@ const DEEDS = {
       "cache as caches",
       "it keeps digests on its disk; a later client of this name has that disk, with changed files",
     ),
+    optional(
+      "other",
+      CONTENT,
+      "during the scan, its source is switched between this content and that of the upload",
+    ),
+    optional("switches", whole(1, 1e3), "with `other`: the number of switches, by default 1"),
+    optional("every", whole(1, 1e6), "with `other`: disk calls before each switch, by default 10"),
     flag("empty as isEmpty", "its directory has no files, as after a failed build"),
     optional("back", HOST, "it signs the image of this client again, and has neither index nor files"),
     optional(

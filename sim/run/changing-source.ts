@@ -1,0 +1,110 @@
+/**
+ * A source that another program switches between two trees while its client scans it, and the invariant `source_mixed`: the tree
+ * that the client seals is one of those two.
+ *
+ * The other judges know only the tree that the script's line names. So the source is left in that state when the scan ends, and a
+ * client that has rightly sealed the other tree is stopped before it signs.
+ */
+import type { Effect } from "../../kernel/effect.ts";
+import type { IndexBody } from "../../kernel/index/builder.ts";
+import { entryOf, hashesOf } from "../../kernel/index/view.ts";
+import type { FsValue, StorageProgram } from "../../kernel/storage/call.ts";
+import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
+import { driven } from "../../kernel/storage/run.ts";
+import { SCANS_MAX } from "../../kernel/storage/source-scan.ts";
+import { toHex } from "../../kernel/text.ts";
+import type { Crypto } from "../digest/crypto.ts";
+import type { Content } from "../disk/content.ts";
+import { Violation } from "../oracle/violation.ts";
+import type { Process } from "../world/host-types.ts";
+
+export type ChangingSource = {
+  readonly client: string;
+  /** The tree of the script's line, which the source has after the last switch, and the other one. */
+  readonly final: Content;
+  readonly other: Content;
+  readonly switches: number;
+  /** Disk calls of the scan before each switch. */
+  readonly every: number;
+  /** Replaces the tree on the client's disk in one step. */
+  readonly change: (from: Content, to: Content) => void;
+};
+
+const SCAN_REQUESTS: readonly DiskRequest["kind"][] = ["walk", "digest_files", "verify_source"];
+
+/** Puts the source into its first state, and returns a wrapper for the processes of its client. */
+export function startChanging(source: ChangingSource): (process: Process, crypto: Crypto) => Process {
+  const { client, final, other, switches, every, change } = source;
+  let left = switches;
+  let calls = 0;
+  const current = (): Content => (left % 2 === 0 ? final : other);
+  if (current() !== final) change(final, other);
+
+  function switchUntil(remaining: number): void {
+    const before = current();
+    left = remaining;
+    if (current() !== before) change(before, current());
+  }
+
+  function* withSwitches(program: StorageProgram<DiskResult>): StorageProgram<DiskResult> {
+    const steps = driven(program);
+    let next = steps.next();
+    while (next.done !== true) {
+      if (left > 0 && ++calls % every === 0) switchUntil(left - 1);
+      let value: FsValue;
+      try {
+        value = yield next.value;
+      } catch (failure) {
+        next = steps.throw(failure);
+        continue;
+      }
+      next = steps.next(value);
+    }
+    return next.value;
+  }
+
+  /** Each switch spoils at most one scan, so a client that gives up after fewer is left to `source_blamed`. */
+  const isExcused = (effect: Effect): boolean =>
+    effect.kind === "report" &&
+    effect.report.type === "error" &&
+    effect.report.code === "source_changed" &&
+    switches - left >= SCANS_MAX;
+
+  return (process, crypto) => ({
+    ...process,
+    programOf: (request) =>
+      SCAN_REQUESTS.includes(request.kind)
+        ? withSwitches(process.programOf(request))
+        : process.programOf(request),
+    machine: {
+      ...process.machine,
+      step(event, now) {
+        const effects = process.machine.step(event, now).filter((effect) => !isExcused(effect));
+        const [tree] = effects.flatMap((effect) =>
+          effect.kind === "disk" && effect.request.kind === "seal_index" ? [effect.request.tree] : [],
+        );
+        if (tree !== undefined || effects.some(({ kind }) => kind === "stopped")) switchUntil(0);
+        if (tree === undefined || isTreeOf(tree, final, crypto)) return effects;
+        if (isTreeOf(tree, other, crypto))
+          return [...effects, ...process.machine.step({ kind: "stop" }, now)];
+        throw new Violation("source_mixed", `${client} seals a tree that its source never had`);
+      },
+    },
+  });
+}
+
+function isTreeOf(tree: IndexBody, content: Content, crypto: Crypto): boolean {
+  if (tree.entryCount !== content.size + 1) return false;
+  for (let at = 1; at < tree.entryCount; at++) {
+    const entry = entryOf(tree, at);
+    const real = content.get(entry.path.slice(1));
+    if (real?.kind !== entry.kind) return false;
+    if (real.kind === "link" && entry.kind === "link" && real.target !== entry.target) return false;
+    if (real.kind !== "file" || entry.kind !== "file") continue;
+    let hashes = "";
+    for (let start = 0; start < real.bytes.length; start += tree.blockBytes)
+      hashes += toHex(crypto.digestBytes(tree.hashName, real.bytes.subarray(start, start + tree.blockBytes)));
+    if (real.executable !== entry.executable || hashes !== toHex(hashesOf(tree, at))) return false;
+  }
+  return true;
+}
