@@ -5,6 +5,7 @@
  * CommonJS projects, too. How to use it: `docs/applications.md`.
  */
 import { closeSync, constants, existsSync, fstatSync, openSync, statSync, watch } from "node:fs";
+import { constants as osConstants } from "node:os";
 import { basename, dirname, resolve } from "node:path";
 
 /** @typedef {import("./ciruela-reader.js").Version} Version */
@@ -50,7 +51,7 @@ export function watchVersions(path, tell, { onError } = {}) {
       if (isFirst && !isMissing(error)) throw error;
       return;
     }
-    if (opened.version.id === told) return closeSync(opened.fd);
+    if (opened.version.id === told) return closeDirectory(opened.fd);
     told = opened.version.id;
     isTelling = true;
     /** @type {unknown} */
@@ -137,8 +138,13 @@ function createFolderWatch(place, changed) {
  */
 function openVersion(path) {
   const fd = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY);
-  const id = idOf(fstatSync(fd, { bigint: true }));
-  return { fd, version: { path: existsSync(DESCRIPTORS) ? `${DESCRIPTORS}/${fd}` : path, id } };
+  try {
+    const id = idOf(fstatSync(fd, { bigint: true }));
+    return { fd, version: { path: existsSync(DESCRIPTORS) ? `${DESCRIPTORS}/${fd}` : path, id } };
+  } catch (error) {
+    closeDirectory(fd);
+    throw error;
+  }
 }
 
 /**
@@ -151,7 +157,7 @@ function openVersion(path) {
 function useVersion(path, { fd, version }, use) {
   /** @type {(error: unknown) => never} */
   const fail = (error) => {
-    closeSync(fd);
+    closeDirectory(fd);
     throw isMissing(error) && isReplaced(path, version) ? gone(path, error) : error;
   };
   /** @type {T} */
@@ -163,12 +169,12 @@ function useVersion(path, { fd, version }, use) {
   }
   if (isPromise(result)) {
     const closed = result.then((value) => {
-      closeSync(fd);
+      closeDirectory(fd);
       return value;
     }, fail);
     return /** @type {T} */ (closed);
   }
-  closeSync(fd);
+  closeDirectory(fd);
   return result;
 }
 
@@ -193,7 +199,19 @@ function idOf({ dev, ino, mtimeNs }) {
 
 /** @type {(error: unknown) => boolean} */
 function isMissing(error) {
-  return error instanceof Error && "code" in error && MISSING.includes(String(error.code));
+  if (!(error instanceof Error)) return false;
+  // Node has no name for ESTALE, and reports it with the code UNKNOWN.
+  if ("errno" in error && error.errno === -osConstants.errno.ESTALE) return true;
+  return "code" in error && MISSING.includes(String(error.code));
+}
+
+/** @type {(fd: number) => void} */
+function closeDirectory(fd) {
+  try {
+    closeSync(fd);
+  } catch {
+    // Linux releases the descriptor in any case, and nothing was written through it.
+  }
 }
 
 /** @type {(value: unknown) => value is Promise<unknown>} */

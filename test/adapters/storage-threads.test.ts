@@ -1,6 +1,9 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import type { Worker } from "node:worker_threads";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { openStorageThreads, type StorageThreads } from "../../adapters/disk/storage-threads.ts";
 import type { BlockHash, ImageId, VPath } from "../../kernel/ids.ts";
@@ -176,6 +179,21 @@ test("a stop while a further thread starts does not abort the process", async ()
     await storage.close();
     expect(deaths).toEqual([]);
   }
+});
+
+test("a further thread that cannot start leaves the work to the first one", async () => {
+  const program = join(folder, "removed-program.mjs");
+  const tiny = fileURLToPath(new URL("./tiny-program.mjs", import.meta.url));
+  symlinkSync(tiny, program);
+  deaths.length = 0;
+  const died = (error: Error): void => void deaths.push(error);
+  storage = await openStorageThreads({ threads: 2, program: pathToFileURL(program).href, context: {}, died });
+  rmSync(program);
+  const failure = once(process, "worker").then(([worker]) => once(worker as Worker, "error"));
+  const load = (): Promise<DiskResult> => run({ kind: "load_index", image });
+  await Promise.all([load(), load(), failure]);
+  expect(await load()).toMatchObject({ ok: true });
+  expect(deaths).toEqual([]);
 });
 
 test("a bug in a thread is told, for the process to end", async () => {

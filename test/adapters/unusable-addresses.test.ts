@@ -5,7 +5,9 @@ import { expect, test } from "vitest";
 import { admitAll } from "../../adapters/net/accept.ts";
 import { normalHost } from "../../adapters/net/address.ts";
 import { createAdmission } from "../../adapters/net/admission.ts";
+import { createPages } from "../../adapters/net/pages.ts";
 import { openUdp } from "../../adapters/net/udp.ts";
+import { connectTls } from "../../adapters/trust/connect-tls.ts";
 import type { Address } from "../../kernel/ids.ts";
 
 const HOST = "127.0.113.1";
@@ -15,6 +17,18 @@ test("a datagram to an unusable port counts as refused", async () => {
   for (const port of [0, 65_536]) udp.send(`${HOST}:${port}` as Address, Uint8Array.of(1));
   expect(udp.refusedCount()).toBe(2);
   await udp.close();
+});
+
+test("a request to an unusable port fails without an exception", async () => {
+  const address = `${HOST}:65536` as Address;
+  const pages = createPages({ localHost: HOST });
+  expect(await new Promise((done) => pages.get(address, "/status/", done))).toBeNull();
+});
+
+test("a TLS connection to an unusable port is rejected", async () => {
+  await expect(connectTls({ address: `${HOST}:65536` as Address, localAddress: HOST })).rejects.toThrow(
+    /port/i,
+  );
 });
 
 test("the longest form of an IPv6 address may have a zone", () => {

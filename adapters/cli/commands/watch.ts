@@ -161,7 +161,7 @@ function watchDirectory(
     const arrived = async (version: Version): Promise<void> => {
       isThere = true;
       if (isStart && onlyNew) return;
-      const modified = statSync(version.path).mtime.toISOString();
+      const modified = modifiedAt(version).toISOString();
       dealing = deal({
         place: directory,
         line: `${printable(directory)}  modified ${modified}`,
@@ -180,6 +180,15 @@ function watchDirectory(
     if (!isThere) tellWaiting(quoted(directory), voice);
     stop.addEventListener("abort", () => end(SYSEXIT.ok), { once: true });
   });
+}
+
+/** Falls back to the current time, so that an error of the disk does not end the watch. */
+function modifiedAt({ path }: Version): Date {
+  try {
+    return statSync(path).mtime;
+  } catch {
+    return new Date();
+  }
 }
 
 /** Why no version can come to a directory of this machine; null where one can. */

@@ -1,0 +1,33 @@
+/** Errors of the disk in the log, and in the reader for applications. */
+import { nodeError, withFault } from "./inject.ts";
+import * as fs from "node:fs";
+import { constants, tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { createLineSink } from "../../adapters/line-sink.ts";
+import { readVersion, VersionGoneError } from "../../readers/ciruela-reader.js";
+
+const { EDQUOT, ESTALE } = constants.errno;
+const top = fs.mkdtempSync(join(tmpdir(), "ciruela-errnos-"));
+afterAll(() => fs.rmSync(top, { recursive: true }));
+
+test("the log continues when its disk has space again", () => {
+  const fd = fs.openSync(join(top, "log"), "w");
+  const sink = createLineSink(fd);
+  withFault(
+    () => EDQUOT,
+    () => sink.write("lost\n"),
+  );
+  sink.write("kept\n");
+  fs.closeSync(fd);
+  expect(fs.readFileSync(join(top, "log"), "utf8")).toBe("kept\n");
+});
+
+test("the reader recognizes ESTALE from a version that was replaced", () => {
+  const path = fs.mkdtempSync(join(top, "version-"));
+  const read = (): never => {
+    fs.rmdirSync(path);
+    throw nodeError(ESTALE, "read");
+  };
+  expect(() => readVersion(path, read)).toThrow(VersionGoneError);
+});
