@@ -3,8 +3,9 @@
  * percent and transfers a second, over the last two seconds; over ten when no client has asked for a while, since a server
  * at rest should cost nothing. What the system does not tell is 0.
  */
-import { readdirSync, readFileSync } from "node:fs";
-import { availableParallelism, cpus, uptime } from "node:os";
+import { readdirSync } from "node:fs";
+import { availableParallelism, cpus } from "node:os";
+import { readUtf8 } from "./utf8-file.ts";
 
 const SAMPLE_MS = 2_000;
 const UNASKED_SAMPLES = 5; // so many without a question, and only each fifth is taken
@@ -98,12 +99,9 @@ export function createProcessStats(sampleMs = SAMPLE_MS): ProcessStats {
   };
 }
 
+/** `os.uptime` throws if the file cannot be opened, and aborts the process if it cannot be closed. */
 function uptimeMs(): number {
-  try {
-    return Math.round(uptime() * 1000);
-  } catch {
-    return 0;
-  }
+  return Math.round((Number.parseFloat(readText("/proc/uptime")) || 0) * 1000);
 }
 
 function sample(): Sample {
@@ -153,7 +151,7 @@ function threadTicks(): Sample["threads"] {
 
 function readText(file: string): string {
   try {
-    return readFileSync(file, "utf8");
+    return readUtf8(file);
   } catch {
     return "";
   }

@@ -1,5 +1,5 @@
 /** How many connections a process may have, so that enough of its descriptors are left for the disk. */
-import { readFileSync } from "node:fs";
+import { readUtf8 } from "../utf8-file.ts";
 
 /** The runtime, its threads, listening sockets, and a path of the deepest tree for each thread of the disk. */
 const FILES_RESERVED = 256;
@@ -15,7 +15,7 @@ export function connectionsFor(asked: number, files: number | null): number {
 /** Null where there is no /proc, and without a limit. */
 export function filesMax(): number | null {
   try {
-    return limitIn(readFileSync("/proc/self/limits", "utf8"));
+    return limitIn(readUtf8("/proc/self/limits"));
   } catch {
     return null;
   }

@@ -18,6 +18,7 @@ import { basename, dirname, isAbsolute, join, resolve } from "node:path";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 import { removeRecursively } from "../disk/remove-directory.ts";
 import { removeQuietly } from "../os-error.ts";
+import { readUtf8, writeUtf8 } from "../utf8-file.ts";
 import { CONTROL } from "./control.ts";
 import { type FolderLock, openLock } from "./lock.ts";
 import { openSent, type SentNotes } from "./sent.ts";
@@ -144,7 +145,7 @@ function folderAt(path: string): MountFolder {
 
   function read(ofRecord: string, ofIndex: string): ReturnType<MountFolder["read"]> {
     try {
-      const record = JSON.parse(readFileSync(join(path, `${RECORD}${ofRecord}`), "utf8")) as MountRecord;
+      const record = JSON.parse(readUtf8(join(path, `${RECORD}${ofRecord}`))) as MountRecord;
       return record.format === 1 ? { record, text: readFileSync(join(path, `${INDEX}${ofIndex}`)) } : null;
     } catch {
       return null; // there is no mount, or its process was killed while it began
@@ -166,7 +167,7 @@ function folderAt(path: string): MountFolder {
     read: () => prepared() ?? read("", ""),
     prepare(record, text) {
       writeFileSync(join(path, `${INDEX}${NEW}`), text, { flush: true });
-      writeFileSync(join(path, `${RECORD}${NEW}`), `${JSON.stringify(record)}\n`, { flush: true });
+      writeUtf8(join(path, `${RECORD}${NEW}`), `${JSON.stringify(record)}\n`, { flush: true });
       return () => {
         try {
           // The record comes last: with it the index is there.
@@ -180,14 +181,14 @@ function folderAt(path: string): MountFolder {
       const file = join(path, WHY);
       try {
         if (why === null) rmSync(file, { force: true });
-        else writeFileSync(file, `${JSON.stringify(why)}\n`);
+        else writeUtf8(file, `${JSON.stringify(why)}\n`);
       } catch {
         // On a full disk the next command says it again.
       }
     },
     whyKept() {
       try {
-        return JSON.parse(readFileSync(join(path, WHY), "utf8")) as KeptWhy;
+        return JSON.parse(readUtf8(join(path, WHY))) as KeptWhy;
       } catch {
         return null;
       }

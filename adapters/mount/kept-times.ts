@@ -12,6 +12,7 @@ import { KIND_DIRECTORY } from "../../kernel/index/packed.ts";
 import { kindOf } from "../../kernel/index/view.ts";
 import { indexOfText } from "../cli/steps/local-index.ts";
 import { cacheFolder } from "../cli/steps/shelves.ts";
+import { readUtf8 } from "../utf8-file.ts";
 import { nanoseconds } from "./nanoseconds.ts";
 import { showing } from "./tree/nodes.ts";
 import { carryTimes, timesOfSignature } from "./tree/times.ts";
@@ -56,7 +57,7 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
     try {
       for (const file of readdirSync(folder)) {
         if (!file.startsWith(prefix) || !file.endsWith(".json")) continue;
-        const note = JSON.parse(readFileSync(join(folder, file), "utf8")) as Note;
+        const note = JSON.parse(readUtf8(join(folder, file))) as Note;
         if (note.format === 2 && note.cluster.some((each) => cluster.includes(each)))
           return { name: file.slice(0, -".json".length), note };
       }
@@ -107,7 +108,7 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
       const until = version.times?.reduce((last, time) => Math.max(last, time), 0) ?? Date.now() + AHEAD_MS;
       const note: Note = { format: 2, cluster, image, signed, until };
       const bytes = new Uint8Array(times.buffer, times.byteOffset, times.byteLength);
-      const files = { index: version.text, times: bytes, json: `${JSON.stringify(note)}\n` };
+      const files = { index: version.text, times: bytes, json: Buffer.from(`${JSON.stringify(note)}\n`) };
       try {
         mkdirSync(folder, { recursive: true, mode: 0o700 });
         rmSync(join(folder, `${name}.json`), { force: true });

@@ -9,6 +9,7 @@ import type { ImageId } from "../../kernel/ids.ts";
 import { indexOfText, type Printed } from "../cli/steps/local-index.ts";
 import { removeRecursively } from "../disk/remove-directory.ts";
 import { osErrorName } from "../os-error.ts";
+import { readUtf8, writeUtf8 } from "../utf8-file.ts";
 import { syncFolder } from "./tree/journal.ts";
 
 export type Sent = Printed & {
@@ -66,7 +67,7 @@ export function openSent(folder: string): SentNotes {
 
   function write(number: number, note: Note): void {
     const path = fileOf(number, "json");
-    writeFileSync(`${path}.new`, `${JSON.stringify(note)}\n`, { flush: true });
+    writeUtf8(`${path}.new`, `${JSON.stringify(note)}\n`, { flush: true });
     renameSync(`${path}.new`, path);
     syncFolder(folder);
   }
@@ -141,7 +142,7 @@ function numbersIn(folder: string): readonly number[] {
 /** Null when it was not written to its end: then nothing was sent after it. */
 function noteIn(path: string): Note | null {
   try {
-    const note = JSON.parse(readFileSync(path, "utf8")) as Note;
+    const note = JSON.parse(readUtf8(path)) as Note;
     return note.format === 1 ? note : null;
   } catch (error) {
     if (error instanceof SyntaxError || osErrorName(error) === "ENOENT") return null;

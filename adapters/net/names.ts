@@ -4,9 +4,10 @@
  * time, for what only it knows (search domains, other sources).
  */
 import { lookup } from "node:dns/promises";
-import { readFileSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { isIP } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
+import { readUtf8 } from "../utf8-file.ts";
 import { isOddAddress, isUsablePort, normalHost, normalName, writtenAddress } from "./address.ts";
 import type { Names } from "../port.ts";
 import { createNameServers } from "./resolver.ts";
@@ -133,7 +134,7 @@ function hostsNamed(file: string, host: string): readonly string[] {
   let text: string;
   try {
     if (statSync(file).size > HOSTS_BYTES_MAX) return [];
-    text = readFileSync(file, "utf8");
+    text = readUtf8(file);
   } catch {
     return [];
   }

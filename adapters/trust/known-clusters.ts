@@ -9,7 +9,7 @@
  * in any form that a command line or ssh's known_hosts has, or without a port, which means every port. Any line of a host may fit.
  */
 import { randomBytes } from "node:crypto";
-import { chmodSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, renameSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { KeyId } from "../../kernel/security.ts";
 import { linesOf } from "../../kernel/text.ts";
@@ -18,6 +18,7 @@ import { foreignEncoding, readTextFile } from "../config/text-file.ts";
 import { isIPv6, isOddAddress, normalHost, normalName } from "../net/address.ts";
 import { splitName } from "../net/names.ts";
 import { errnoOf, removeQuietly } from "../os-error.ts";
+import { writeUtf8 } from "../utf8-file.ts";
 
 export type KnownClusters = {
   /** Null without a home directory. */
@@ -207,7 +208,7 @@ function write(file: string, lines: readonly string[]): string | null {
   const aside = `${file}.${randomBytes(4).toString("hex")}.tmp`;
   try {
     mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-    writeFileSync(aside, lines.map((line) => `${line}\n`).join(""), { mode: 0o600, flag: "wx" });
+    writeUtf8(aside, lines.map((line) => `${line}\n`).join(""), { mode: 0o600, flag: "wx" });
     chmodSync(aside, 0o600);
     renameSync(aside, file);
     return null;

@@ -5,7 +5,7 @@
  *
  * A line that cannot be read gives no trust, and the others still count.
  */
-import { appendFileSync, mkdirSync } from "node:fs";
+import { mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { keyOf, parseVPath, type VPath } from "../../kernel/ids.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
@@ -15,6 +15,7 @@ import { fenceProblem, foreignEncoding, readTextFile, strangeBlank } from "../co
 import { joinedKeys, type PublicKeys, parsePublicKeys, printPublicKey } from "../keys/public.ts";
 import { isIPv6, normalHost, normalName } from "../net/address.ts";
 import { errnoOf } from "../os-error.ts";
+import { writeUtf8 } from "../utf8-file.ts";
 import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
 
 /** A path in a cluster, as the user has named both. */
@@ -158,7 +159,7 @@ export function addTrustedKey(
   const plain = comment.slice(0, COMMENT_MAX).replace(/[\p{C}\p{Z}]+/gu, " ");
   try {
     mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-    appendFileSync(file, `${gap}${`${trustedLine(scope, key)} ${plain}`.trim()}\n`, { mode: 0o600 });
+    writeUtf8(file, `${gap}${`${trustedLine(scope, key)} ${plain}`.trim()}\n`, { flag: "a", mode: 0o600 });
     return null;
   } catch (error) {
     return `${file} cannot be written (${errnoOf(error)})`;

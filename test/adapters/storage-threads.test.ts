@@ -190,9 +190,9 @@ test("a further thread that cannot start leaves the work to the first one", asyn
   storage = await openStorageThreads({ threads: 2, program: pathToFileURL(program).href, context: {}, died });
   rmSync(program);
   const failure = once(process, "worker").then(([worker]) => once(worker as Worker, "error"));
-  const load = (): Promise<DiskResult> => run({ kind: "load_index", image });
-  await Promise.all([load(), load(), failure]);
-  expect(await load()).toMatchObject({ ok: true });
+  const list = (): Promise<DiskResult> => run({ kind: "list_index_folders" });
+  await Promise.all([list(), list(), failure]);
+  expect(await run({ kind: "load_index", image })).toMatchObject({ ok: true });
   expect(deaths).toEqual([]);
 });
 

@@ -88,6 +88,14 @@ export function nodeError(errno: number, syscall: string, target?: unknown): Err
   return Object.assign(new Error(`${code}: ${text}, ${syscall}`), { errno: -errno, code, syscall, ...path });
 }
 
+/** Whether Node opens, reads or writes, and closes the file in native code. */
+function takesFastPath(name: string, [path, second]: readonly unknown[]): boolean {
+  if (typeof path === "number") return false;
+  return name === "readFile"
+    ? second === "utf8"
+    : /^(write|append)File$/.test(name) && typeof second === "string";
+}
+
 function replace(owner: object, name: string, wrap: (real: Call) => Call): void {
   const real = Reflect.get(owner, name) as Call | undefined;
   if (real !== undefined) Reflect.set(owner, name, Object.assign(wrap(real), real));
@@ -95,6 +103,7 @@ function replace(owner: object, name: string, wrap: (real: Call) => Call): void 
 
 for (const name of NODE_CALLS) {
   replace(fs, `${name}Sync`, (real) => (...args) => {
+    if (takesFastPath(name, args) && errnoFor("close", args[0]) !== null) process.abort(); // as Node does
     const errno = errnoFor(name, args[0]);
     if (errno === null) return undisturbed(() => real(...args));
     if (name === "close") real(...args); // Linux releases the descriptor in any case

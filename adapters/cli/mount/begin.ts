@@ -1,8 +1,8 @@
 /** `ciruela mount -d PATH DIR HOST...`: finds the version that is shown, and that no other process has the directory. */
-import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { runInBackground } from "../../mount/background.ts";
 import type { MountRecord } from "../../mount/folder.ts";
+import { readUtf8 } from "../../utf8-file.ts";
 import type { Run } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";
 import { openToRead } from "../opening.ts";
@@ -102,7 +102,7 @@ function isSeen(directory: string): boolean {
     /[ \t\n\\]/g,
     (char) => `\\${char.charCodeAt(0).toString(8).padStart(3, "0")}`,
   );
-  return readFileSync("/proc/self/mountinfo", "utf8").includes(` ${written} `);
+  return readUtf8("/proc/self/mountinfo").includes(` ${written} `);
 }
 
 function keptSentence({ directory }: Begin, { path }: MountRecord): string {
