@@ -39,9 +39,13 @@ test("an accepted socket survives errors before any protocol listens to it", asy
   const server = createServer();
   const accepted: Socket[] = [];
   const all = new Promise<void>((done) => {
-    admitAll(server, createAdmission({ connectionsMax: 10, perAddressMax: 10 }), (socket) => {
-      if (accepted.push(socket) === 3) done();
-    });
+    admitAll(
+      server,
+      createAdmission({ connectionsMax: 10, perAddressMax: 10, isPeer: undefined }),
+      (socket) => {
+        if (accepted.push(socket) === 3) done();
+      },
+    );
   });
   await once(server.listen(0, HOST), "listening");
   const clients = [1, 2, 3].map(() => connect((server.address() as AddressInfo).port, HOST));
