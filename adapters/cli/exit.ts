@@ -90,6 +90,7 @@ const OF_ALL: Statuses = {
 /** Usual statuses of commands that speak to servers. */
 export const STATUSES: Statuses = {
   ...OF_ALL,
+  [SYSEXIT.local]: "the command succeeded, but stdout could not be written; or a local system call failed",
   [SYSEXIT.usage]: "an option, a host or a path is not valid",
   [SYSEXIT.unreachable]: "no server answered",
   [SYSEXIT.bug]: BUG,
