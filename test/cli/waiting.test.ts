@@ -29,7 +29,7 @@ class Cluster {
   readonly servers = new Map<number, Server>();
   readonly conns: ConnId[] = [];
 
-  constructor(confirm: Confirm | null = null, { isThirdKnown = true } = {}) {
+  constructor(confirm: Confirm | null = null, { isThirdKnown = true, pool = [1, 2, 3] } = {}) {
     for (const number of [1, 2, 3, 4]) {
       const others = [1, 2, 3].filter((each) => each !== number);
       const silent = isThirdKnown ? [] : others.filter((each) => each === 3);
@@ -45,7 +45,7 @@ class Cluster {
     }
     const bench = (this.bench = new Bench(["a"], [], 0, confirm));
     bench.around = (address, path) => this.#page(address, path);
-    bench.names.set("pool", [1, 2, 3].map(addressOf));
+    bench.names.set("pool", pool.map(addressOf));
     bench.far.add(addressOf(3)); // no upload connection; its pages fail at once, see `wait`
     for (const { conn, id } of bench.asked.splice(0)) {
       const number = this.#numberAt(bench.state.links.conns.get(conn)?.address);
@@ -187,6 +187,35 @@ test("--confirm all keeps a server that was never seen when its only lister stop
   cluster.server(2).isUp = false;
   cluster.wait(25);
   expect(cluster.outcome).toBe("waiting");
+});
+
+test("--confirm all waits for a server that has left DNS but is still listed, when a survey misses it", () => {
+  const cluster = new Cluster("all", { pool: [1, 2] });
+  const [first, second] = [cluster.server(1), cluster.server(2)];
+  for (const server of [first, second]) Object.assign(server, { peers: [], silent: [3] });
+  cluster.wait(4);
+  for (const server of [first, second])
+    Object.assign(server, { silent: [], peerFields: { resolved: false } });
+  cluster.deliver().wait(10);
+  expect(cluster.outcome).toBe("waiting");
+});
+
+test("keeps the host name of a server after it stops responding", () => {
+  const cluster = new Cluster().deliver();
+  Object.assign(cluster.server(3), { isUp: true, status: { hostname: "n3" } });
+  cluster.wait(5);
+  cluster.server(3).isUp = false;
+  cluster.wait(10);
+  expect(cluster.reports("progress").at(-1)?.missing).toMatchObject([
+    { hostname: "n3", cause: "unreachable" },
+  ]);
+});
+
+test("reports a stopped server as unreachable before a slow survey has ended", () => {
+  const cluster = new Cluster().deliver();
+  cluster.bench.far.add(addressOf(1));
+  cluster.wait(5);
+  expect(cluster.causesOf(3)).toEqual(["unreachable"]);
 });
 
 test("drops servers that are removed together, although they listed each other", () => {

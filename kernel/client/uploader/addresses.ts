@@ -20,13 +20,21 @@ export type AddressBook = {
   readonly listedAt: Map<MachineId, Address>;
   /** The address under which a machine was first reported. It keeps that address in later reports. */
   readonly shownAt: Map<MachineId, Address>;
+  /** The host name that a machine has reported itself. It keeps that name while it is unreachable. */
+  readonly hostnames: Map<MachineId, string>;
 };
 
 /** The size of the largest supported cluster. */
 export const SERVERS_MAX = 10_000;
 
 export function createAddressBook(): AddressBook {
-  return { machineAt: new Map(), listenPort: new Map(), listedAt: new Map(), shownAt: new Map() };
+  return {
+    machineAt: new Map(),
+    listenPort: new Map(),
+    listedAt: new Map(),
+    shownAt: new Map(),
+    hostnames: new Map(),
+  };
 }
 
 export function recordDetails(cluster: Cluster, dialled: Address, details: HostDetails): void {

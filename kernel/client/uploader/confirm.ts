@@ -16,6 +16,7 @@ import { equalBytes } from "../../text.ts";
 import type { Response } from "../../wire/message.ts";
 import { confirmerOf, recordConfirmation } from "./confirmations.ts";
 import { copiesOf, seenAt } from "./surveys.ts";
+import { addressesOf } from "./addresses.ts";
 import { discoverHosts, lookUp, sharedNames } from "./names.ts";
 import { type Confirm, report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 
@@ -201,7 +202,9 @@ function serversOf(transfer: Transfer): ReadonlyMap<string, readonly Address[]> 
   const servers = new Map<string, Address[]>();
   const shared = sharedNames(transfer);
   for (const [machine, name] of discovered)
-    servers.set(machine, shared.has(name) ? [] : [...(cluster.candidates.get(name) ?? [])]);
+    servers.set(machine, [
+      ...(shared.has(name) ? addressesOf(transfer, machine) : (cluster.candidates.get(name) ?? [])),
+    ]);
   for (const [address, machine] of machineAt) servers.get(machine)?.push(address);
   for (const [machine, seen] of cluster.surveys.seen.get(transfer.job.path)?.byMachine ?? []) {
     const own = servers.get(machine);

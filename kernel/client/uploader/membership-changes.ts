@@ -134,8 +134,11 @@ export function currentMembers(
   const hasLeft = ({ answered, address }: Surveyed): boolean =>
     !answered && vacated.has(address) && !survey.told.has(address);
   const machines = new Set(found.map(({ machine }) => machine));
+  const remaining = new Set(
+    [...members].flatMap(([key, { hasLeft: isGone, addresses }]) => (isGone ? [] : [key, ...addresses])),
+  );
   const isMissed = ({ machine, address, addresses }: Surveyed): boolean =>
-    members.get((machine as MachineId | null) ?? address)?.hasLeft === false &&
+    remaining.has(machine ?? address) &&
     (machine === null || !machines.has(machine)) &&
     !addresses.some((each) => survey.servers.has(each));
   const missed = previous.filter(isMissed).map((row) => ({ ...row, answered: false, problems: [] }));

@@ -14,7 +14,9 @@ export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
   const told = discovered.get(machine);
   const address = displayAddressOf(transfer, machine);
   const listedAs = told === undefined ? null : plainName(told);
-  const hostname = seen?.hostname ?? hostnameIn(done.get(machine) ?? null);
+  if (seen?.answered === true && seen.hostname !== null) cluster.book.hostnames.set(machine, seen.hostname);
+  const hostname =
+    cluster.book.hostnames.get(machine) ?? seen?.hostname ?? hostnameIn(done.get(machine) ?? null);
   return { machine, address, hostname: hostname ?? (address === null ? listedAs : null) };
 }
 

@@ -32,6 +32,8 @@ export type WaitLog = {
 
 /** Most uploads finish before this, and report no wait. */
 const FIRST_EVALUATION_MS = 2_000;
+/** The first requests to a server have succeeded or timed out by then, so a cause that is still unknown is reported as such. */
+const CAUSE_FOUND_MS = 6_000;
 const EVALUATION_INTERVAL_MS = 1_000;
 const REPORT_INTERVAL_MS_MAX = 30_000;
 
@@ -61,10 +63,12 @@ export function reportWait(state: UploaderState, transfer: Transfer, now: Now, o
   const stable = awaited.filter((server) => log.previous.get(keyOf(server)) === server.cause);
   log.previous = new Map(awaited.map((server) => [keyOf(server), server.cause ?? "pending"]));
   // While the client sends blocks, its progress report already explains a server that is merely not done.
+  const isWorthReporting = ({ cause, address }: Missing): boolean =>
+    cause === "pending"
+      ? !isSending && (hasResponded(transfer, address) || now.mono >= begunAt + CAUSE_FOUND_MS)
+      : cause !== "fetching" || !isSending;
   const changed = stable.filter(
-    (server) =>
-      log.reported.get(keyOf(server)) !== summaryOf(transfer, server) &&
-      !(isSending && (server.cause === "fetching" || server.cause === "pending")),
+    (server) => log.reported.get(keyOf(server)) !== summaryOf(transfer, server) && isWorthReporting(server),
   );
   const shortfall = log.isShortfallReported ? null : shortfallOf(state, transfer, awaited);
   if ((changed.length === 0 && shortfall === null) || now.mono < log.reportAt) return;
@@ -79,7 +83,13 @@ export function reportWait(state: UploaderState, transfer: Transfer, now: Now, o
 
 /** A server is reported again when a survey finds its problem with this download, which says more than the cause. */
 function summaryOf({ job }: Transfer, { cause = "pending", problems }: Missing): string {
-  return problems.some(({ about }) => about === `download ${job.path}`) ? `${cause} with problem` : cause;
+  // A download that starts or ends normally is no new cause.
+  const kind = cause === "fetching" ? "pending" : cause;
+  return problems.some(({ about }) => about === `download ${job.path}`) ? `${kind} with problem` : kind;
+}
+
+function hasResponded({ polls }: Transfer, address: Address | null): boolean {
+  return address !== null && polls.get(address)?.failures === 0;
 }
 
 function keyOf({ machine, address }: Pick<Missing, "machine" | "address">): string {
@@ -136,14 +146,15 @@ export function explainMissing(state: UploaderState, transfer: Transfer): readon
 
 function explain(
   transfer: Transfer,
-  { address }: Missing,
+  { machine, address }: Missing,
   unanswered: readonly Address[],
 ): Pick<Missing, "cause" | "share" | "waitsFor"> {
   if (address === null) return { cause: "pending" };
   const poll = transfer.polls.get(address);
-  const seen = seenAt(transfer, address);
+  const known = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine ?? "");
+  const seen = known?.isCopy === false ? known : seenAt(transfer, address);
   // What an unreachable server last reported may no longer be true, so it has no share.
-  if (isUnreachable(seen, poll)) return { cause: "unreachable" };
+  if (isUnreachable(transfer, seen, poll)) return { cause: "unreachable" };
   const share = transfer.shares.get(address);
   const progress = share === undefined ? {} : { share };
   if (poll !== undefined && poll.download !== null) return { ...poll.download, ...progress };
@@ -156,10 +167,14 @@ function explain(
 /** Consecutive failed polls after which a server counts as unreachable. One response may merely be late. */
 const POLL_FAILURES_MAX = 2;
 
-function isUnreachable(seen: Surveyed | null, poll: Poll | undefined): boolean {
+function isUnreachable(transfer: Transfer, seen: Surveyed | null, poll: Poll | undefined): boolean {
   if (seen?.answered === false) return true;
-  // Until a survey has tried to reach it through a relay, a failure may only mean that this client has no route to it.
-  return seen !== null && (poll?.failures ?? 0) >= POLL_FAILURES_MAX;
+  if ((poll?.failures ?? 0) < POLL_FAILURES_MAX) return false;
+  // Behind a tunnel every direct poll fails. That says nothing about the server until a survey has tried a relay.
+  const { book } = transfer.cluster;
+  const isDirect = (dialled: Address): boolean =>
+    book.listedAt.get(book.machineAt.get(dialled) as MachineId) === dialled;
+  return seen !== null || [...transfer.accepted].some(isDirect);
 }
 
 /** Addresses at which the upload request is in flight. */
