@@ -146,7 +146,8 @@ export async function createFileSystem(
 
   function perform(call: FsCall): FsValue {
     // Most opens are followed by a `stat`. It reuses the status that the mount guard has read, so the guard adds no system call.
-    if (files.takeFreshStatus(call.call === "stat" ? call.handle : null)) return last.status();
+    if (call.call !== "check_written" && files.takeFreshStatus(call.call === "stat" ? call.handle : null))
+      return last.status();
     switch (call.call) {
       case "root":
         if (call.repins === true) unpinIfReplaced(call.root);

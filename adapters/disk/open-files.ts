@@ -4,7 +4,7 @@
  */
 import { type FileName, type FsCall, type Location, mountPointFailure } from "../../kernel/storage/call.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
-import { closeQuietly } from "../os-error.ts";
+import { closeQuietly, osErrorName } from "../os-error.ts";
 import { openat } from "./libc.ts";
 import type { MountGuard } from "./mount-guard.ts";
 
@@ -48,7 +48,7 @@ export function createOpenFiles(guard: MountGuard): OpenFiles {
     } catch (error) {
       if (fd >= 0) closeQuietly(fd);
       // A mounted file may be unreadable or read-only.
-      else if (!isDirectory && guard.isMountPoint(dir, name))
+      else if (!isDirectory && osErrorName(error) !== "ENOENT" && guard.isMountPoint(dir, name))
         throw mountPointFailure(call.call, locationOf(call));
       throw error;
     }

@@ -10,7 +10,7 @@ import {
 } from "../catalog/catalog.ts";
 import { beginCanary, planOf } from "../canary/plans.ts";
 import type { DirectoryConfig } from "../config.ts";
-import { type VPath, keyOf, levelOf } from "../ids.ts";
+import { type VPath, keyOf, levelOf, nameOf } from "../ids.ts";
 import { next } from "../prng.ts";
 import { removeOn } from "../retention/retention.ts";
 import { isListed, namesKnown } from "../retention/state.ts";
@@ -19,6 +19,7 @@ import { lastRunKnown } from "../retention/clock.ts";
 import { isPast, isRemoved } from "../catalog/offer.ts";
 import { putRare, rareAt } from "../catalog/rare.ts";
 import { scrubAtOnce, scrubUnidentified } from "../scrub/state.ts";
+import { imageFolders, imageName } from "../storage/names.ts";
 import type { DiskRequest, DiskResult, FoundImage } from "../storage/request.ts";
 import { compareVersions, type Rank, stateOf, versionOf } from "../catalog/version.ts";
 import { cleanUp } from "../chores/cleaning.ts";
@@ -125,7 +126,12 @@ function takeFound(node: NodeState, found: FoundImage): void {
       const isSame = found.floor !== null && compareVersions(committed, found.floor) === 0;
       const which = isSame ? "a removed image" : "an image older than the removed one";
       const what = `${found.path}: ${which} has reappeared on the disk: upload it again to keep it, or delete it`;
-      tellStart(node, found.path, what);
+      const base = { root: directory.root, names: imageFolders(found.path) };
+      tellStart(node, found.path, what, {
+        kind: "removed",
+        directory: base,
+        name: imageName(nameOf(found.path)),
+      });
     }
   }
   if (committed !== null && found.missing) putRare(node.catalog.rare, found.path, { isMissing: true });

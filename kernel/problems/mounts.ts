@@ -9,10 +9,10 @@ import { getEntry } from "../catalog/catalog.ts";
 import type { DirectoryConfig } from "../config.ts";
 import type { Space } from "../event.ts";
 import { keptAt } from "../history/state.ts";
-import { nameOf, parentOf, parseVPath, type VPath } from "../ids.ts";
+import { joinVPath, nameOf, parentOf, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { describePath } from "../storage/call.ts";
-import { stageName } from "../storage/names.ts";
+import { FOREIGN, stageName } from "../storage/names.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../text.ts";
 import { problem } from "./state.ts";
 
@@ -50,6 +50,14 @@ function imageAround(node: NodeState, { key, numLevels }: DirectoryConfig, mount
   if (path === null) return null;
   if (getEntry(node.catalog, path).committed !== null) return path;
   const tree = byteStringOfText(nameOf(path));
+  // A directory of another program that an upload has replaced: `.tmp.foreign.NAME.TAG`.
+  if (tree.startsWith(FOREIGN))
+    return joinVPath(
+      parentOf(path) ?? path,
+      nameOf(path)
+        .slice(FOREIGN.length)
+        .replace(/\.[^.]*$/, ""),
+    );
   const isTree = (image: VPath, stage: string): boolean =>
     parentOf(image) === parentOf(path) && stageName(nameOf(image), stage) === tree;
   const kept = [...node.history.kept.keys()].find((image) =>

@@ -9,6 +9,7 @@ import type { Cluster } from "./cluster.ts";
 
 /** The interval at which the daemon reads the mount table. */
 const POLL = 5 * SECOND;
+const EMPTY_DISK_BYTES = 2 ** 40;
 
 /** Mounts a volume on the `nth` entry of the visible or the hidden trees, counting the top of each tree. */
 export function mountVolume(
@@ -48,7 +49,13 @@ function reportMounts({ nodes }: Cluster, host: Host): boolean {
   const mounts = host.disk.mountPoints(IMAGES) as readonly ByteString[];
   const { space = [], directories = [] } = nodes.get(host.name) ?? {};
   const root = directories[0]?.root ?? IMAGES;
-  const images: Space = space.find((each) => each.root === root) ?? { root, totalBytes: 0, freeBytes: 0 };
-  host.feed({ kind: "space", places: [...space.filter((each) => each !== images), { ...images, mounts }] });
+  const images: Space = space.find((each) => each.root === root) ?? {
+    root,
+    totalBytes: EMPTY_DISK_BYTES,
+    freeBytes: EMPTY_DISK_BYTES,
+  };
+  const places = [...space.filter((each) => each !== images), { ...images, mounts }];
+  const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
+  host.feed({ kind: "space", places: places.map((place) => ({ ...place, ...frozen })) });
   return mounts.length > 0;
 }

@@ -11,3 +11,8 @@ has a A@0; start scrubAfterMs=1s; watch problems put_promise; space mounts=["/a"
 fail scrub_shape other_device "open_directory: mount point"
 ----
   problem: mount in /site/a
+
+# a mount is reported in a displaced foreign directory, but not in a tree that is being deleted
+start; watch problems; space mounts=["/.tmp.foreign.b.1f/photos" "/.tmp.old.c.1f/photos"]
+----
+  problem: mount in /site/b
