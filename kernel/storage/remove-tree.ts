@@ -70,15 +70,15 @@ function* removeOrEnter(walk: Walk, name: FileName): StorageProgram<void> {
   // Linux checks permissions before the type, so any error may hide a directory whose contents can be removed.
   const entering = yield* failureOf(enter(walk, name));
   if (entering === null) return;
-  if (isMountPoint(entering)) return record(walk, name, entering);
-  if (entering.code === "not_a_directory")
-    return record(
+  if (isMountPoint(entering)) record(walk, name, entering);
+  else if (entering.code === "not_a_directory")
+    record(
       walk,
       name,
       unlinking.code === "busy" ? mountPointFailure("unlink", unlinking.location) : unlinking,
     );
   // An unreadable directory can still be removed if it is empty.
-  if ((yield* failureOf(removeDirectory(dir, name))) !== null) record(walk, name, entering);
+  else if ((yield* failureOf(removeDirectory(dir, name))) !== null) record(walk, name, entering);
 }
 
 function* enter(walk: Walk, name: FileName): StorageProgram<void> {

@@ -1,0 +1,164 @@
+/**
+ * Checks whether the cause of a start-up problem is gone.
+ *
+ * A check runs while the directory is being served. So it deletes only a name that recovery has identified as a leftover: to list
+ * the directory again would mistake the stages of running downloads for leftovers.
+ */
+import { unreachable } from "../assert.ts";
+import { keyOf, levelOf, type VPath } from "../ids.ts";
+import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
+import {
+  checkpoint,
+  imagesRoot,
+  list,
+  makeDirectory,
+  openDirectory,
+  rename,
+  root,
+  statName,
+  sync,
+  unless,
+  using,
+  usingPath,
+} from "./calls.ts";
+import { takeClean } from "./clean.ts";
+import {
+  directoriesBelowRoot,
+  INDEX_FOLDERS,
+  isIndexFolder,
+  probeName,
+  recordFolders,
+  SIGNATURES,
+  stateDirectory,
+} from "./names.ts";
+import { below, promisedBy } from "./other-levels.ts";
+import { readOwn } from "./own-file.ts";
+import { STATE_BYTES_MAX } from "./promise.ts";
+import { refuse, StorageRefusal } from "./refusal.ts";
+import { removeTree } from "./remove-tree.ts";
+import type { DiskRequest } from "./request.ts";
+import type { Configured, DirectoryPath } from "./start-checks.ts";
+import { TIME_FILE } from "./time.ts";
+import { TRANSFER_FILE } from "./transfer.ts";
+
+/** Succeeds if the cause is gone. */
+export function runStartCheck(
+  db: RootName,
+  { check, tag }: DiskRequest<"check_start">,
+): StorageProgram<unknown> {
+  switch (check.kind) {
+    case "leftover":
+      return usingIfPresent(db, check.directory, (dir) => syncAndRemove(dir, check.name));
+    case "removed":
+      return usingIfPresent(db, check.directory, (dir) => refuseExisting(dir, check.name));
+    case "writable":
+      return refuseWithoutExchange(check.root, tag);
+    case "readable":
+      return readKey(db, check);
+    case "levels":
+      return usingIfPresent(db, { root: null, names: stateDirectory(check.base) }, (dir) =>
+        refuseOtherLevels(dir, check.base, check.numLevels),
+      );
+    case "database":
+      return readDatabase(db);
+    default:
+      return unreachable(check);
+  }
+}
+
+/** Tests with two temporary directories whether the file system can exchange names. Every replace needs that. */
+export function* canExchange(dir: Handle, tag: string): StorageProgram<boolean> {
+  const [a, b] = [probeName(tag, "a"), probeName(tag, "b")];
+  try {
+    yield* makeDirectory(dir, a);
+    yield* makeDirectory(dir, b);
+    return (yield* unless("unsupported", rename(dir, a, dir, b, "exchange"))) !== null;
+  } finally {
+    yield* removeTree(dir, a);
+    yield* removeTree(dir, b);
+  }
+}
+
+function* refuseWithoutExchange(images: RootName, tag: string): StorageProgram<void> {
+  if (!(yield* canExchange(yield* imagesRoot(images), tag))) refuse("exchange_unsupported", images);
+}
+
+function* usingIfPresent(
+  db: RootName,
+  path: DirectoryPath,
+  use: (dir: Handle) => StorageProgram<void>,
+): StorageProgram<void> {
+  const top = yield* unless("missing", path.root === null ? root(db) : imagesRoot(path.root));
+  if (top !== null) yield* unless("missing", usingPath(top, path.names, use, "cross"));
+}
+
+function* refuseExisting(dir: Handle, name: FileName): StorageProgram<void> {
+  if ((yield* unless("missing", statName(dir, name))) !== null) throw new StorageRefusal("exists", name);
+}
+
+function* readKey(db: RootName, configured: Configured): StorageProgram<void> {
+  const { base } = configured;
+  yield* usingIfPresent(db, { root: null, names: recordFolders(keyOf(base)) }, readRecords);
+  yield* usingIfPresent(db, { root: null, names: stateDirectory(base) }, (dir) =>
+    readLevel(dir, base, configured),
+  );
+}
+
+/** Syncs first, so that a power cut cannot bring the tree back under an earlier name, without its files. */
+function* syncAndRemove(dir: Handle, name: FileName): StorageProgram<void> {
+  yield* sync(dir);
+  yield* removeTree(dir, name);
+}
+
+function* readRecords(dir: Handle): StorageProgram<void> {
+  for (const name of yield* list(dir)) {
+    yield* readOwn(dir, name, STATE_BYTES_MAX);
+    yield* checkpoint();
+  }
+}
+
+/** Reads the states in and below the directory of `path`, and lists their base directories. */
+function* readLevel(states: Handle, path: VPath, configured: Configured): StorageProgram<void> {
+  if (levelOf(path) < configured.numLevels - 1) {
+    for (const [name, inner] of yield* subdirectoriesOf(states, path))
+      yield* using(openDirectory(states, name), (dir) => readLevel(dir, inner, configured));
+    return;
+  }
+  yield* readRecords(states);
+  yield* sync(states);
+  yield* unless(
+    "missing",
+    usingPath(yield* imagesRoot(configured.root), directoriesBelowRoot(path), list, "cross"),
+  );
+}
+
+function* refuseOtherLevels(states: Handle, path: VPath, numLevels: number): StorageProgram<void> {
+  const subdirectories = yield* subdirectoriesOf(states, path);
+  const names = levelOf(path) === numLevels - 1 ? [] : yield* list(states);
+  const other = names.find((name) => !subdirectories.has(name) && promisedBy(path, name) !== null);
+  if (other !== undefined) refuse("images_of_other_levels", path);
+  for (const [name, inner] of subdirectories)
+    yield* using(openDirectory(states, name), (dir) => refuseOtherLevels(dir, inner, numLevels));
+}
+
+function* subdirectoriesOf(states: Handle, path: VPath): StorageProgram<ReadonlyMap<FileName, VPath>> {
+  const found = new Map<FileName, VPath>();
+  for (const name of yield* list(states)) {
+    const inner = below(path, name);
+    if (inner !== null && (yield* unless("missing", statName(states, name)))?.kind === "directory")
+      found.set(name, inner);
+    yield* checkpoint();
+  }
+  return found;
+}
+
+function* readDatabase(name: RootName): StorageProgram<void> {
+  const db = yield* root(name);
+  yield* takeClean(db);
+  yield* list(db);
+  for (const file of [TIME_FILE, TRANSFER_FILE]) yield* readOwn(db, file, STATE_BYTES_MAX);
+  yield* unless("missing", usingPath(db, [SIGNATURES], list));
+  const folders = yield* unless("missing", usingPath(db, INDEX_FOLDERS, list));
+  for (const folder of (folders ?? []).filter(isIndexFolder))
+    yield* unless("not_a_directory", usingPath(db, [...INDEX_FOLDERS, folder], list));
+}
