@@ -146,20 +146,17 @@ describe.each(Object.entries(CHANGES))("files that are %s at any moment of the s
     expectNoMixture(() => withinOneTick(planted(TREE)), change));
 });
 
-test.each(["overwritten in place", "created"])(
-  "cached files that are %s during the scan never yield a mixture",
-  (name) => {
-    const original = simWorld("weak");
-    plant(original, original.roots.source, LARGE_TREE);
-    scan(original, true);
-    const prepare = (): World => {
-      const world = simWorld("weak");
-      world.disk.continue(original.disk.snapshot());
-      return world;
-    };
-    expectNoMixture(prepare, CHANGES[name] as Change, true);
-  },
-);
+test("cached files that change during the scan never yield a mixture", () => {
+  const original = simWorld("weak");
+  plant(original, original.roots.source, LARGE_TREE);
+  scan(original, true);
+  const prepare = (): World => {
+    const world = simWorld("weak");
+    world.disk.continue(original.disk.snapshot());
+    return world;
+  };
+  for (const change of [write("pink"), CHANGES["created"] as Change]) expectNoMixture(prepare, change, true);
+});
 
 /** The calls that read content, and the number of entries whose stamps were compared. */
 function counting(world: World, before: (call: FsCall) => void = () => {}) {

@@ -77,7 +77,7 @@ function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {
       return jsonObject("scan", { done: false, source, bytes, bytes_total: bytesTotal, files });
     }
     case "rescan": {
-      const reason = "source_rescanned";
+      const reason: keyof typeof WARNING_REASONS = "source_rescanned";
       return jsonObject("warning", { reason, message: rescanSentence(report) });
     }
     case "scanned": {

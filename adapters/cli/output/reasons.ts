@@ -169,7 +169,11 @@ export const SOURCE_REASONS = {
     "try again while the source does not change",
     "yes",
   ],
-  source_changed: ["a file changed while it was read", "try again while the source does not change", "yes"],
+  source_changed: [
+    "the source changed during each of several scans",
+    "try again when nothing writes to the source",
+    "yes",
+  ],
   changed_while_uploaded: [
     "a file changed before any server had all of it",
     "try again while the source does not change",
@@ -358,6 +362,10 @@ export const WARNING_REASONS = {
   signature_late: [
     "the ssh-agent has not signed within the 5 seconds that a closed cluster waits",
     "answer its prompt; it is shown once more",
+  ],
+  source_rescanned: [
+    "the source changed while it was read, so it is scanned again",
+    "finish the build before the upload starts",
   ],
   unusable_key: ["a dry run has found a key with which the upload would fail", "follow the message"],
   relayed: [
