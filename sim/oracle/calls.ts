@@ -56,12 +56,12 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
       if (outside !== null) throw new Violation("outside_modified", `${site.host} calls ${outside}`);
       switch (call.call) {
         case "write":
-          judgeChange(trees, site, call);
+          judgeChange(trees, site, call, damagedHosts.has(site.host));
           return judgeWrite(site, call);
         case "truncate":
         case "set_mode":
         case "set_times":
-          return judgeChange(trees, site, call);
+          return judgeChange(trees, site, call, damagedHosts.has(site.host));
         default:
           return;
       }
@@ -74,6 +74,7 @@ function judgeChange(
   trees: Trees,
   site: Site,
   { call, handle }: Extract<FsCall, { call: "write" | "truncate" | "set_mode" | "set_times" }>,
+  isDamaged: boolean,
 ): void {
   const { host, disk, root } = site;
   if (disk.rootOf(handle) !== root) return;
@@ -84,6 +85,9 @@ function judgeChange(
   if (isAlone && (call === "set_mode" || call === "set_times")) return;
   // A stage whose commit had begun is synced again: each block is written as it is.
   if (isAlone && call === "write" && disk.hasRewritten()) return;
+  // A resumed stage may hold the last link to a file that a fault has modified. No path shows that file any more, and the server
+  // cannot distinguish it from its own partial download.
+  if (isAlone && isDamaged && !trees.isShownNow(site, inode)) return;
   // An image that comes back has later times; no reader finds the trees that have its files as well.
   if (call === "set_times" && !trees.isShownNow(site, inode)) return;
   throw new Violation("image_changed", `${host} calls ${call} on a file of an image that is or was visible`);
