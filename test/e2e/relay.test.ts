@@ -38,7 +38,7 @@ const addressOf = (server: number): string => `${rig.addressOf(server)}:${rig.po
 
 function sync(entry: Proxy | undefined, environment: Environment, ...more: readonly string[]) {
   const source = plant(rig.path("source"), { file: `version ${++uploads}` });
-  const words = ["--replace", `${source}:${PATH}`, "--confirm", "all", ...more, entry?.address ?? ""];
+  const words = ["--replace", `${source}:${PATH}`, ...more, entry?.address ?? ""];
   return rig.client(rig.signed("sync", ...words), environment);
 }
 
@@ -53,7 +53,15 @@ async function statesOf(command: string, entry: Proxy | undefined, environment: 
 }
 
 test("--confirm all succeeds through a port forward when direct connections are dropped", async () => {
-  const ended = await sync(tunnel, divertDirectConnections(rig, blackHole?.address), "-t", "40s", "--json");
+  const ended = await sync(
+    tunnel,
+    divertDirectConnections(rig, blackHole?.address),
+    "--confirm",
+    "all",
+    "-t",
+    "40s",
+    "--json",
+  );
   expect(ended.status).toBe(0);
   expect(resultOf(ended)["uploads"]).toMatchObject([
     { relayed: { [addressOf(2)]: tunnel?.address, [addressOf(3)]: tunnel?.address } },
@@ -62,7 +70,7 @@ test("--confirm all succeeds through a port forward when direct connections are 
 
 test("--confirm all and status reach every server through a load balancer", async () => {
   const environment = divertDirectConnections(rig);
-  const ended = await sync(balancer, environment, "-t", "40s");
+  const ended = await sync(balancer, environment, "--confirm", "all", "-t", "40s");
   expect(ended).toMatchObject({ status: 0 });
   expect(ended.stdout + ended.stderr).toMatch(/confirmed by 3 hosts.*relayed/);
   expect(await statesOf("status", balancer, environment)).toEqual({
@@ -99,10 +107,8 @@ test("the relay refuses other pages, unlisted addresses and chained requests", a
 test("a server that is down stays unconfirmed when its address leads to another server", async () => {
   await rig.stop(3);
   const environment = divertDirectConnections(rig, addressOf(1));
-  const [ended, { states }] = await Promise.all([
-    sync(tunnel, environment, "-t", "3s"),
-    statesOf("status", tunnel, environment),
-  ]);
+  const { states } = await statesOf("status", tunnel, environment);
+  const ended = await sync(tunnel, environment, "--confirm", "3", "-t", "2s");
   expect(ended.status).toBe(3);
   expect(states.filter((each) => each.includes("unreachable"))).toHaveLength(1);
   expect(states).toHaveLength(3);
