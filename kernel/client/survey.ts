@@ -102,9 +102,8 @@ export function surveyed(state: SurveyState, path: VPath | null = state.config.p
  */
 export function sourcesAmong(servers: readonly Surveyed[]): readonly Address[] {
   const direct = servers.filter(({ relayedBy }) => relayedBy === undefined);
-  return [
-    ...new Set((direct.length > 0 ? direct : servers).map(({ address, relayedBy }) => relayedBy ?? address)),
-  ];
+  if (direct.length > 0) return direct.map(({ address }) => address);
+  return [...new Set(servers.flatMap(({ relayedBy }) => relayedBy ?? []))];
 }
 
 export function step(state: SurveyState, event: Event, now: Now): readonly Effect[] {

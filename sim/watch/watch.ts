@@ -12,6 +12,7 @@ import { watchFigures } from "./figures.ts";
 import { watchKept } from "./kept.ts";
 import { watchLostTime } from "./lost-time.ts";
 import { watchMembership } from "./membership.ts";
+import { watchRelayedConfirm } from "./relayed-confirm.ts";
 import { watchReleases } from "./releases.ts";
 import { watchRoom } from "./room.ts";
 import { watchRules } from "./rules.ts";
@@ -26,6 +27,7 @@ const WATCHERS: readonly ((cluster: Watched, has: Has) => Watcher)[] = [
   watchKept,
   watchLostTime,
   watchMembership,
+  watchRelayedConfirm,
   watchReleases,
   watchRoom,
   watchRules,
