@@ -114,7 +114,7 @@ function parse({ dir, against }: Values<typeof OPTIONS>, hosts: readonly string[
 
 async function audit(command: AuditCommand, voice: Voice, trust: Trust): Promise<number> {
   const until = performance.now() + command.deadlineMs;
-  const named = await expectationsOf(command, trust);
+  const named = await expectationsOf(command, trust, voice);
   if (!named.ok) return voice.fail(named.code, named.detail, STATUS_OF[named.code]);
   let found = compare(named.value, await readAll(command, trust));
   for (const ms of AGAIN_MS) {
@@ -172,13 +172,14 @@ function detailOf(readings: readonly Reading[]): string {
 async function expectationsOf(
   command: AuditCommand,
   trust: Trust,
+  voice: Voice,
 ): Promise<Result<Expected[], keyof typeof STATUS_OF>> {
   const { expect, local, index, remember: file, against, path } = command;
   const out: Expected[] = [];
   if (expect !== null) out.push({ name: "--expect", image: expect, index: null });
   const files = [index, file !== null && existsSync(file) ? file : null];
   const found = [
-    ...(local === null ? [] : [[`--local ${quoted(local)}`, await indexOfDirectory(local)] as const]),
+    ...(local === null ? [] : [[`--local ${quoted(local)}`, await indexOfDirectory(local, voice)] as const]),
     ...(await Promise.all(
       files
         .flatMap((each) => (each === null ? [] : [each]))
