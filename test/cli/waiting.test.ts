@@ -193,7 +193,7 @@ test("--confirm all waits for a server that has left DNS but is still listed, wh
   const cluster = new Cluster("all", { pool: [1, 2] });
   const [first, second] = [cluster.server(1), cluster.server(2)];
   for (const server of [first, second]) Object.assign(server, { peers: [], silent: [3] });
-  cluster.wait(4);
+  cluster.wait(16);
   for (const server of [first, second])
     Object.assign(server, { silent: [], peerFields: { resolved: false } });
   cluster.deliver().wait(10);
