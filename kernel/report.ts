@@ -186,6 +186,7 @@ export type Why =
   | "unreachable"
   | "hook" // every server has it, and a command of some operator has failed after it
   | "may_not_read" // servers have it, and do not confirm that to this user
+  | "canary_left" // the release waits for a canary server that has left the cluster
   | "source"; // it does not have all blocks any more, and no server had them
 
 export type Verdict = "ok" | "failed";

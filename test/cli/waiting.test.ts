@@ -244,6 +244,19 @@ test("waits for the server that replaces a removed one", () => {
   expect(cluster.outcome).toBe("succeeded");
 });
 
+test("fails a canary release that is held for a server that has left", () => {
+  const cluster = new Cluster();
+  const [transfer] = cluster.bench.state.transfers;
+  Object.assign(transfer?.signed ?? {}, { canary: { steps: [[idOf(3)]], retreat: null } });
+  for (const number of [1, 2])
+    cluster.server(number).downloading = { [PATH]: { image_id: IMAGE, waits_for: [idOf(3)] } };
+  cluster.wait(15);
+  expect(cluster.outcome).toBe("waiting");
+  cluster.remove(3, 1, 2);
+  cluster.wait(10);
+  expect(cluster.reports("finished")).toMatchObject([{ ok: false, why: "canary_left" }]);
+});
+
 test("reports an unreachable server once, and never as fetching", () => {
   const cluster = new Cluster().deliver();
   const fetching = { [PATH]: { image_id: IMAGE, new_blocks: 4, missing_blocks: 2 } };

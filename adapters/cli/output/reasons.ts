@@ -417,6 +417,8 @@ export const WHY_WORDS = {
   hook: "the servers have the version, and the command `after` of some has failed",
   may_not_read:
     "--confirm needs a key that may read this directory, and none of yours may: add one with -i, or leave out --confirm",
+  canary_left:
+    "a canary server has left the cluster, so the release cannot finish: upload again, or use `ciruela release stop`",
 } as const;
 
 /** For the `reason` of an upload in the last object. */
@@ -425,5 +427,6 @@ export const WHY_AGAIN: Readonly<Partial<Record<keyof typeof WHY_WORDS | "unfini
   deadline: "yes",
   unreachable: "yes",
   source: "yes",
+  canary_left: "yes",
   unfinished: "yes",
 };

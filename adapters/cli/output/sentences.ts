@@ -233,7 +233,7 @@ export function finishedSentence(upload: UploadFacts): string {
     const { why } = finished;
     const words = why === "received" ? WHY_WORDS.rejected : WHY_WORDS[why];
     // Scripts look for these words, also where the network was not the reason.
-    const where = why === "source" || why === "hook" || why === "may_not_read" ? "" : "network error: ";
+    const where = ["source", "hook", "may_not_read", "canary_left"].includes(why) ? "" : "network error: ";
     const holders = holdersOf(upload);
     // `known` lacks a server that has refused at once, and the lines below name each one.
     const all = Math.max(finished.known, holders.length + upload.missing.length);

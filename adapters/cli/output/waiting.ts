@@ -11,7 +11,7 @@ type Waiting = Extract<Report, { type: "waiting" }>;
 /** Short enough for the status line of a terminal. */
 export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   unreachable: "unreachable",
-  no_response: "no response",
+  no_response: "awaiting response",
   fetching: "fetching",
   no_source: "no source",
   check: "running check",

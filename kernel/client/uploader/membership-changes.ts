@@ -176,6 +176,19 @@ export function addJoinedServers(
     report(out, { type: "membership", cluster: cluster.job.name, change: "joined", server });
 }
 
+/**
+ * Whether a canary release is held for a server that has left. Servers never skip a canary, so it cannot finish. They name a canary
+ * by its machine id once it is no longer their peer.
+ */
+export function isHeldForDepartedCanary({ signed, accepted, doneAt, polls, cluster }: Transfer): boolean {
+  if (signed?.canary === undefined) return false;
+  const hasLeft = (name: string): boolean =>
+    cluster.membership.members.get(name as MachineId)?.hasLeft === true;
+  return [...accepted].some(
+    (address) => !doneAt.has(address) && polls.get(address)?.download?.waitsFor?.some(hasLeft) === true,
+  );
+}
+
 /** Adds a server under its address as its name. False if there are too many servers. */
 export function discoverAt(transfer: Transfer, machine: MachineId, address: Address): boolean {
   const name = address as string as ToldName;

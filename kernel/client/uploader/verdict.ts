@@ -8,6 +8,7 @@ import { addressesOf, identifiedAt } from "./addresses.ts";
 import { mayNameOthers, maySayWhy } from "./surveys.ts";
 import { reportBehind } from "./behind.ts";
 import { isConfirmed, isLost, isSettled, isUnconfirmable } from "./confirm.ts";
+import { isHeldForDepartedCanary } from "./membership-changes.ts";
 import { bytesPerSecond, remainingMs } from "./meter.ts";
 import { countAccepting, holdersOf, missingOf } from "./servers.ts";
 import { percentOf } from "./shares.ts";
@@ -172,6 +173,7 @@ function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null
     if (isUnconfirmable(transfer, config.confirm)) return "may_not_read";
   } else if (isReceived(state, transfer, now.mono - (transfer.begunAt ?? now.mono))) return "received";
   if (transfer.lacksBlock) return "source";
+  if (isHeldForDepartedCanary(transfer)) return "canary_left";
   if (transfer.overtakenAt !== null && now.mono - transfer.overtakenAt >= OVERTAKEN_MS) return "rejected";
   if (elapsed >= config.deadlineMs) return "deadline";
   const { cluster } = transfer;
