@@ -253,6 +253,8 @@ export async function serve(options: ServeOptions): Promise<Server> {
 
   function tell({ events, peers: entries }: Look): void {
     for (const event of events) feed(event);
+    // Uploads to a new directory are not limited by its free space until that is known.
+    if (events.some(({ kind }) => kind === "config_changed")) space.measure();
     if (entries !== null) {
       peers?.replace(entries);
       listedNames = entries.map(({ host: name }) => name);

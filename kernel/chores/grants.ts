@@ -63,7 +63,9 @@ export function requestMeasurement(node: NodeState): void {
   const { awaited, lookedAt } = node.chores.room;
   const due = [...awaited].filter(([, after]) => lookedAt < after && after <= node.now.mono);
   if (due.length === 0) return;
-  const isDeleting = [...node.life.operations.waiting.values()].some(({ kind }) => kind === "cleanup");
+  const isDeleting =
+    node.chores.oldTrees.some(({ at }) => at <= node.now.mono) ||
+    [...node.life.operations.waiting.values()].some(({ kind }) => kind === "cleanup");
   if (isDeleting) for (const [stage] of due) awaited.set(stage, (node.now.mono + DELETING_MS) as MonoMs);
   else node.out.push({ kind: "measure_space" });
 }

@@ -26,7 +26,7 @@ export const PROMISES = {
   told_late: "a change is told at once, where nothing goes wrong",
   client_forgotten: "a client that brought the winner learns that it is everywhere",
   end_untold:
-    "a client ends within seconds when a server to which it is connected has a newer version, or has given its version up",
+    "a client ends within seconds when a server to which it is connected has a newer version, or has given its version up, or when no source has the data",
   gave_up_early:
     "a client that brings a known version back goes on with other servers when one has missed the present version",
   wrong_reading: "what a client reads is one uploaded image, whole, that a server had while it read",

@@ -121,3 +121,16 @@ done prepare_stage reusedBytes=6MiB
 server 9MiB; upload b B@0; done put_promise; index 192; watch GetBlock; empty directoryBytes=2MiB
 ----
   nothing
+
+# a stage that does not fit requests a measurement after running deletions, and is prepared again as soon as it arrives
+start oldTreeGraceMs=1min; put a A@10; put a B@20; free 9MiB; upload b C@30; done put_promise; index 256; empty
+watch measure_space delete_old; wait 1s; index 256; empty; wait 1s
+----
+  after 1s: disk delete_old /site/a (2 times)
+repeat 2: done delete_old
+wait 1s; index 256; empty
+----
+  after 1s: measure_space
+watch load_index; free 9MiB; wait 250ms
+----
+  after 250ms: disk load_index C

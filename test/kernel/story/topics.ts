@@ -63,6 +63,7 @@ const MEMBERS = {
   http_get: [],
   run_hook: ["stage", "old", "changes"],
   end_hook: [],
+  measure_space: [],
   ready: [],
   failed: ["code", "detail"],
   stopped: [],
