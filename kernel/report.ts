@@ -1,7 +1,6 @@
 /** Reports of an uploader to its user; the adapter that prints them chooses the words. */
 import type { Address, ImageId, MachineId, UnixMs, VPath } from "./ids.ts";
 import type { HookReport } from "./hook-report.ts";
-import type { WaitCause } from "./wait-cause.ts";
 import type { Problem, Silence } from "./client/server-page.ts";
 
 /** One upload is one source at one virtual path of one cluster. */
@@ -136,6 +135,21 @@ export type ServerName = {
   readonly address: Address | null;
   readonly hostname: string | null;
 };
+
+/** Why an upload is still waiting for a server. The names are frozen: `--json` prints them as `cause`. */
+export const WAIT_CAUSES = [
+  "unreachable", // it does not respond to status requests
+  "no_response", // the upload request has had no response
+  "fetching",
+  "no_source", // it is missing blocks, and knows no client or server that has them
+  "check", // its `check` hook is running
+  "canary", // it waits for the servers of an earlier canary step
+  "after", // its `after` hook is running or queued
+  "unconfirmed", // there is a receipt, but `--confirm` has had no confirmation
+  "pending", // there is no receipt, and no cause is known
+] as const;
+
+export type WaitCause = (typeof WAIT_CAUSES)[number];
 
 export type Missing = ServerName & {
   /** Why it has refused the upload or given it up. */

@@ -5,16 +5,8 @@
 import type { MachineId } from "../ids.ts";
 import { fromHex } from "../text.ts";
 import type { Cbor } from "./cbor.ts";
+import type { HostDetails } from "./message.ts";
 import { readHosts, readMachineId, readMembers, readUnsigned } from "./shape.ts";
-
-export type HostDetails = {
-  /** The responding server. */
-  readonly machine: MachineId;
-  /** The port on which it listens, and therefore the port of every name in `hosts`. */
-  readonly port: number;
-  /** `IP:PORT` of each peer that is configured for the path, on any port. Empty in `GetIndexAt`, which every server may be sent. */
-  readonly addresses: ReadonlyMap<MachineId, string>;
-};
 
 const PORT_MAX = 65_535;
 

@@ -2,8 +2,7 @@
  * A waiting client follows the membership of its cluster: it stops waiting for a server that every peer list has dropped, never for one
  * that is still listed, and does not describe a stopped server as fetching.
  */
-import { peersFor } from "../../kernel/gossip/view.ts";
-import type { VPath } from "../../kernel/ids.ts";
+import { keyOf, type VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import type { Report } from "../../kernel/report.ts";
 import { Violation } from "../oracle/oracle.ts";
@@ -97,7 +96,9 @@ export function watchMembership(cluster: Watched, has: Has): Watcher {
     said(host, { mark, fields, path }) {
       if (mark !== "upload_accepted" || typeof fields["client"] !== "string") return;
       const { gossip } = host.inspect() as NodeState;
-      const peers = new Set<string>(peersFor(gossip.view, path as VPath).map(({ address }) => address));
+      const directory = `/${keyOf(path as VPath)}` as VPath;
+      const configured = [...gossip.view.peers.values()].filter(({ configs }) => configs.has(directory));
+      const peers = new Set<string>(configured.map(({ address }) => address));
       const byClient = named.get(host.name) ?? new Map<string, Set<string>>();
       const client = fields["client"].replace(/:\d+$/, "");
       // The client may have received only one of several acceptances.

@@ -78,6 +78,20 @@ test("uses the port on which servers listen, not the port of a tunnel", () => {
   expect([...bench.state.links.dialled.keys()]).not.toContain(THIRD);
 });
 
+test("corrects the port from a survey when an older server behind a tunnel reports none", () => {
+  const bench = new Bench(["a"]);
+  const usual = bench.around;
+  const peers = { [id(3)]: { addr: "10.0.0.3:24783", name: "n3" } };
+  bench.around = (address, path) =>
+    address !== FIRST ? null : path === "/peers/" ? peers : usual(address, path);
+  bench.names.set("n3", [THIRD]);
+  bench.far.add(THIRD);
+  forwardReceipt(bench, accept(bench, FIRST, { hosts: new Map([[id(3), "n3"]]) }), 3, "n3");
+  expect(progress(bench).holders).toMatchObject([{ address: THIRD }]);
+  bench.wait(3_000);
+  expect(progress(bench).holders).toMatchObject([{ address: "10.0.0.3:24783" }]);
+});
+
 test("shows the listed address of a server on another port", () => {
   const bench = new Bench(["a"]);
   const { details } = hostList(1, 1, [[3, "n3:7", "10.0.0.3:7"]]);

@@ -32,7 +32,7 @@ class Cluster {
   constructor(confirm: Confirm | null = null, { isThirdKnown = true, pool = [1, 2, 3] } = {}) {
     for (const number of [1, 2, 3, 4]) {
       const others = [1, 2, 3].filter((each) => each !== number);
-      const silent = isThirdKnown ? [] : others.filter((each) => each === 3);
+      const silent: number[] = isThirdKnown ? [] : others.filter((each) => each === 3);
       const peers = others.filter((each) => !silent.includes(each));
       this.servers.set(number, {
         isUp: number < 3,

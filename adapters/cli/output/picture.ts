@@ -1,6 +1,5 @@
 /** What a terminal shows of uploads that run: lines that fit its width, made of facts alone. */
-import type { Report } from "../../../kernel/report.ts";
-import { WAIT_CAUSES } from "../../../kernel/wait-cause.ts";
+import { type Report, WAIT_CAUSES } from "../../../kernel/report.ts";
 import type { UploadFacts } from "./facts.ts";
 import { holdersOf, nameOf, shareOf } from "./sentences.ts";
 import { nameOfServer } from "./servers.ts";

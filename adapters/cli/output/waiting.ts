@@ -1,6 +1,5 @@
 /** Messages about a wait: which servers an upload is waiting for and why, and which have joined or left the cluster. */
-import type { Missing, Report } from "../../../kernel/report.ts";
-import { WAIT_CAUSES, type WaitCause } from "../../../kernel/wait-cause.ts";
+import { type Missing, type Report, WAIT_CAUSES, type WaitCause } from "../../../kernel/report.ts";
 import { labelOf } from "../words/entry-points.ts";
 import { nameOf } from "./sentences.ts";
 import { explainServer, nameOfServer } from "./servers.ts";

@@ -5,24 +5,14 @@
  *   2. its name from peers.txt as this client resolves it, unless other servers share that name
  *   3. the address at which its peers list it
  */
-import type { Address, MachineId } from "../../ids.ts";
+import { type Address, hostOf, type MachineId } from "../../ids.ts";
+import type { ServerName } from "../../report.ts";
 import { isIpAndPort, withoutNear } from "../near.ts";
-import type { ToldName } from "../told-name.ts";
-import type { HostDetails } from "../../wire/host-details.ts";
+import { hostnameIn } from "../server-page.ts";
+import { plainName, type ToldName } from "../told-name.ts";
+import type { HostDetails } from "../../wire/message.ts";
+import type { AddressBook } from "./cluster-view.ts";
 import type { Cluster, Transfer } from "./state.ts";
-
-export type AddressBook = {
-  /** The machine that last identified itself at a dialled address. */
-  readonly machineAt: Map<Address, MachineId>;
-  /** The port on which the server behind a dialled address listens. */
-  readonly listenPort: Map<Address, number>;
-  /** The address at which peers list a machine. */
-  readonly listedAt: Map<MachineId, Address>;
-  /** The address under which a machine was first reported. It keeps that address in later reports. */
-  readonly shownAt: Map<MachineId, Address>;
-  /** The host name that a machine has reported itself. It keeps that name while it is unreachable. */
-  readonly hostnames: Map<MachineId, string>;
-};
 
 /** The size of the largest supported cluster. */
 export const SERVERS_MAX = 10_000;
@@ -66,17 +56,30 @@ export function addressesOf(transfer: Transfer, machine: MachineId): readonly Ad
   const name = discovered.get(machine);
   if (name !== undefined && !isSharedName(transfer, machine, name)) {
     const resolved = cluster.candidates.get(name) ?? [];
-    if (resolved.length > 0) return resolved;
+    if (resolved.some((address) => !hasWrongPort(transfer, machine, address))) return resolved;
   }
   const listed = listedAddressOf(transfer, machine);
   return listed === null ? [] : [listed];
 }
 
-/** The address that reports show for a machine, or null if none is known to be its own. */
-export function displayAddressOf(transfer: Transfer, machine: MachineId): Address | null {
+/** The address and host name under which reports show a machine. */
+export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
+  const { cluster, discovered, done } = transfer;
+  const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
+  const told = discovered.get(machine);
+  const address = displayAddressOf(transfer, machine);
+  const listedAs = told === undefined ? null : plainName(told);
+  if (seen?.answered === true && seen.hostname !== null) cluster.book.hostnames.set(machine, seen.hostname);
+  const hostname =
+    cluster.book.hostnames.get(machine) ?? seen?.hostname ?? hostnameIn(done.get(machine) ?? null);
+  return { machine, address, hostname: hostname ?? (address === null ? listedAs : null) };
+}
+
+/** Null if no address is known to be its own. */
+function displayAddressOf(transfer: Transfer, machine: MachineId): Address | null {
   const { book, candidates } = transfer.cluster;
   const shown = book.shownAt.get(machine);
-  if (shown !== undefined) return shown;
+  if (shown !== undefined && !hasWrongPort(transfer, machine, shown)) return shown;
   const connected = [...transfer.machineAt, ...book.machineAt].find(([, each]) => each === machine)?.[0];
   // A load balancer leads to a different server on each connection.
   const isTaken = connected !== undefined && [...book.shownAt.values()].includes(connected);
@@ -85,6 +88,21 @@ export function displayAddressOf(transfer: Transfer, machine: MachineId): Addres
   const isResolving = name !== undefined && candidates.get(name) === null;
   if (address !== null && (address === connected || !isResolving)) book.shownAt.set(machine, address);
   return address;
+}
+
+/** An older server does not report its port, so the names that it sends get the port that was dialled, which may be that of a tunnel. */
+function hasWrongPort(transfer: Transfer, machine: MachineId, address: Address): boolean {
+  const listed = listedAddressOf(transfer, machine);
+  if (listed === null || listed === address || portOf(listed) === portOf(address)) return false;
+  const { accepted, rejected, confirmed } = transfer;
+  return (
+    identifiedAt(transfer, address) === null &&
+    ![accepted, rejected, confirmed].some((each) => each.has(address))
+  );
+}
+
+export function portOf(address: Address): string {
+  return address.slice(hostOf(address).length + 1);
 }
 
 function namedAddressOf(transfer: Transfer, machine: MachineId): Address | null {

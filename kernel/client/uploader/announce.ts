@@ -10,13 +10,12 @@ import { shuffle } from "../../prng.ts";
 import type { ServerName } from "../../report.ts";
 import { ask, closed, connectionTo, mayDial, send, speaks } from "../../rpc/links.ts";
 import { INDEX_SENT_BYTES_MAX } from "../../wire/limits.ts";
-import { machineAtAddress } from "./addresses.ts";
+import { machineAtAddress, nameOf } from "./addresses.ts";
 import { saysBehind } from "./behind.ts";
 import { FUTURE } from "./clocks.ts";
 import { waitingFor } from "./verdict.ts";
 import type { Notification, Request, Response } from "../../wire/message.ts";
 import { discover, discoverHosts, lookUp, qualifiedName } from "./names.ts";
-import { nameOf } from "./servers.ts";
 import { connectionsFor, dialled, divide, knows } from "./sharing.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 

@@ -5,14 +5,14 @@
  * The receipt or refusal of a server that has left stays on record. No server would forward the receipt again if it came back.
  */
 import type { Effect } from "../../effect.ts";
-import { type Address, hostOf, type MachineId, type Now } from "../../ids.ts";
+import type { Address, MachineId, Now } from "../../ids.ts";
 import type { ServerName } from "../../report.ts";
 import type { Surveyed, SurveyState } from "../survey.ts";
 import type { ToldName } from "../told-name.ts";
-import { addressesOf, identifiedAt, recordListed } from "./addresses.ts";
-import { type Member, updateMembership } from "./membership.ts";
+import { addressesOf, identifiedAt, nameOf, portOf, recordListed } from "./addresses.ts";
+import type { Member } from "./cluster-view.ts";
+import { updateMembership } from "./membership.ts";
 import { discover, setName } from "./names.ts";
-import { nameOf } from "./servers.ts";
 import { type Cluster, report, type Transfer, type UploaderState } from "./state.ts";
 
 function runningOn({ transfers }: UploaderState, cluster: Cluster): readonly Transfer[] {
@@ -196,8 +196,4 @@ export function discoverAt(transfer: Transfer, machine: MachineId, address: Addr
   transfer.cluster.candidates.set(name, [address]);
   transfer.cluster.named.add(address);
   return true;
-}
-
-function portOf(address: Address): string {
-  return address.slice(hostOf(address).length + 1);
 }

@@ -10,33 +10,11 @@
  * So a late or failed response removes nobody, and when lists disagree the longer one wins. An omission counts only once the server has
  * resolved its peers.txt. It must occur twice because a list is read from two pages, and a peer can move between them.
  */
-import type { Address, MachineId, MonoMs, Now } from "../../ids.ts";
+import type { Address, MachineId, Now } from "../../ids.ts";
 import type { ServerPage } from "../server-page.ts";
 import type { Server, SurveyState } from "../survey/state.ts";
 import { SERVERS_MAX } from "./addresses.ts";
-
-/** A machine id, or an address where the machine is not known. */
-export type MemberKey = MachineId | Address;
-
-export type Member = {
-  /** Null for an address at which no server has been seen. */
-  readonly machine: MachineId | null;
-  /** The addresses at which peers list it. */
-  readonly addresses: Set<string>;
-  /** Its line in peers.txt. */
-  name: string | null;
-  /** The servers that have listed it, each with the number of surveys in which it has since omitted it. */
-  readonly listers: Map<MemberKey, number>;
-  /** A server with a complete list has removed it. */
-  isRemoved: boolean;
-  hasLeft: boolean;
-};
-
-export type Membership = {
-  readonly members: Map<MemberKey, Member>;
-  /** By responding address: the server's process, and when this client first saw it. */
-  readonly runs: Map<Address, { readonly run: string | null; readonly since: MonoMs }>;
-};
+import type { Member, MemberKey, Membership } from "./cluster-view.ts";
 
 export type MembershipUpdate = {
   /** Members that left with this survey. */

@@ -1,24 +1,10 @@
 /** The servers of an upload by name: each has the same address and host name in all reports of a run. */
 import type { MachineId } from "../../ids.ts";
 import type { Missing, ServerName } from "../../report.ts";
-import { hostnameIn } from "../server-page.ts";
 import type { Surveyed } from "../survey.ts";
-import { plainName } from "../told-name.ts";
-import { addressesOf, displayAddressOf, identifiedAt, machineAtAddress } from "./addresses.ts";
+import { addressesOf, identifiedAt, machineAtAddress, nameOf } from "./addresses.ts";
 import { copiesOf, seenAt } from "./surveys.ts";
 import type { Transfer } from "./state.ts";
-
-export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
-  const { cluster, discovered, done } = transfer;
-  const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
-  const told = discovered.get(machine);
-  const address = displayAddressOf(transfer, machine);
-  const listedAs = told === undefined ? null : plainName(told);
-  if (seen?.answered === true && seen.hostname !== null) cluster.book.hostnames.set(machine, seen.hostname);
-  const hostname =
-    cluster.book.hostnames.get(machine) ?? seen?.hostname ?? hostnameIn(done.get(machine) ?? null);
-  return { machine, address, hostname: hostname ?? (address === null ? listedAs : null) };
-}
 
 /** Counts the servers that accepted the upload. A server that accepted it at two addresses counts once. */
 export function countAccepting(transfer: Transfer): number {

@@ -6,20 +6,14 @@ import type { Effect } from "../../effect.ts";
 import type { Address, VPath } from "../../ids.ts";
 import { operation } from "../../operations.ts";
 import { isPage, type Page, pageOf, textIn } from "../../page.ts";
-import type { Missing, Progress } from "../../report.ts";
+import type { Progress } from "../../report.ts";
 import { parseRelayResponse, printRelayRequest } from "../../relay.ts";
 import { MASK_WHOLE } from "../../wire/packet.ts";
 import { arrivingIn } from "../arriving.ts";
+import type { Poll } from "./cluster-view.ts";
 import { missingOf } from "./servers.ts";
 import { report, subjectOf, type Transfer, type UploaderState, type Waiting } from "./state.ts";
 import { seenAt } from "./surveys.ts";
-
-export type Poll = {
-  /** Consecutive requests that had no valid response. */
-  readonly failures: number;
-  /** The state of its download of the image; null if it has none. */
-  readonly download: Pick<Missing, "cause" | "waitsFor"> | null;
-};
 
 /** Of a large cluster a few servers at a time, in turn. */
 const ASKED_MAX = 16;

@@ -18,11 +18,8 @@ import type { ScanStep, SourceScan } from "../../storage/source-scan.ts";
 import type { ByteString } from "../../text.ts";
 import type { Surveyed, SurveyState } from "../survey.ts";
 import type { ToldName } from "../told-name.ts";
-import type { AddressBook } from "./addresses.ts";
-import type { Membership } from "./membership.ts";
+import type { AddressBook, Membership, Poll, WaitLog } from "./cluster-view.ts";
 import type { Meter } from "./meter.ts";
-import type { Poll } from "./shares.ts";
-import type { WaitLog } from "./waiting.ts";
 
 export type UploadMode = "append" | "append_weak" | "replace";
 

@@ -7,28 +7,15 @@
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, MonoMs, Now } from "../../ids.ts";
 import type { Missing } from "../../report.ts";
-import type { WaitCause } from "../../wait-cause.ts";
 import type { PendingHook } from "../server-page.ts";
 import type { Surveyed } from "../survey.ts";
 import { addressesOf, machineAtAddress } from "./addresses.ts";
+import type { Poll, WaitLog } from "./cluster-view.ts";
 import { serversConfirmed } from "./confirm.ts";
 import { confirmerOf } from "./confirmations.ts";
 import { holdersOf, missingOf } from "./servers.ts";
-import type { Poll } from "./shares.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 import { seenAt } from "./surveys.ts";
-
-export type WaitLog = {
-  /** The cause of each server at the previous evaluation. */
-  previous: ReadonlyMap<string, WaitCause>;
-  /** What was last reported for each server: `summaryOf`. */
-  readonly reported: Map<string, string>;
-  isShortfallReported: boolean;
-  reports: number;
-  servedBytes: number;
-  evaluateAt: MonoMs;
-  reportAt: MonoMs;
-};
 
 /** Most uploads finish before this, and report no wait. */
 const FIRST_EVALUATION_MS = 2_000;
