@@ -55,6 +55,8 @@ const FRESH_MS = 90_000;
 const LISTENERS_MAX = 3;
 /** A server that has just started has not heard all others yet. */
 const HEARING_MS = 10_000;
+/** A server derives `last_heard` from two clocks, so the time of one packet varies slightly between requests. */
+const LAST_HEARD_JITTER_MS = 5;
 
 export function createSurvey(config: SurveyConfig, now: Now): SurveyState {
   return {
@@ -268,7 +270,9 @@ function heard(state: SurveyState, by: Server, addr: string, said: Said): void {
   const moment = rfc3339(state.wall + (by.aheadMs ?? 0) - FRESH_MS);
   const hearers = (before?.hearers ?? 0) + Number((said.lastHeard ?? "") > moment);
   const isNewer = before === undefined || (said.lastHeard ?? "") > (before.lastHeard ?? "");
-  const isSpeaking = before?.isSpeaking === true || (isNewer && state.hasListened && before?.by === by);
+  const laterByMs = (parseRfc3339(said.lastHeard ?? "") ?? 0) - (parseRfc3339(before?.lastHeard ?? "") ?? 0);
+  const isHeardAgain = laterByMs > LAST_HEARD_JITTER_MS && state.hasListened && before?.by === by;
+  const isSpeaking = before?.isSpeaking === true || isHeardAgain;
   state.heard.set(addr, isNewer ? { ...said, hearers, by, isSpeaking } : { ...before, hearers, isSpeaking });
 }
 

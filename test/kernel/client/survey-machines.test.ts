@@ -263,3 +263,8 @@ test.each<readonly [string, readonly string[], Pages, string]>([
   const found = look({ [ONE]: one, [TWO]: saying(2, [THREE], ...abouts), [THREE]: three });
   expect(found.find(({ address }) => address === THREE)?.silence?.cause).toBe(cause);
 });
+
+test("does not mistake rounding of `last_heard` for a new packet from a silent server", () => {
+  const pages = ["000", "001"].map((ms) => heardAt(2, TWO, `2023-11-14T22:13:19.${ms}Z`));
+  expect(look({ [ONE]: server(1, [], { "/peers/": pages }) })[1]?.silence?.contact).toBe("unreachable");
+});
