@@ -2,6 +2,8 @@
 
 /** Only their type is compared: they name the release, a duration, or are prose for people. */
 const TYPE_ONLY = ["version", "elapsed_ms", "message"];
+/** Documented as null when the client does not know the value, so a release may fill them in. */
+const NULL_IS_UNKNOWN = ["hooks", "hostname"];
 
 /**
  * Describes each field of `before` that is missing or different in `after`. The order of array elements does not matter.
@@ -23,8 +25,7 @@ export function lostFields(
   return Object.entries(before).flatMap(([name, value]) => {
     if (racy.includes(name) && name in after) return [];
     if (TYPE_ONLY.includes(name) && typeOf(value) === typeOf(after[name])) return [];
-    // Null means that the results are unknown, as they always were in `rollback` of 4c84d8d2.
-    if (name === "hooks" && value === null && name in after) return [];
+    if (NULL_IS_UNKNOWN.includes(name) && value === null && name in after) return [];
     return lostFields(value, after[name], racy, `${path}.${name}`);
   });
 }
