@@ -67,7 +67,11 @@ export function deletedImages(node: NodeState): Pick<News, "awaited" | "awaiting
   const deleted = node.gossip.deleted
     .filter(({ path, image }) => !awaited.has(`${path} ${image}`) && !hasImage(node, path, image))
     .map(({ path, image }) => [path, image] as const);
-  const awaiting = new Set(dropped.flatMap((tracked) => peerOf(node, tracked) ?? []));
+  const awaiting = new Set<Peer>();
+  for (const tracked of dropped) {
+    const peer = peerOf(node, tracked);
+    if (peer?.inProgress.get(tracked.path)?.image === tracked.image) awaiting.add(peer);
+  }
   return { awaited: [...awaited.values()], awaiting: [...awaiting], deleted };
 }
 

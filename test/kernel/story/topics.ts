@@ -72,6 +72,8 @@ const MEMBERS = {
   GetBlock: ["hint"],
   GetBlocks: ["blocks", "given", "data"],
   GetBaseDir: ["listing"],
+  ReplaceDir: ["oldImage"],
+  AppendDir: [],
   Error: ["text"],
   Have: ["number", "have"],
   ReceivedImage: ["machine", "hooks"],
