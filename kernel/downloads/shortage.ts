@@ -38,7 +38,7 @@ import { giversOf } from "./lost-sources.ts";
 /** Time without new data before the problem is reported. */
 const REPORT_MS = 2_000;
 /** Minimum time without new data before the abort. It covers a gossip round, which may announce a source. */
-export const SHORTAGE_ABORT_MS = 3_000;
+const SHORTAGE_ABORT_MS = 3_000;
 /** Sources are retried without their backoff at this interval, for at most `RETRYING_MS` after the last new data. */
 const RETRY_INTERVAL_MS = 500;
 const RETRYING_MS = 60_000;

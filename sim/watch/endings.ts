@@ -4,7 +4,6 @@
  */
 import { UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
-import { SHORTAGE_ABORT_MS } from "../../kernel/downloads/shortage.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import type { Report } from "../../kernel/report.ts";
@@ -36,6 +35,8 @@ const SHARE = 0.9;
 const NO_SOURCE: readonly string[] = ["cluster_abort_no_file_source", "cant_fetch_index"];
 /** Time in which a server finds that no source has the data, if all its peers respond. */
 const SOURCELESS_MS = 15_000;
+/** Minimum time before such a download is aborted, so that gossip can announce a source. */
+const SHORTAGE_ABORT_MS = 3_000;
 const HARMLESS_TO_NETWORK: readonly Verb["kind"][] = [
   "upload",
   "read",
