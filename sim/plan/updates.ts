@@ -93,9 +93,14 @@ export function updateStory(draw: Draw): string {
     "at 1s restart n1",
     ...[7, 8].map((nth) => `${at(timeOf(3) + 600)} rot n1 images nth=${nth + below(2) * 2}`),
   ];
+  // A volume in an early version is sure to meet the deletion or recycling of its tree.
+  const volume =
+    below(4) === 0
+      ? [`${at(timeOf(1 + below(2)) + 700)} mount n1 visible nth=${below(24)}${one("", " bind=yes")}`]
+      : [];
   return [
     settings.join("") + (isScrubbed ? scrubbed.join("\n") : ""),
     ...uploads,
-    ...(isScrubbed ? [] : troubles),
+    ...(isScrubbed ? [] : [...troubles, ...volume]),
   ].join("\n");
 }
