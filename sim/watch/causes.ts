@@ -15,6 +15,7 @@ import {
   failsAfter,
   type Has,
   hasOnly,
+  OF_DAMAGE,
   OF_DISK,
   OF_LIES,
   signersOf,
@@ -165,13 +166,13 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
       lasts: always,
     },
     "damage of ": {
-      may: of(...OF_DISK),
+      may: of(...OF_DAMAGE),
       sure: [2 * SECOND, ({ life }) => hasFound(life, "image_damaged")],
       // What could not be read is read again after an hour.
       lasts: ({ host, life }) => has(host.name, "fail") || hasFound(life, "image_damaged"),
     },
     "images of ": {
-      may: of(...OF_DISK),
+      may: of(...OF_DAMAGE),
       sure: [2 * SECOND, ({ life }) => hasFound(life, "image_missing")],
     },
     "hooks of ": {
@@ -191,11 +192,11 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
     },
     "download ": { lasts: () => hasBytes || has("*", ...APART) },
     "mount in ": { may: of("mount") },
-    "cleanup of ": { may: of(...OF_DISK, "reload", "mount") },
-    "removal of ": { may: of(...OF_DISK, "reload", "mount") },
+    "cleanup of ": { may: of(...OF_DISK, "reload") },
+    "removal of ": { may: of(...OF_DISK, "reload") },
     "start: ": {
-      may: of(...OF_DISK, "reload", "keep", "mount"),
-      lasts: ({ host }) => has(host.name, ...OF_DISK, "reload", "keep"),
+      may: of(...OF_DISK, "reload", "keep"),
+      lasts: ({ host }) => has(host.name, ...OF_DAMAGE, "reload", "keep"),
     },
     "upload-keys of ": { may: () => has("*", "keys", "config"), lasts: always },
     "num-levels of ": { may: () => has("*", "reload", "config"), lasts: always },
@@ -237,7 +238,13 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
       const isTold = ["image_damaged", "image_missing"].some((each) => found?.has(`${each} ${path}`));
       // A commit that fails on lost writes may have displaced the present image, so a rollback fetches that again.
       const mayBeDisplaced = has(name, "lose") && life?.failing.has(path) === true;
-      if (isRepair && life?.isUp === true && !isTold && !mayBeDisplaced && !has(name, "reload", "fail"))
+      if (
+        isRepair &&
+        life?.isUp === true &&
+        !isTold &&
+        !mayBeDisplaced &&
+        !has(name, "reload", "fail", "mount")
+      )
         throw new Violation("problem_untold", `${name} fetches ${path} again, and has not said why`);
       if (mark === "image_damaged" || mark === "image_missing") found?.add(`${mark} ${path}`);
       if (mark === "download_resting" && fields["code"] === "io") life?.failing.add(path);

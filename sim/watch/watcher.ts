@@ -65,7 +65,9 @@ export type Cause = Verb["kind"] | "swap" | "full" | "clone" | "flip";
 export type Has = (host: string, ...causes: readonly Cause[]) => boolean;
 
 /** After these a disk may not have what its server has written. */
-export const OF_DISK: readonly Cause[] = ["fail", "lose", "rot", "edit", "remove", "swap", "put"];
+export const OF_DAMAGE: readonly Cause[] = ["fail", "lose", "rot", "edit", "remove", "swap", "put"];
+/** After these a server may be unable to use or change what it has stored. A mount hides files, but damages none. */
+export const OF_DISK: readonly Cause[] = [...OF_DAMAGE, "mount"];
 /** After these a server may have heard what no server has said. */
 export const OF_LIES: readonly Cause[] = ["betray", "flip"];
 
