@@ -1,4 +1,7 @@
-/** `rm -rf` for temporary and state directories that storage programs do not manage. Unlike `rmSync`, it stops at mount points. */
+/**
+ * `rm -rf` for temporary and state directories that storage programs do not manage. It skips mount points and removes the rest.
+ * `rmSync` does not document what it does at a mount point; in Node 20 it fails there and leaves the remaining entries.
+ */
 import { existsSync, readdirSync, realpathSync, rmSync } from "node:fs";
 import { constants } from "node:os";
 import { basename, dirname, join } from "node:path";

@@ -10,7 +10,7 @@ import { bindMount, canMountVolumes, unmountBelow } from "../rig/volumes.ts";
 let home: string;
 beforeEach(() => {
   home = mkdtempSync(join(tmpdir(), "ciruela-remove-"));
-  for (const directory of ["volume", "tree/sub/año 1", "tree/other"]) {
+  for (const directory of ["volume", "tree/sub/año 1", "tree/tail"]) {
     mkdirSync(join(home, directory), { recursive: true });
     writeFileSync(join(home, directory, "file"), "data");
   }
@@ -23,7 +23,7 @@ afterEach(() => {
 
 test("removes a tree, a link without its target, and nothing where nothing is", () => {
   for (const path of ["alias", "tree/sub", "absent", "absent/too"]) removeRecursively(join(home, path));
-  expect([readdirSync(home), readdirSync(join(home, "tree"))]).toEqual([["tree", "volume"], ["other"]]);
+  expect([readdirSync(home), readdirSync(join(home, "tree"))]).toEqual([["tree", "volume"], ["tail"]]);
 });
 
 test.runIf(canMountVolumes)("stops at a bind mount, also on a path through a link (needs root)", () => {
