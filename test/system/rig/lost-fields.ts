@@ -23,6 +23,7 @@ export function lostFields(
       .flatMap((each) => lostInBestMatch(each, after, racy, path));
   if (!isObject(before) || !isObject(after)) return before === after ? [] : [changed(path, before, after)];
   return Object.entries(before).flatMap(([name, value]) => {
+    if (name === "percent") return []; // optional: present only if the upload lasted long enough to poll the server
     if (racy.includes(name) && name in after) return [];
     if (TYPE_ONLY.includes(name) && typeOf(value) === typeOf(after[name])) return [];
     if (NULL_IS_UNKNOWN.includes(name) && value === null && name in after) return [];
