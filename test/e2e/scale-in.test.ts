@@ -37,9 +37,11 @@ test("each client names the stopped server, and succeeds once it is removed", as
       stream?.on("data", (text) => (client.output += String(text)));
     return client;
   });
-  await until("both report the wait", () =>
-    clients.every(({ output }) => output.includes(`${stopped}: does not answer`)),
-  );
+  const haveReported = (): boolean =>
+    clients.every(({ output }) => output.includes(`${stopped}: does not answer`));
+  // The assertion shows the output, which a timeout would not.
+  await until("both report the wait", haveReported, 60_000).catch(() => {});
+  expect(haveReported(), clients.map(({ output }) => output).join("\n")).toBe(true);
   for (const server of [1, 2]) rig.configure(server, [1, 2]);
   const [lines, json] = await Promise.all(clients.map(({ ended }) => ended));
 
