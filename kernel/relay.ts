@@ -2,7 +2,7 @@
  * The HTTP protocol for relayed status pages, shared by clients and servers.
  *
  *   client -> relay    /relay/?to=ADDRESS&machine=ID&page=PAGE&page=PAGE
- *   relay  -> target   PAGE                            in plain, without credentials, if the client used plain HTTP
+ *   relay  -> target   PAGE                            in plaintext, without credentials, if the client used plain HTTP
  *                      /as-user/?key=HEX&page=PAGE     over TLS, with the cluster key, if the client used TLS
  *
  * The relay never decides what a user may see. The target applies its own rules to the keys that the user has proved to the relay.
@@ -46,7 +46,7 @@ export type RelayRequest = RelayTarget & {
   readonly isRetry: boolean;
 };
 
-/** What is known of an HTTP exchange besides its body. Without `status`, no response arrived. */
+/** Metadata of an HTTP exchange. Without `status`, no response arrived. */
 export type ResponseInfo = {
   readonly status?: number;
   /** From `MACHINE_HEADER`; older servers do not send it. */

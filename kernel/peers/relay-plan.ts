@@ -9,12 +9,12 @@ export type RelayPlan = {
   /** `self`: a load balancer has passed the request to the very server that it is about. */
   readonly address: Address | "self";
   readonly paths: readonly string[];
-  /** True: over TLS, with the cluster key. False: in plain, and never with the cluster key, even if the target asks for it. */
+  /** True: over TLS, with the cluster key. False: in plaintext, and never with the cluster key, even if the target asks for it. */
   readonly isDelegated: boolean;
   readonly timeoutMs: number;
 };
 
-/** @param userKeys  the keys that the requester has proved over TLS, possibly none; null for a request in plain */
+/** @param userKeys  the keys that the requester has proved over TLS, possibly none; null for a request in plaintext */
 export function planRelay(
   node: NodeState,
   userKeys: readonly PublicKey[] | null,

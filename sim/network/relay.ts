@@ -8,7 +8,7 @@ import type { RelayPlan } from "../../kernel/status.ts";
 import { utf8Encode } from "../../kernel/text.ts";
 import { MILLISECOND, type Timeline } from "../world/timeline.ts";
 
-/** What a server does with a request. */
+/** The outcome of routing a request. */
 export type HttpAction =
   | {
       readonly kind: "respond";
@@ -18,7 +18,7 @@ export type HttpAction =
     }
   | { readonly kind: "relay"; readonly plan: RelayPlan };
 
-/** @param proof  what the requester has proved; absent for a request in plain */
+/** @param proof  the credentials of the requester; absent for a request in plaintext */
 export type HttpHandler = (path: string, proof?: Proof) => HttpAction;
 
 type Fetch = (address: Address, path: string, done: Parameters<Pages["get"]>[2]) => void;

@@ -65,8 +65,8 @@ test("each server applies its own configuration to the user's keys", async () =>
 test("a relay never lends its cluster key to a requester without a user key", async () => {
   const address = `${rig.addressOf(2)}:${rig.port}` as Address;
   const path = printRelayRequest({ address, machine: null, pages: ["/list-dir/secret"], isRetry: false });
-  const inPlain = await rig.answer(4, path);
-  expect(JSON.parse(inPlain.body)).toMatchObject({ responses: [{ status: 426, page: null }] });
+  const plaintext = await rig.answer(4, path);
+  expect(JSON.parse(plaintext.body)).toMatchObject({ responses: [{ status: 426, page: null }] });
   const overTls = await securePage(rig.addressOf(4), rig.port, path);
   expect(JSON.parse(overTls.body)).toMatchObject({ responses: [{ status: 401, page: null }] });
   const withToken = await securePage(rig.addressOf(1), rig.port, path);

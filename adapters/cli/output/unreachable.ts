@@ -18,6 +18,7 @@ const CAUSES = {
 export type Denial = keyof typeof CAUSES;
 
 const refusals = new Map<string, Refused>();
+const pinMismatches = new Set<string>();
 /** By the last try at each address: a command that lives on may get in again, or the server may stop. */
 const lasting = new Map<Address, Refused>();
 
@@ -51,8 +52,14 @@ export function reasonOfDenial(denial: Denial): Reason {
   return denial === "other_cluster" ? "other_cluster_key" : denial;
 }
 
-export function noteRefusal(address: string, { kind }: TrustNews): void {
-  if (kind !== "new_cluster") refusals.set(address, kind);
+export function noteRefusal(address: string, news: TrustNews): void {
+  if (news.kind !== "new_cluster") refusals.set(address, news.kind);
+  if ("expected" in news && news.expected === "known") pinMismatches.add(address);
+}
+
+/** Whether known_clusters has another key for this very host. A relayed response does not override that. */
+export function contradictsPinnedKey(address: Address): boolean {
+  return pinMismatches.has(address) && lasting.has(address);
 }
 
 /** Null where this server was not refused; without an address, where none was. */

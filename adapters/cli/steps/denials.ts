@@ -5,7 +5,13 @@
 import type { Surveyed } from "../../../kernel/client/survey.ts";
 import { type Address, keyOf, type VPath } from "../../../kernel/ids.ts";
 import { historyPagePath, isPage } from "../../../kernel/page.ts";
-import { type Denial, denialWords, isOfUser, refusalAt } from "../output/unreachable.ts";
+import {
+  contradictsPinnedKey,
+  type Denial,
+  denialWords,
+  isOfUser,
+  refusalAt,
+} from "../output/unreachable.ts";
 import { createServerPages } from "./server-pages.ts";
 
 /** With a denial it counts as one that has not answered. */
@@ -26,6 +32,10 @@ export async function withDenials(
       relayedErrors?.get(page) === 403 || (relayedBy === undefined && isForbidden(address, page));
     if (path !== null && isHidden(historyPagePath(path)))
       return { ...denied, isConfigured: true, denial: "may_not_read" };
+    if (relayedBy !== undefined && contradictsPinnedKey(address)) {
+      const { relayedBy: _, ...unrelayed } = denied;
+      return { ...unrelayed, holdings: [], versions: null, denial: refusalAt(address) };
+    }
     if (answered) return { ...server, denial: null };
     if (isHidden("/status/"))
       return { ...denied, isConfigured: path === null ? null : false, denial: "may_not_read" };

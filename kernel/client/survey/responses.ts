@@ -94,7 +94,7 @@ function acceptResponder(state: SurveyState, server: Server, machine: MachineId)
   return true;
 }
 
-/** Without a relay, an unexpected responder cannot be told from a machine that was replaced a moment ago. */
+/** Without a relay, an unexpected responder cannot be distinguished from a machine that was replaced a moment ago. */
 function mustVerify(state: SurveyState, server: Server): boolean {
   return expectedMachine(state, server) !== null && relaysFor(state, server).length > 0;
 }

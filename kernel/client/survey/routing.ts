@@ -161,7 +161,11 @@ function hasFailed({ state, inFlight }: Route): boolean {
 /** Servers that can relay to this one. The one that has seen it last comes first, because it lists it and can reach it. */
 export function relaysFor(state: SurveyState, server: Server): readonly Server[] {
   const witness = heardOf(state, server)?.by;
-  const all = new Set([...(witness?.canRelay === true ? [witness] : []), ...state.relays]);
+  // The witness may respond at several addresses; the first of them is the one that the user has named.
+  const first =
+    state.relays.find(({ responder, isBalancer }) => !isBalancer && responder === witness?.responder) ??
+    witness;
+  const all = new Set([...(first?.canRelay === true ? [first] : []), ...state.relays]);
   all.delete(server);
   return [...all];
 }
