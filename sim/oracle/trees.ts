@@ -357,8 +357,11 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
     isShownNow: (site, inode) =>
       ledger.pathsBelow(site.key).some((path) => {
         const subtree = site.disk.subtree(site.root, insideOf(site, path));
-        return [...(subtree?.entries.values() ?? [])].some(
-          (entry) => entry.kind === "file" && entry.inode === inode,
+        // An upload with too few path components names a directory of images. The stages in it are not visible.
+        const isImage = shownAt(site.host, path).ids.length > 0;
+        return [...(subtree?.entries ?? [])].some(
+          ([name, entry]) =>
+            entry.kind === "file" && entry.inode === inode && (isImage || !IN_STAGE.test(name)),
         );
       }),
     put: ({ host }, path) => addForeign(host, [{ host, path }]),
