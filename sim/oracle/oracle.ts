@@ -156,6 +156,7 @@ export function createOracle(options: OracleOptions): Oracle {
   const retention = createRetention(ledger, ages, db);
   const trees = createTrees({
     ledger,
+    isHostile,
     shows: (site, path, ids) => shows(site, path, ids, isCut, clock()),
     vanished(site, path, ids) {
       if (!retention.isRemoval(site, path, ids)) return false;

@@ -11,7 +11,7 @@ import type { HookRules } from "../script/hook-rules.ts";
 import type { SigningKey } from "../script/life.ts";
 import { fileOfForeign, hasForeign, isForeign } from "../disk/foreign.ts";
 import { createTimes } from "./times.ts";
-import { isLess, keyOf, type Ledger, placeOf, printIds } from "./ledger.ts";
+import { isLess, keyOf, type Ledger, placeOf, printIds, type Signed } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
 /** A server's images: the root of the directory whose key is `key`. */
@@ -94,6 +94,8 @@ export type Trees = {
 
 export type TreesOptions = {
   readonly ledger: Ledger;
+  /** Whether a server lies. */
+  readonly isHostile: (host: string) => boolean;
   /** A path shows something else than before. */
   readonly shows: (site: Site, path: string, ids: readonly number[]) => void;
   /** What a path has shown is gone: false where it may not. */
@@ -107,7 +109,7 @@ const EMPTY: Shown = { ids: [], spoilt: false };
 /** What is in a stage gets the name of its image without being read again. */
 const IN_STAGE = /(^|\/)\.tmp\.([^/]+)\.[^./]+\//;
 
-export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
+export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions): Trees {
   const shown = new Map<string, Shown>();
   const everShown = new Set<number>();
   /** Uploads that some server has lost by a fault. */
@@ -261,6 +263,13 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
         throw new Violation("foreign_deleted", `what others have put at ${path} of ${host} is nowhere`);
   }
 
+  /** The ledger does not record what a lying server accepts, so such a server may hold an image under any of its signatures. */
+  function versionShown({ host }: Site, { ids }: Shown): Signed | null {
+    if (!isHostile(host)) return ledger.versionOf(ids);
+    const versions = ids.flatMap((id) => ledger.signed.get(id) ?? []);
+    return versions.reduce<Signed | null>((a, b) => (a === null || isLess(a, b) ? b : a), null);
+  }
+
   function checkReported(site: Site, path: string, now: Shown): void {
     const place = placeOf(site.host, path);
     if (now.ids.length > 0) stolen.delete(place);
@@ -268,7 +277,7 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
     for (const id of ledger.reportedAt(site.host, path)) {
       if (now.ids.includes(id)) continue;
       const promised = ledger.signed.get(id);
-      const present = ledger.versionOf(now.ids);
+      const present = versionShown(site, now);
       const kept =
         promised !== undefined &&
         present !== null &&
@@ -295,7 +304,7 @@ export function createTrees({ ledger, shows, vanished }: TreesOptions): Trees {
     // Another may have taken a later signing of what was shown here.
     const taken = before.ids.filter((id) => ledger.accepted.get(id)?.has(site.host));
     const older = ledger.versionOf(taken.length > 0 ? taken : before.ids);
-    const newer = ledger.versionOf(now.ids);
+    const newer = versionShown(site, now);
     if (older !== null && newer !== null && isLess(newer, older)) throw new Violation("went_back", change);
   }
 
