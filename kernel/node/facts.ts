@@ -346,8 +346,10 @@ function reconcile(node: NodeState, fact: Of<"removed" | "directory_gone">): voi
   if (fact.kind === "directory_gone") return forgetBasesOf(node.reconcile, fact.directory.key);
   const { path, directory } = fact.removal;
   const base = parentOf(path);
-  // What was in the way of another image of its path is not any more.
-  if (directory.appendOnly && base !== null) forgetContained(node.reconcile, base);
+  // Listings that were already reconciled may now offer something: another image that conflicted with the removed one, or the
+  // removed image itself, if the keep list came to name it during the removal.
+  const mayWantPath = directory.appendOnly || isListed(node.retention, path);
+  if (mayWantPath && base !== null) forgetContained(node.reconcile, base);
 }
 
 function retention(node: NodeState, { directory }: Of<"directory_gone">): void {
