@@ -98,6 +98,7 @@ export function updateStory(draw: Draw): string {
     below(4) === 0
       ? [`${at(timeOf(1 + below(2)) + 700)} mount n1 visible nth=${below(24)}${one("", " bind=yes")}`]
       : [];
+  if (volume.length > 0 && below(2) === 0) volume.push(`${at(timeOf(count) + 700)} unmount n1`);
   return [
     settings.join("") + (isScrubbed ? scrubbed.join("\n") : ""),
     ...uploads,
