@@ -157,7 +157,10 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       const { host, hooks } = site;
       const image = imageOf(ids);
       const at = placeOf(host, path);
-      if (hooks === null || present.get(at)?.image === image) return;
+      const before = present.get(at)?.image;
+      // If a fault has damaged the only file in which two images differ, the tree matches both. It has not been replaced.
+      const isUnchanged = ids.some((id) => before !== undefined && ledger.signed.get(id)?.image === before);
+      if (hooks === null || isUnchanged) return;
       again.delete(at);
       if (image === null) {
         present.delete(at);
