@@ -102,6 +102,7 @@ function anonymized(rig: Rig, text: string): string {
   return text
     .replaceAll(rig.folder, "DIR")
     .replace(/DIR\/tmp\/[\w-]+/g, "TMP")
+    .replace(/"n(\d)":/g, (_, server) => `"${rig.addressOf(Number(server))}":`) // keys name a server either way
     .replaceAll(`:${rig.port}`, ":PORT")
     .replace(/ssh-ed25519 [\w+/=]+|SHA256:[\w+/=]+/g, "KEY")
     .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, "TIME");
