@@ -1,30 +1,43 @@
-/** Equal blocks of an image travel once: in one step a server never requests the same bytes for two places of an image. */
+/**
+ * Equal blocks of an image travel once: in one step a server never requests the same bytes for two places of an image, nor twice on
+ * one connection. It may request one place from several peers, to find out whether any of them has a missing block.
+ */
 import { toHex } from "../../kernel/text.ts";
 import { blocksOf } from "./blocks.ts";
 import { type Frame, memberOf, type Plain } from "./frames.ts";
 import type { Ledger } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
+export type SentFrame = { readonly conn: number; readonly frame: Frame };
+
+/** `content` identifies the bytes, and `place` their position in the image. */
+type RequestedBlock = { readonly content: string | Uint8Array; readonly place: string | number };
+type Requests = { readonly place: RequestedBlock["place"]; readonly conns: Set<number> };
+
 /** @param shared  the one array that stands for all with these bytes */
 export function judgeRepeats(
   host: string,
-  frames: readonly Frame[],
+  frames: readonly SentFrame[],
   ledger: Ledger,
   shared: (bytes: Uint8Array) => Uint8Array,
 ): void {
-  const asked = new Map<string, Set<string | Uint8Array>>();
-  for (const { kind, type, body } of frames) {
+  const asked = new Map<string, Map<RequestedBlock["content"], Requests>>();
+  for (const { conn, frame } of frames) {
+    const { kind, type, body } = frame;
     if (kind !== "request") continue;
     const [path, blocks] = type === "GetBlock" ? one(body) : type === "GetBlocks" ? many(body) : ["", []];
-    const before = asked.get(path) ?? new Set();
+    const before = asked.get(path) ?? new Map<RequestedBlock["content"], Requests>();
     asked.set(path, before);
-    for (const block of blocks) {
-      if (before.has(block)) throw new Violation("sent_twice", `${host} requests one block of ${path} twice`);
-      before.add(block);
+    for (const { content, place } of blocks) {
+      const requests = before.get(content) ?? { place, conns: new Set() };
+      if (requests.place !== place || requests.conns.has(conn))
+        throw new Violation("sent_twice", `${host} requests one block of ${path} twice`);
+      requests.conns.add(conn);
+      before.set(content, requests);
     }
   }
 
-  function many(body: Plain): readonly [string, readonly Uint8Array[]] {
+  function many(body: Plain): readonly [string, readonly RequestedBlock[]] {
     const [image, path, numbers] = ["image", "path", "blocks"].map((name) => memberOf(body, name));
     if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
       return ["", []];
@@ -32,15 +45,21 @@ export function judgeRepeats(
     if (upload === undefined) return ["", []];
     const all = blocksOf(upload.content);
     const view = new DataView(numbers.buffer, numbers.byteOffset, numbers.length);
-    const own = Array.from({ length: numbers.length / 4 }, (_, at) => all[view.getUint32(4 * at)]);
-    return [`${path} ${toHex(image)}`, own.flatMap((block) => (block === undefined ? [] : [shared(block)]))];
+    const places = Array.from({ length: numbers.length / 4 }, (_, at) => view.getUint32(4 * at));
+    const blocks = places.flatMap((place) => {
+      const block = all[place];
+      return block === undefined ? [] : [{ content: shared(block), place }];
+    });
+    return [`${path} ${toHex(image)}`, blocks];
   }
 }
 
-function one(body: Plain): readonly [string, readonly string[]] {
+function one(body: Plain): readonly [string, readonly RequestedBlock[]] {
   const hint = memberOf(body, "hint");
   const hash = memberOf(body, "hash");
   if (!Array.isArray(hint) || !(hash instanceof Uint8Array)) return ["", []];
-  const [path] = hint as readonly Plain[];
-  return typeof path === "string" ? [path, [toHex(hash)]] : ["", []];
+  const [path, ...place] = hint as readonly Plain[];
+  return typeof path === "string"
+    ? [path, [{ content: toHex(hash), place: JSON.stringify(place) }]]
+    : ["", []];
 }

@@ -12,7 +12,7 @@ import { judgeBlocksAsked, judgeIndexMembers, judgeMessage, offered } from "./fe
 import { type Frame, memberOf, type Plain, readFrame } from "./frames.ts";
 import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
-import { judgeRepeats } from "./repeats.ts";
+import { judgeRepeats, type SentFrame } from "./repeats.ts";
 import { Violation } from "./violation.ts";
 
 export type Traffic = Judge<"listed" | "started" | "stepped"> & {
@@ -272,7 +272,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       const talk = talkOf(host);
       hear(talk, event, time, doubt);
       const list = effects.length === 0 ? undefined : lists.get(host);
-      const frames: Frame[] = [];
+      const frames: SentFrame[] = [];
       for (const effect of effects) {
         switch (effect.kind) {
           case "dial":
@@ -285,7 +285,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
             const frame = readFrame(effect.bytes);
             if (frame === null) break;
             sent(host, talk, effect.conn, frame, time, doubt);
-            frames.push(frame);
+            frames.push({ conn: effect.conn, frame });
             break;
           }
           case "send_datagram":
