@@ -105,8 +105,7 @@ test("while the sources are digested it is looked at already, and takes no time 
   bench.wait(10 * LOOK_MS); // a walk may be long
   const [walk] = bench.held.splice(0);
   if (walk === undefined) throw new Error("it was to be walked");
-  const tree = WALKED as const;
-  bench.feed({ kind: "disk_done", op: walk.op, result: { ok: true, value: tree } });
+  bench.feed({ kind: "disk_done", op: walk.op, result: { ok: true, value: WALKED } });
   lackPage(bench);
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
   for (let both = 2; both > 0; both--) bench.page("/list-dir/site", listing(WALL + 1));

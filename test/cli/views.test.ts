@@ -80,7 +80,7 @@ test("a refusal is one line with server, reason and advice, and with the keys wh
   expect(err[5]).toMatch(/aborted by n2: disk_full: the disk of the server is full; free space/);
   const sourceless = { ...ABORTED, reason: "cluster_abort_no_file_source" } as Report;
   expect(linesOf([SCANNED, sourceless]).err.at(-1)).toMatch(
-    /: some blocks are on no server, .*; upload again/,
+    /: some blocks are on no server, .*; upload the complete directory again/,
   );
 });
 
