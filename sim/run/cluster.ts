@@ -201,7 +201,8 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       },
       settled(host, mode) {
         const spec = nodes.get(host.name);
-        if (spec?.security?.follows !== true) return;
+        // A second request in the same turn finds the mode settled. The host still expects a step for each callback.
+        if (spec?.security?.follows !== true) return host.feed({ kind: "wake" });
         const security = { mode, keys: spec.security.keys };
         nodes.set(host.name, { ...spec, security }); // as its database says from now on
         host.station.secrets.security = security;
