@@ -232,8 +232,10 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       if (hooks === null || hooks.after === null || image === undefined || trees.hasLost(host, path)) return;
       const at = placeOf(host, path);
       const now = present.get(at);
+      // Success is reported after it is durable. A failure is reported at once, so that the rollback does not wait for the disk.
       if (
         now?.after === "ended" &&
+        !again.has(at) &&
         now.image === image &&
         !isDisturbed(host) &&
         !ledger.hasReportedBefore(host, upload)
