@@ -6,7 +6,7 @@
  */
 import { nameOf } from "../ids.ts";
 import type { Handle, StorageProgram } from "./call.ts";
-import { imagesRoot, usingMadePath, usingPath } from "./calls.ts";
+import { imagesRoot, unless, usingMadePath, usingPath } from "./calls.ts";
 import { imageFolders, imageName, stageName } from "./names.ts";
 import type { Place } from "./request.ts";
 
@@ -14,6 +14,15 @@ type Use<T> = (dir: Handle) => StorageProgram<T>;
 
 export function* usingBase<T>({ root, path }: Place, use: Use<T>): StorageProgram<T> {
   return yield* usingPath(yield* imagesRoot(root), imageFolders(path), use, "cross");
+}
+
+/**
+ * As `usingBase`, but returns null if the base directory, or a name that `use` needs, is missing. A missing configured directory
+ * still fails: its file system may not be mounted, so nothing is known about the trees in it.
+ */
+export function* usingBaseIfPresent<T>({ root, path }: Place, use: Use<T>): StorageProgram<T | null> {
+  const top = yield* imagesRoot(root);
+  return yield* unless("missing", usingPath(top, imageFolders(path), use, "cross"));
 }
 
 /** As `usingBase`, creating missing directories durably. */

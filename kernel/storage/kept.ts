@@ -10,7 +10,7 @@
  */
 import { compareVPath, keyOf, nameOf, type VPath } from "../ids.ts";
 import { decodeStateFile, encodeState } from "../wire/state-file.ts";
-import { usingBase } from "./base-directory.ts";
+import { usingBase, usingBaseIfPresent } from "./base-directory.ts";
 import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
 import { checkpoint, list, root, statName, unless, sync, unlink, usingMadePath, usingPath } from "./calls.ts";
 import { removeEach, type Undeleted } from "./leftovers.ts";
@@ -108,9 +108,6 @@ export function* withTrees(
 }
 
 function* hasTree(place: Place, name: FileName): StorageProgram<boolean> {
-  const there = yield* unless(
-    "missing",
-    usingBase(place, (base) => statName(base, name)),
-  );
+  const there = yield* usingBaseIfPresent(place, (base) => statName(base, name));
   return there?.kind === "directory";
 }

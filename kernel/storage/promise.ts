@@ -36,7 +36,7 @@ import { dropRecord } from "./kept.ts";
 import { spareBelow, usingStates } from "./other-levels.ts";
 import { refuse } from "./refusal.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
-import { usingBase } from "./base-directory.ts";
+import { usingBaseIfPresent } from "./base-directory.ts";
 import type { DiskRequest, Mode, Place } from "./request.ts";
 
 /** 0.6.12 adds about 80 bytes at each upload and never trims the list. */
@@ -136,10 +136,7 @@ function* refuseOlder(dir: Handle, name: string, offered: SignedState): StorageP
 }
 
 function* standsAt(place: Place): StorageProgram<boolean> {
-  const there = yield* unless(
-    "missing",
-    usingBase(place, (dir) => statName(dir, imageName(nameOf(place.path)))),
-  );
+  const there = yield* usingBaseIfPresent(place, (dir) => statName(dir, imageName(nameOf(place.path))));
   return there !== null;
 }
 
@@ -202,6 +199,6 @@ export function* deleteOld(db: RootName, { place, stage }: DiskRequest<"delete_o
 
 function* discardStage(place: Place, stage: string): StorageProgram<void> {
   const name = nameOf(place.path);
-  const discarded = usingBase(place, (dir) => discard(dir, stageName(name, stage), name, stage));
-  yield* unless("name_too_long", unless("missing", discarded)); // no stage is made where its other names do not fit
+  const discarded = usingBaseIfPresent(place, (dir) => discard(dir, stageName(name, stage), name, stage));
+  yield* unless("name_too_long", discarded); // no stage is made where its other names do not fit
 }
