@@ -334,6 +334,20 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     for (const each of inUse(site, ledger)) reviewPaths(each, afterCut);
   }
 
+  /**
+   * A rollback matches the tree that it wants to keep even before a server has accepted it. If a commit that was already running
+   * replaces this tree, the server never held it for the rollback.
+   */
+  function discountOvertaken({ host }: Site, before: Shown, now: Shown): void {
+    const replacement = ledger.versionOf(now.ids);
+    if (replacement === null) return;
+    for (const id of before.ids) {
+      if (now.ids.includes(id) || ledger.accepted.get(id)?.has(host) === true) continue;
+      const version = ledger.signed.get(id);
+      if (version === undefined || isLess(replacement, version)) everShown.delete(id);
+    }
+  }
+
   function reviewPaths(site: Site, afterCut: boolean): void {
     for (const path of ledger.pathsBelow(site.key)) {
       const now = look(site, path);
@@ -344,6 +358,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
       if (!afterCut) checkStep(site, path, before, now);
       if (now !== before) shows(site, path, now.ids);
       checkReported(site, path, now);
+      if (now !== before) discountOvertaken(site, before, now);
       for (const id of now.ids) everShown.add(id);
       shown.set(placeOf(site.host, path), now);
     }
