@@ -1,6 +1,6 @@
 /** Finds the wrong clock when a server refuses a signature as dated in the future: most others agree with the right one. */
 import type { Effect } from "../../effect.ts";
-import type { Now } from "../../ids.ts";
+import type { Address, Now } from "../../ids.ts";
 import type { Surveyed } from "../survey.ts";
 import { report, subjectOf, type Transfer } from "./state.ts";
 
@@ -35,6 +35,13 @@ export function tellClocks(transfer: Transfer, machines: readonly Surveyed[], no
     } as const;
     report(out, { type: "clocks", host, hostname, ...clocks, ...subject });
   }
+}
+
+/** Whether every server that refused the signature as dated in the future has reported its clock. */
+export function areRefusingClocksKnown({ rejected }: Transfer, machines: readonly Surveyed[]): boolean {
+  const isKnown = (address: Address): boolean =>
+    machines.some(({ addresses, aheadMs }) => aheadMs !== null && addresses.includes(address));
+  return [...rejected].every(([address, { reason }]) => reason !== FUTURE || isKnown(address));
 }
 
 function isNear(a: number, b: number): boolean {

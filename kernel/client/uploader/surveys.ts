@@ -18,7 +18,7 @@ import {
   type SurveyState,
   wakeAt,
 } from "../survey.ts";
-import { tellClocks } from "./clocks.ts";
+import { areRefusingClocksKnown, tellClocks } from "./clocks.ts";
 import { addJoinedServers, currentMembers, discoverAt, dropDepartedServers } from "./membership-changes.ts";
 import { sharedNames } from "./names.ts";
 import type { Surveys, Cluster, Transfer, UploaderState, Waiting } from "./state.ts";
@@ -132,6 +132,22 @@ function feed(state: UploaderState, cluster: Cluster, event: Event, now: Now, ou
   // Retries take seconds. An upload with a short deadline should still be able to say which servers are silent.
   if (event.kind === "wake" && cluster.surveys.looks === 0 && isRetrying(survey))
     note(state, cluster, survey);
+  reportClocksEarly(state, cluster, survey, now, out);
+}
+
+/** An upload does not end before it has reported wrong clocks. That report must not wait for the retries of unrelated servers. */
+function reportClocksEarly(
+  state: UploaderState,
+  cluster: Cluster,
+  survey: SurveyState,
+  now: Now,
+  out: Effect[],
+): void {
+  for (const transfer of state.transfers) {
+    if (transfer.cluster !== cluster || transfer.clocks !== "wanted" || !isRetrying(survey)) continue;
+    const machines = surveyed(survey, transfer.job.path).filter(({ isConfigured }) => isConfigured !== false);
+    if (areRefusingClocksKnown(transfer, machines)) tellClocks(transfer, machines, now, out);
+  }
 }
 
 function ended(state: UploaderState, cluster: Cluster, survey: SurveyState, now: Now, out: Effect[]): void {
