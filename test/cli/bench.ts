@@ -27,7 +27,7 @@ import {
   type UploadMode,
 } from "../../kernel/client/uploader.ts";
 import { decodeFrame, encodeFrame } from "../../kernel/wire/frame.ts";
-import type { Message, Receipt } from "../../kernel/wire/message.ts";
+import type { Message, Receipt, Request } from "../../kernel/wire/message.ts";
 
 export const IMAGE = "ab".repeat(32) as ImageId;
 export const PATH = "/site/current" as VPath;
@@ -57,6 +57,7 @@ export class Bench {
   readonly reports: Report[] = [];
   readonly dialled: ConnId[] = [];
   readonly asked: { readonly conn: ConnId; readonly id: number }[] = [];
+  readonly requests: Request[] = [];
   /** Who was asked whether it holds the image. */
   readonly questions: { readonly conn: ConnId; readonly id: number }[] = [];
   /** Pages that nobody has answered yet. */
@@ -166,6 +167,7 @@ export class Bench {
           this.replies.push(message);
           return null;
         }
+        this.requests.push(message.request);
         const asked = { conn: effect.conn, id: message.id };
         (message.request.type === "GetIndexAt" ? this.questions : this.asked).push(asked);
         return null;

@@ -309,3 +309,40 @@ test("reports that --confirm requires more servers than remain", () => {
   const shortfalls = cluster.reports("waiting").flatMap(({ shortfall }) => shortfall ?? []);
   expect([cluster.outcome, shortfalls]).toEqual(["waiting", [{ required: 3, confirmed: 2 }]]);
 });
+
+/** Server 3 is up, but a conditional upload uses all of its connections for servers 1 and 2. */
+function withIndirectServer(confirm: Confirm | null, about: string): Cluster {
+  const cluster = new Cluster(confirm);
+  const { bench } = cluster;
+  Object.assign(bench.state.config, { connections: 2 });
+  for (const { job } of bench.state.transfers) Object.assign(job, { oldImage: "cd".repeat(32) });
+  const conn = bench.state.links.dialled.get(addressOf(3)) as ConnId;
+  bench.feed({ kind: "conn_closed", conn, why: "refused" });
+  bench.deaf = false;
+  Object.assign(cluster.server(3), { isUp: true, status: { problems: [{ about, what: "no space" }] } });
+  return cluster;
+}
+
+test.each(MODES)("with --confirm %s, offers the upload to a server with a download problem", (confirm) => {
+  for (const abort of ["no_space", null]) {
+    const cluster = withIndirectServer(confirm, `download ${PATH}`);
+    const { bench } = cluster;
+    cluster.wait(15);
+    expect(bench.asked, "before any server has committed the version").toEqual([]);
+    cluster.deliver().wait(1);
+    expect(bench.asked).toHaveLength(1);
+    expect(bench.requests.findLast(({ type }) => type === "ReplaceDir")).toMatchObject({ oldImage: null });
+    // Without an abort, the problem concerned an earlier version.
+    bench.receipt(bench.accept(0), 3, abort);
+    while (bench.questions.length > 0) bench.holds(abort === null ? INDEX : null);
+    cluster.wait(1);
+    expect(cluster.outcome).toBe(abort === null ? "succeeded" : "failed");
+    expect(cluster.reports("aborted").map(({ reason }) => reason)).toEqual(abort === null ? [] : [abort]);
+  }
+});
+
+test("does not offer the upload to a server whose problem concerns another path", () => {
+  const cluster = withIndirectServer(null, "download /site/other").deliver();
+  cluster.wait(10);
+  expect([cluster.outcome, cluster.bench.asked]).toEqual(["waiting", []]);
+});

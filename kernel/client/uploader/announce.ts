@@ -5,7 +5,7 @@
 import { escapeBytes } from "../../index/escape.ts";
 import { fileWithoutText } from "../../index/text-names.ts";
 import type { Effect } from "../../effect.ts";
-import type { Address, ConnId, MachineId, MonoMs, Now } from "../../ids.ts";
+import type { Address, ConnId, ImageId, MachineId, MonoMs, Now } from "../../ids.ts";
 import { shuffle } from "../../prng.ts";
 import type { ServerName } from "../../report.ts";
 import { ask, closed, connectionTo, mayDial, send, speaks } from "../../rpc/links.ts";
@@ -13,6 +13,7 @@ import { INDEX_SENT_BYTES_MAX } from "../../wire/limits.ts";
 import { machineAtAddress, nameOf } from "./addresses.ts";
 import { saysBehind } from "./behind.ts";
 import { FUTURE } from "./clocks.ts";
+import { DIRECT_OFFERS_MAX, directOfferTargets } from "./direct-offers.ts";
 import { waitingFor } from "./verdict.ts";
 import type { Notification, Request, Response } from "../../wire/message.ts";
 import { discover, discoverHosts, lookUp, qualifiedName } from "./names.ts";
@@ -56,45 +57,61 @@ export function connect(state: UploaderState, transfer: Transfer, now: Now, out:
 }
 
 export function announce(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
-  const { job, signed, source } = transfer;
-  const image = source.index?.image;
   const connections = connectionsFor(state, transfer);
-  if (signed === null || image === undefined || transfer.conns.size >= connections) return;
+  for (const address of directOfferTargets(transfer)) {
+    if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
+    transfer.cluster.named.add(address); // notifications count only from known addresses
+    const conn = connectionTo(state.links, address, now.mono, out);
+    if (conn !== null) offer(state, transfer, { conn, oldImage: null }, now, out);
+  }
+  if (transfer.conns.size >= connections) return;
   for (const conn of dialled(state, transfer)) {
     if (transfer.conns.size >= connections) return;
-    const line = state.links.conns.get(conn);
-    if (transfer.conns.has(conn) || line?.open !== true) continue;
-    if (now.mono < (transfer.occupied.get(line.address) ?? 0)) continue;
-    // 0.6.12 does not compare timestamps: a late retry would replace the newer upload.
-    if (transfer.overtakenAt !== null && transfer.occupied.has(line.address)) continue;
-    const upload = { path: job.path, image, ...signed };
-    if (signed.canary !== undefined && !speaks(state.links, conn, "canary")) {
-      refuseCanary(transfer, line.address, out);
-      continue;
-    }
-    const request: Request =
-      job.mode === "replace"
-        ? { type: "ReplaceDir", oldImage: job.oldImage, ...upload }
-        : { type: "AppendDir", ...upload };
-    send(state.links, conn, { kind: "notification", notification: { type: "PublishImage", image } }, out);
-    const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
-    if (
-      ask(
-        state.links,
-        conn,
-        request,
-        until,
-        { kind: "upload", at: state.transfers.indexOf(transfer), conn },
-        out,
-      )
-    ) {
-      transfer.conns.set(conn, "asked");
-      transfer.announced = true;
-      divide(state, transfer, out); // before the index, so that the server knows its part when it requests the first blocks
-      const { text } = source;
-      if (text !== null && text.length <= INDEX_SENT_BYTES_MAX && speaks(state.links, conn, "follow"))
-        send(state.links, conn, { kind: "notification", notification: { type: "Index", image, text } }, out);
-    }
+    offer(state, transfer, { conn, oldImage: transfer.job.oldImage }, now, out);
+  }
+}
+
+/** Sends the upload request, if the connection is open and does not carry the transfer yet. */
+function offer(
+  state: UploaderState,
+  transfer: Transfer,
+  { conn, oldImage }: { readonly conn: ConnId; readonly oldImage: ImageId | null },
+  now: Now,
+  out: Effect[],
+): void {
+  const { job, signed, source } = transfer;
+  const image = source.index?.image;
+  if (signed === null || image === undefined) return;
+  const line = state.links.conns.get(conn);
+  if (transfer.conns.has(conn) || line?.open !== true) return;
+  if (now.mono < (transfer.occupied.get(line.address) ?? 0)) return;
+  // 0.6.12 does not compare timestamps: a late retry would replace the newer upload.
+  if (transfer.overtakenAt !== null && transfer.occupied.has(line.address)) return;
+  const upload = { path: job.path, image, ...signed };
+  if (signed.canary !== undefined && !speaks(state.links, conn, "canary")) {
+    refuseCanary(transfer, line.address, out);
+    return;
+  }
+  const request: Request =
+    job.mode === "replace" ? { type: "ReplaceDir", oldImage, ...upload } : { type: "AppendDir", ...upload };
+  send(state.links, conn, { kind: "notification", notification: { type: "PublishImage", image } }, out);
+  const until = (now.mono + state.config.limits.requestMs * 3) as MonoMs;
+  if (
+    ask(
+      state.links,
+      conn,
+      request,
+      until,
+      { kind: "upload", at: state.transfers.indexOf(transfer), conn },
+      out,
+    )
+  ) {
+    transfer.conns.set(conn, "asked");
+    transfer.announced = true;
+    divide(state, transfer, out); // before the index, so that the server knows its part when it requests the first blocks
+    const { text } = source;
+    if (text !== null && text.length <= INDEX_SENT_BYTES_MAX && speaks(state.links, conn, "follow"))
+      send(state.links, conn, { kind: "notification", notification: { type: "Index", image, text } }, out);
   }
 }
 

@@ -1,0 +1,31 @@
+/**
+ * Selects servers that get the upload directly because they seem to have aborted its download.
+ *
+ * A server sends an abort such as `no_space` only to its own clients, so any other client would wait for it until the deadline. A survey
+ * shows the problem `download PATH`, but not which version it concerns. The server's response to the upload itself settles that.
+ *
+ * No server is selected before another one has committed the version. From then on it spreads by anti-entropy, which ignores the
+ * `oldImage` condition, so a direct offer omits it too. A server that also missed the previous version would otherwise report a conflict.
+ */
+import type { Address, MachineId } from "../../ids.ts";
+import type { Surveyed } from "../survey.ts";
+import type { Transfer } from "./state.ts";
+
+/** Connections that direct offers may use in addition to the regular ones. */
+export const DIRECT_OFFERS_MAX = 8;
+
+export function directOfferTargets(transfer: Transfer): readonly Address[] {
+  if (transfer.done.size === 0) return [];
+  const machines = transfer.cluster.surveys.seen.get(transfer.job.path)?.machines ?? [];
+  return machines.filter((server) => needsOffer(transfer, server)).map(({ address }) => address);
+}
+
+function needsOffer(transfer: Transfer, server: Surveyed): boolean {
+  const { job, discovered, done, aborted, accepted, rejected, polls } = transfer;
+  if (!server.problems.some(({ about }) => about === `download ${job.path}`)) return false;
+  if (!server.answered || server.relayedBy !== undefined || server.isMisrouted === true) return false;
+  const machine = server.machine as MachineId;
+  if (!discovered.has(machine) || done.has(machine) || aborted.has(machine)) return false;
+  const isDownloading = (address: Address): boolean => (polls.get(address)?.download ?? null) !== null;
+  return !server.addresses.some((each) => accepted.has(each) || rejected.has(each) || isDownloading(each));
+}
