@@ -142,7 +142,7 @@ function rowsOf(value: unknown): readonly Page[] {
 }
 
 /** Kinds of problems by what follows their name, and those that keep no image away. */
-const OF_PATH = /^(?:download|damage of|hooks of|listing of|start:) (\/[^:]*)/;
+const OF_PATH = /^(?:download|damage of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
 const OF_KEY = /^(?:upload-keys of|num-levels of|directory|images of) (.*)$/;
 const HARMLESS = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
 
@@ -169,11 +169,18 @@ export function isCutOff({ about }: Problem): boolean {
   return about === "network";
 }
 
+/** Whether a problem affects the image at a path even when the server has its newest version. */
+export function affectsCurrentVersion(problem: Problem, path: VPath): boolean {
+  return problem.about === `hooks of ${path}` || problem.about === `mount in ${path}` || isCutOff(problem);
+}
+
 /** 0: it is about something else. */
 function weightOf(about: string, path: VPath | null): number {
   const place = OF_PATH.exec(about)?.[1];
-  if (place !== undefined)
-    return path === null || `${path}/`.startsWith(`${place}/`) || place.startsWith(`${path}/`) ? 3 : 0;
+  if (place !== undefined) {
+    if (path !== null && !`${path}/`.startsWith(`${place}/`) && !place.startsWith(`${path}/`)) return 0;
+    return about.startsWith("mount in ") ? 1 : 3; // a mount rarely blocks an upload
+  }
   const key = OF_KEY.exec(about)?.[1];
   if (key !== undefined) return path === null || key === keyOf(path) ? 2 : 0;
   return HARMLESS.test(about) ? 0 : 1;

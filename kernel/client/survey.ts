@@ -38,7 +38,13 @@ import type {
 
 export type { Hold } from "./arriving.ts";
 export { type ListedSigning, type ListedVersion, versionsIn } from "./survey/versions.ts";
-export { isCutOff, type Problem, type RelayObstacle, type Silence } from "./server-page.ts";
+export {
+  affectsCurrentVersion,
+  isCutOff,
+  type Problem,
+  type RelayObstacle,
+  type Silence,
+} from "./server-page.ts";
 export type { Holding, RelayRoute, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
 
 /** Servers that are asked; a cluster is at most some thousands. */

@@ -1,5 +1,5 @@
 /** `ciruela status`: which image each server has, and why a server lacks the newest one. */
-import { type Hold, isCutOff, type Surveyed } from "../../../kernel/client/survey.ts";
+import { affectsCurrentVersion, type Hold, type Surveyed } from "../../../kernel/client/survey.ts";
 import { contactWords } from "../../../kernel/contact.ts";
 import { parseVPath } from "../../../kernel/ids.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
@@ -96,10 +96,7 @@ function tellServer(server: Seen, newest: ReadonlyMap<string, string>, voice: Vo
   }
   for (const { path, image, since, state, hold } of holdings) {
     const lacks = state !== "complete" || since < (newest.get(path) ?? "");
-    // The command `after` may have failed for the version that is there.
-    const told = lacks
-      ? problems
-      : problems.filter((each) => each.about === `hooks of ${path}` || isCutOff(each));
+    const told = lacks ? problems : problems.filter((each) => affectsCurrentVersion(each, path));
     const signed = since === "" ? "not signed" : `signed ${printable(since)}`;
     tellOne(`${name}  ${printable(path)}  ${image}  ${state}  ${signed}${holdSentence(hold)}${whyOf(told)}`, {
       path,

@@ -220,6 +220,8 @@ test("what a server says of itself is told where it may be why an image is not t
     ["hooks of /other/current", "the check has refused a version"],
     ["hooks of /site/current2", "the command after has failed"],
     ["download /site/other", "busy"],
+    ["mount in /site/other", "a volume"],
+    ["mount in /site/current", "a volume"],
     ["upload-keys of other", "no key"],
     ["upload-keys of site", "no key"],
     ["download /site/current", "no_space"],
@@ -233,6 +235,7 @@ test("what a server says of itself is told where it may be why an image is not t
     "hooks of /site/current",
     "upload-keys of site",
     "clock",
+    "mount in /site/current",
     "space in /srv/site",
   ]);
 });
