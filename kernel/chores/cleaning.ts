@@ -5,6 +5,7 @@ import type { DiskResult } from "../storage/request.ts";
 import { wordsOfDisk } from "../storage/words.ts";
 import type { Cleanup } from "./state.ts";
 import { type NodeState, type Waiting, disk, trace } from "../node/state.ts";
+import { refreshMounts } from "../problems/mounts.ts";
 import { problem } from "../problems/state.ts";
 
 const AGAIN_MS = 1_000;
@@ -30,6 +31,7 @@ export function cleaned(
 ): void {
   const { what, path, request, tries } = waiting;
   const { uncleaned } = node.chores;
+  refreshMounts(node, path);
   const before = uncleaned.findIndex((each) => isSameCleanup(each.request, request));
   if (!result.ok && tries === 0)
     trace(node, "disk_failed", { what, path, code: result.code, detail: result.detail }); // once: it is tried for as long as it takes

@@ -49,6 +49,7 @@ import { forgetBasesOf, forgetContained } from "../reconcile/state.ts";
 import { isListed, type Removal, rulesChanged } from "../retention/state.ts";
 import { scrubFirst, scrubForget } from "../scrub/state.ts";
 import { forgetLack } from "../standstill/paths.ts";
+import { refreshMounts } from "../problems/mounts.ts";
 import { type NodeState, trace } from "./state.ts";
 
 export type Fact =
@@ -292,6 +293,7 @@ function chores(
   if (index !== null) indexStored(node.chores, index);
   const isUnsure = fact.kind !== "committed" && commitOf(fact.download) === "failed";
   perhapsHere(node.chores, path, isUnsure ? promised.image : null, fact.kind === "committed");
+  refreshMounts(node, path);
   const isStaying = isKept(node.history, path, stage);
   if (fact.kind === "committed") heirCommitted(node, fact.download);
   else if (heirEnded(node, fact.download, fact.kind === "superseded" && !isStaying)) return;

@@ -2,7 +2,7 @@
  * Reports volumes that are mounted inside a version of an image. The server leaves them alone, but a mount stays with its version,
  * so the volume disappears from the image's path at the next upload.
  *
- * A tree that is being deleted is not reported here: the failed deletion names the mount point.
+ * The problem lasts until the volume is unmounted, and follows its tree when that is renamed for deletion.
  */
 import type { About } from "../about.ts";
 import { getEntry } from "../catalog/catalog.ts";
@@ -12,7 +12,7 @@ import { keptAt } from "../history/state.ts";
 import { joinVPath, nameOf, parentOf, parseVPath, type VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { describePath } from "../storage/call.ts";
-import { FOREIGN, stageName } from "../storage/names.ts";
+import { FOREIGN, stageName, TRASH } from "../storage/names.ts";
 import { type ByteString, byteStringOfText, textOfByteString } from "../text.ts";
 import { problem } from "./state.ts";
 
@@ -34,6 +34,11 @@ export function reportMounts(node: NodeState, places: readonly Space[]): void {
   for (const [about, mounts] of found) problem(node, about, describeMounts(mounts));
 }
 
+/** Call after a tree of an image may have been renamed, so that the problem does not name a stale path until the next measurement. */
+export function refreshMounts(node: NodeState, path: VPath): void {
+  if (node.problems.list.has(`${ABOUT}${path}`)) node.out.push({ kind: "measure_space" });
+}
+
 function describeMounts(mounts: readonly string[]): string {
   const more = mounts.length > NAMED_MAX ? ` and ${mounts.length - NAMED_MAX} more` : "";
   const effect =
@@ -50,18 +55,16 @@ function imageAround(node: NodeState, { key, numLevels }: DirectoryConfig, mount
   if (path === null) return null;
   if (getEntry(node.catalog, path).committed !== null) return path;
   const tree = byteStringOfText(nameOf(path));
-  // A directory of another program that an upload has replaced: `.tmp.foreign.NAME.TAG`.
-  if (tree.startsWith(FOREIGN))
-    return joinVPath(
-      parentOf(path) ?? path,
-      nameOf(path)
-        .slice(FOREIGN.length)
-        .replace(/\.[^.]*$/, ""),
-    );
   const isTree = (image: VPath, stage: string): boolean =>
     parentOf(image) === parentOf(path) && stageName(nameOf(image), stage) === tree;
   const kept = [...node.history.kept.keys()].find((image) =>
     keptAt(node.history, image).some(({ stage }) => isTree(image, stage)),
   );
-  return kept ?? node.chores.oldTrees.find((old) => isTree(old.path, old.stage))?.path ?? null;
+  const owner = kept ?? node.chores.oldTrees.find((old) => isTree(old.path, old.stage))?.path;
+  if (owner !== undefined) return owner;
+  // `PREFIX.NAME.TAG`: a directory of another program that an upload has replaced, or a tree that is being deleted.
+  const prefix = [FOREIGN, TRASH].find((each) => tree.startsWith(each));
+  if (prefix === undefined) return null;
+  const name = nameOf(path).slice(prefix.length);
+  return joinVPath(parentOf(path) ?? path, name.replace(/\.[^.]*$/, ""));
 }

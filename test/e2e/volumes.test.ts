@@ -3,7 +3,7 @@ import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
-import { Rig } from "../rig/rig.ts";
+import { Rig, rowsOf } from "../rig/rig.ts";
 import { canMountVolumes, mountTmpfs, unmountBelow } from "../rig/volumes.ts";
 
 test.runIf(canMountVolumes)(
@@ -38,9 +38,13 @@ test.runIf(canMountVolumes)(
     await upload("one");
     expect(readdirSync(photos)).toEqual(["1.jpg"]);
     await untilProblem("mount in /site/shop", photos);
+    const status = (...more: readonly string[]) => rig.client(["status", ...more, rig.addressOf(1)]);
+    expect((await status()).stdout).toContain(`(mount in /site/shop: a volume is mounted at ${photos};`);
+    expect(rowsOf(await status("--json"))[0]).toMatchObject({ problems: [{ about: "mount in /site/shop" }] });
 
     await upload("two");
     await untilProblem("cleanup of /site/shop", "/photos");
+    await untilProblem("mount in /site/shop", "/.tmp.old.shop.");
     expect(rig.logOf(1)).not.toContain("image_damaged");
     await rig.stop(1);
     await rig.start(1);

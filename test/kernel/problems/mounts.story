@@ -12,7 +12,20 @@ fail scrub_shape other_device "open_directory: mount point"
 ----
   problem: mount in /site/a
 
-# a mount is reported in a displaced foreign directory, but not in a tree that is being deleted
+# a mount is reported in a displaced foreign directory, and in a tree that is being deleted
 start; watch problems; space mounts=["/.tmp.foreign.b.1f/photos" "/.tmp.old.c.1f/photos"]
 ----
   problem: mount in /site/b
+  problem: mount in /site/c
+
+# the mount table is read again when a tree of an image with a mount is replaced or deleted
+start oldTreeGraceMs=2s; put a A@10; put b A@10; skip 5s; space mounts=["/a/photos"]; watch measure_space
+put b B@20; put a B@20
+----
+  measure_space
+skip 5s
+----
+  nothing
+repeat 4: done delete_old
+----
+  measure_space (2 times)
