@@ -109,6 +109,16 @@ export function rollbackTargetIn<Version extends Judged>(
   return before?.afterFailed === true && !hasCurrentFailed ? null : before;
 }
 
+/** The version that `rollback` would have chosen instead of its default target, had its `after` hook not failed. */
+export function skippedForHookIn<Version extends Judged>(
+  found: VersionList<Version>,
+  newest: Rank,
+  target: Rank,
+): Version | null {
+  const previous = predecessorIn(found, newest);
+  return previous?.afterFailed === true && previous.timestamp > target.timestamp ? previous : null;
+}
+
 /**
  * What can be released again: the present version where some server lacks it, else the one that was refused or taken back last, until a
  * newer upload has come.

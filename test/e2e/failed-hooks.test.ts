@@ -66,3 +66,14 @@ test("rollback from a healthy version to a failed one requires --to", async () =
   expect(await sign("fixed", "rollback", "--to", failed)).toMatchObject({ status: 0 });
   expect(served("fixed")).toBe("bad");
 });
+
+test("rollback reports a version that it skips because its after hook failed", async () => {
+  await upload("skip", "good", "done");
+  const failed = await upload("skip", "bad", "failed");
+  await upload("skip", "current", "done");
+  const note = new RegExp(`skipped ${failed}.*\`after\` hook failed.*--to ${failed}`);
+  expect((await sign("skip", "rollback", "--dry-run")).stderr).toMatch(note);
+  expect((await sign("skip", "rollback")).stderr).toMatch(note);
+  expect(served("skip")).toBe("good");
+  expect((await sign("skip", "rollback", "--dry-run")).stderr).not.toContain("skipped");
+});

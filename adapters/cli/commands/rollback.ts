@@ -7,6 +7,7 @@ import {
   comingBackIn,
   newestIn,
   rollbackTargetIn,
+  skippedForHookIn,
   wayBackFrom,
 } from "../../../kernel/client/releases.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
@@ -109,6 +110,11 @@ async function rollback(
   }
   const refusal = refusedIn(command, found, target.image, voice);
   if (refusal !== null) return refusal;
+  const skipped = named === null ? skippedForHookIn(found, newest, target) : null;
+  if (skipped !== null)
+    voice.note(
+      `${printable(path)}: skipped ${skipped.image} because its \`after\` hook failed; to roll back to it, use --to ${skipped.image}`,
+    );
   const sentence = isSame
     ? `${printable(path)}: ${target.image} once more, for ${namesOf(lacking)}; to return to another version, name it with --to`
     : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${signedSentence(target)}`;
