@@ -273,6 +273,14 @@ test("what a server gives as a reason is cut when it is long", () => {
   expect(readingSentence("/site/x", { ok: false, code: "unreachable", detail }).length).toBeLessThan(1_200);
 });
 
+test("a read that a server refuses at a mount point names the mount as the cause", () => {
+  const message = (refusal: string): string =>
+    readingSentence("/site/x", { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` });
+  expect(message("other_device")).toMatch(/^\/site\/x: incomplete: a mount .*unmount it.*10\.0\.0\.3/);
+  expect(message("other_device")).not.toContain("upload the image again");
+  expect(message("missing")).toContain("upload the image again");
+});
+
 const N3 = { machine: null, address: "10.0.0.3:24783" as Address, hostname: "n3" };
 const LACKING = { ...N3, refusal: null, problems: [], silence: null };
 

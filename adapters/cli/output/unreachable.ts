@@ -69,7 +69,13 @@ export function adviceOnRefusal(address?: string): string | null {
   return `${address === undefined ? "a" : "the"} server runs, but ${CAUSES[kind]}: an error before this one says what to do`;
 }
 
-export function wordsOfReading(code: ReadingCode): Words {
+export function wordsOfReading(code: ReadingCode, detail = ""): Words {
+  if (code === "incomplete" && detail.endsWith(": other_device")) return COVERED_BY_MOUNT;
   const [means, todo] = READING_REASONS[code];
   return [means, (code === "unreachable" ? adviceOnRefusal() : null) ?? todo];
 }
+
+const COVERED_BY_MOUNT: Words = [
+  "a mount on the server covers a file of the image, and servers do not read mounted volumes",
+  "unmount it, and mount it outside the image; `ciruela status` names the mount point",
+];

@@ -201,7 +201,7 @@ const DETAILED: readonly ReadingCode[] = [
 
 /** @param where  the path, and the file in it */
 export function readingSentence(where: string, { code, detail }: Extract<Reading, { ok: false }>): string {
-  return `${where}: ${code}: ${sentenceOf(wordsOfReading(code))}${DETAILED.includes(code) ? ` (${printable(detail)})` : ""}`;
+  return `${where}: ${code}: ${sentenceOf(wordsOfReading(code, detail))}${DETAILED.includes(code) ? ` (${printable(detail)})` : ""}`;
 }
 
 /** Reports why an image could not be read; returns the exit status. */
