@@ -6,7 +6,8 @@
  *      +----------+-----------+------------+   the source changed: back off and scan again, up to `SCANS_MAX` scans
  *
  * The caller runs the disk requests of `planScan` and passes each result to `finishScanStep`. A rescan reuses the digests of
- * files whose stamps are unchanged.
+ * files whose stamps are unchanged. It verifies every entry, and no sooner than `SETTLE_MS` after its walk, because a fast scan can fit
+ * between two writes of a running build.
  */
 import { assert, unreachable } from "../assert.ts";
 import type { MonoMs } from "../ids.ts";
@@ -23,6 +24,8 @@ import { clearStamp, RACY, stampsWithout } from "./stamps.ts";
 export const SCANS_MAX = 4;
 /** The wait before the first rescan; it doubles with each further one. */
 const RESCAN_DELAY_MS = 250;
+/** Once a change has been seen, the source must stay unchanged for this long before a scan is accepted. */
+export const SETTLE_MS = 500;
 /** Bytes of files that are digested as one request. */
 const DIGEST_CHUNK_BYTES = 8 * 1024 * 1024;
 const DIGESTS_AT_ONCE = 8;
@@ -45,6 +48,8 @@ export type SourceScan = {
 
 type DigestPass = {
   readonly walked: ScannedTree;
+  /** The earliest time for the verification. */
+  readonly verifyAt: MonoMs;
   /** 1 for each entry that needs no digest or has one already; null if all files have to be read. */
   readonly found: Uint8Array | null;
   /** Entries before this one have been requested. */
@@ -84,6 +89,21 @@ export function rescanDelayMs(attempt: number): number | null {
   return attempt < SCANS_MAX ? RESCAN_DELAY_MS * 2 ** (attempt - 1) : null;
 }
 
+/** How long the source must stay unchanged during scan number `attempt`. */
+export function settleMs(attempt: number): number {
+  return attempt > 1 ? SETTLE_MS : 0;
+}
+
+/** When `planScan` has requests again, for a scan that has none in flight. */
+export function resumesAt({ phase }: SourceScan): MonoMs {
+  if (phase.kind === "waiting") return phase.until;
+  assert(
+    phase.kind === "digesting",
+    "a scan without requests waits for its next attempt or its verification",
+  );
+  return phase.pass.verifyAt;
+}
+
 /** The disk requests to start now. */
 export function planScan(scan: SourceScan, now: MonoMs): readonly ScanRequest[] {
   const { root, phase } = scan;
@@ -94,10 +114,10 @@ export function planScan(scan: SourceScan, now: MonoMs): readonly ScanRequest[] 
   if (phase.kind !== "digesting") return [];
   const { pass } = phase;
   const requests = planDigests(root, pass);
-  if (pass.running > 0) return requests;
+  if (pass.running > 0 || now < pass.verifyAt) return requests;
   scan.phase = { kind: "verifying", pass };
   const { tree, observed, skipped } = pass.walked;
-  const skipsCached = canSkipCached(pass);
+  const skipsCached = scan.attempt === 1 && canSkipCached(pass);
   return [
     {
       step: { kind: "verify" },
@@ -161,7 +181,7 @@ export function finishScanStep(
   if (step.kind === "walk") {
     if (changed !== null) return rescan(scan, changed, now);
     assert(result.ok && result.value.kind === "tree", "a walk returns a tree");
-    scan.phase = { kind: "digesting", pass: beginPass(result.value, scan.previous) };
+    scan.phase = { kind: "digesting", pass: beginPass(scan, result.value, now) };
     return CONTINUES;
   }
   assert("pass" in phase, "digests and verification follow a walk");
@@ -197,12 +217,22 @@ function changedPath(
   return code === "missing" && hasExisted && scan.attempt < SCANS_MAX ? "/" : null;
 }
 
-function beginPass(walked: ScannedTree, previous: StampedTree | null): DigestPass {
+function beginPass({ attempt, previous }: SourceScan, walked: ScannedTree, now: MonoMs): DigestPass {
   const { tree, observed, known } = walked;
   const cached = known?.found ?? null;
   const found =
     previous === null ? cached : reuseDigests(previous, { tree, stamps: observed.stamps }, cached);
-  const pass: DigestPass = { walked, found, requested: 0, running: 0, digestedBytes: 0, cost: 0, failed: [] };
+  const verifyAt = (now + settleMs(attempt)) as MonoMs;
+  const pass: DigestPass = {
+    walked,
+    verifyAt,
+    found,
+    requested: 0,
+    running: 0,
+    digestedBytes: 0,
+    cost: 0,
+    failed: [],
+  };
   if (found !== null)
     pass.digestedBytes = tree.totalBytes - unknownBytes(pass, { from: 0, to: tree.entryCount });
   return pass;

@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { hasChanged, observeLocal } from "../../adapters/cli/steps/local-snapshot.ts";
 import { expand, stagePuts } from "../../adapters/cli/steps/patch-files.ts";
 import { applyEdits } from "../../kernel/index/edit.ts";
+import { SETTLE_MS } from "../../kernel/storage/source-scan.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
 import { BODY } from "./bench.ts";
 
@@ -39,6 +40,19 @@ test.each<[string, () => void, string | null]>([
     ok: true,
     value: changed === null ? null : Buffer.from(at(changed)),
   });
+});
+
+test("staging after an earlier change reports a write that follows the copy", async () => {
+  const file = at("tree/sub/file");
+  const expanded = await expand([
+    { kind: "put", local: byteStringOfText(file), path: byteStringOfText("/to") },
+  ]);
+  const edited = expanded.ok ? applyEdits(BODY, expanded.value.edits) : null;
+  if (!expanded.ok || edited?.ok !== true) throw new Error("the file is readable");
+  const writer = setTimeout(() => fs.appendFileSync(file, "more"), SETTLE_MS / 2);
+  const staged = await stagePuts(edited.value, expanded.value, at("staged"), 2);
+  clearTimeout(writer);
+  expect(staged).toEqual({ ok: true, value: Buffer.from(file) });
 });
 
 test("compares a racy file with its copy, because its timestamps prove nothing", () => {

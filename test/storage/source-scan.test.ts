@@ -49,7 +49,7 @@ const LARGE_TREE: Garden = {
 type Scanned = { readonly image: string | undefined; readonly reports: readonly Report[] };
 
 /** Runs an uploader until it has sealed its source, or has given up. */
-function scan(world: World, isCached = false): Scanned {
+function scan(world: World, isCached = false, onTick: () => void = () => {}): Scanned {
   const { source, db } = world.roots;
   const uploads = [{ source, path: "/site/x" as VPath, mode: "replace", oldImage: null } as const];
   const now = { mono: 0 as MonoMs, wall: 1_800_000_000_000 as UnixMs };
@@ -62,6 +62,7 @@ function scan(world: World, isCached = false): Scanned {
   const reports: Report[] = [];
   while (!client.ended && client.sources.get(source)?.index === null) {
     now.mono = (now.mono + 250) as MonoMs;
+    onTick();
     const effects: Effect[] = [...step(client, { kind: "wake" }, now)];
     for (const effect of effects) {
       if (effect.kind === "report") reports.push(effect.report);
@@ -208,6 +209,22 @@ test("refuses a source that changes during every scan, even if each read finds t
     { attempt: 4 },
     { code: "source_changed", detail: "/api/file" },
   ]);
+});
+
+test("after one change, refuses a source that keeps changing between the disk requests", () => {
+  const world = planted(TREE);
+  let writes = 0;
+  const append = () => changeBoth(world, write("x".repeat(10 + writes++)));
+  const changing = watched(world, (call) => void (writes === 1 && isVerifying(call) && append()));
+  const { image, reports } = scan(changing, false, append);
+  expect(image).toBeUndefined();
+  expect(reports.at(-1)).toMatchObject({ code: "source_changed", detail: "/api/file" });
+});
+
+test("does not delay a source in which no change was seen", () => {
+  let ticks = 0;
+  scan(planted(TREE), false, () => void (ticks += 1));
+  expect(ticks).toBe(1);
 });
 
 test("does not reuse digests that were read while two directories were exchanged", () => {

@@ -178,7 +178,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
     const folder = made.value;
     /** Null when the change has to be made again. */
     const attempt = async (): Promise<number | null> => {
-      const staged = await stagePuts(edited.value, expanded, folder);
+      const staged = await stagePuts(edited.value, expanded, folder, scans);
       if (!staged.ok) {
         const status = staged.code === "source" ? SYSEXIT.noInput : SYSEXIT.local;
         return voice.fail(staged.code, staged.detail, status);

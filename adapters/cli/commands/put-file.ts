@@ -11,7 +11,7 @@ import { DIR, hidden, OLD_IMAGE, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } 
 import { type Changed, changeFile, parseFileCommand, stagingSentence } from "../steps/change-file.ts";
 import { isClosed } from "../steps/closed.ts";
 import { copyContent } from "../steps/copy-content.ts";
-import { awaitRescan, hasChanged, observeLocal } from "../steps/local-snapshot.ts";
+import { awaitRescan, awaitSettling, hasChanged, observeLocal } from "../steps/local-snapshot.ts";
 
 const SOURCE = required("-s, --source <FILE>", "local file to upload");
 
@@ -60,6 +60,7 @@ async function take(local: string, staged: string, voice: Voice): Promise<Change
       const entry = observeLocal(Buffer.from(local), true);
       await copyContent(local, staged);
       chmodSync(staged, (entry.stats.mode & 0o100) === 0 ? 0o644 : 0o755);
+      await awaitSettling(attempt);
       if (!entry.stats.isFile() || !hasChanged(entry, staged)) return null;
       const message = await awaitRescan(entry.file, attempt, voice);
       if (message !== null) return { kind: "failed", code: "source", message };

@@ -11,6 +11,7 @@ import {
   createScan,
   finishScanStep,
   planScan,
+  resumesAt,
   type ScanRequest,
 } from "../../../kernel/storage/source-scan.ts";
 import { streamOf } from "../../byte-stream.ts";
@@ -32,8 +33,7 @@ export async function indexOfDirectory(
     queue.push(...planScan(scan, now().mono));
     const next = queue.shift();
     if (next === undefined) {
-      assert(scan.phase.kind === "waiting", "a scan without requests waits for its next attempt");
-      await setTimeout(Math.max(1, scan.phase.until - now().mono));
+      await setTimeout(Math.max(1, resumesAt(scan) - now().mono));
       continue;
     }
     const result = await new Promise<DiskResult>((done) => storage.run(next.request, done));

@@ -7,7 +7,7 @@
  */
 import * as fs from "node:fs";
 import { setTimeout } from "node:timers/promises";
-import { rescanDelayMs, SCANS_MAX } from "../../../kernel/storage/source-scan.ts";
+import { rescanDelayMs, SCANS_MAX, settleMs } from "../../../kernel/storage/source-scan.ts";
 import { settledAtMs } from "../../../kernel/storage/stamps.ts";
 import { byteString, compareBytes } from "../../../kernel/text.ts";
 import { LOCAL } from "../../disk/file-system-types.ts";
@@ -102,6 +102,12 @@ function readChunk(fd: number, slot: number): Buffer {
   for (let count = 1; count > 0 && length < chunk.length; length += count)
     count = fs.readSync(fd, chunk, length, chunk.length - length, null);
   return chunk.subarray(0, length);
+}
+
+/** Call it between the copies and their check in attempt number `attempt`. The first attempt does not wait. */
+export async function awaitSettling(attempt: number): Promise<void> {
+  const delayMs = settleMs(attempt);
+  if (delayMs > 0) await setTimeout(delayMs);
 }
 
 /**

@@ -12,7 +12,7 @@ import { streamOf } from "../../byte-stream.ts";
 import { errnoOf } from "../../os-error.ts";
 import { isClosed, isTemporary } from "./closed.ts";
 import { copyContent } from "./copy-content.ts";
-import { hasChanged, isGone, type LocalEntry, observeLocal } from "./local-snapshot.ts";
+import { awaitSettling, hasChanged, isGone, type LocalEntry, observeLocal } from "./local-snapshot.ts";
 import type { Change } from "./patch-changes.ts";
 import { isOfWriting, temporarySentence } from "./temporary.ts";
 import { quoted, textOfPath } from "../output/text.ts";
@@ -133,6 +133,7 @@ export async function stagePuts(
   { puts }: Edited,
   { locals, entries, vanished }: Expanded,
   folder: string,
+  attempt = 1,
 ): Promise<Result<Buffer | null, "source" | "local_disk">> {
   if (vanished !== null) return accepted(vanished);
   const copies = new Map<number, Buffer>();
@@ -149,6 +150,7 @@ export async function stagePuts(
       return changed.ok && changed.value !== null ? changed : notCopied(local.file, error);
     }
   }
+  await awaitSettling(attempt);
   return firstChanged(entries, copies);
 }
 
