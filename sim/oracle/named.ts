@@ -67,7 +67,7 @@ export function isUnclear(lists: readonly ToldList[], time: number): boolean {
 }
 
 /** Comments name nothing. */
-function isEmpty({ text }: ToldList): boolean {
+export function isEmpty({ text }: ToldList): boolean {
   return text === null || text.replaceAll(/#.*/g, "").trim() === "";
 }
 

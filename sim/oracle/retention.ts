@@ -25,7 +25,7 @@ import {
 } from "./ledger.ts";
 import type { Judge } from "./judge.ts";
 import { insideOf, type Site } from "./trees.ts";
-import { isOpen, isUnclear, mayStay, mustStay, type ToldList } from "./named.ts";
+import { isEmpty, isOpen, isUnclear, mayStay, mustStay, type ToldList } from "./named.ts";
 import { Violation } from "./violation.ts";
 
 export type Retention = Judge<
@@ -77,6 +77,8 @@ type Life = {
   hadNames: boolean;
   /** It is configured with one. */
   hasList: boolean;
+  /** Root and levels of its directory; null while that is not configured. */
+  place: string | null;
 };
 
 /** Two looks are ten seconds apart, by a clock that may be fast; the first one is that long after the start. */
@@ -297,6 +299,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
         lists: [],
         hadNames: hadNamesBefore(site, db),
         hasList: site.clean?.list === true,
+        place: site.levels === 0 ? null : `${site.root} ${site.levels}`,
         ranUntil,
         ...start,
       });
@@ -350,6 +353,13 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       const life = lives.get(host);
       const own = directories.find(({ key }) => key === KEY);
       const hasList = own?.keepListFile !== null;
+      const place = own === undefined ? null : `${own.root} ${own.numLevels}`;
+      if (life !== undefined && life.place !== place) {
+        // Removing or moving the directory ends the grace period of its earlier lists, as a restart does.
+        life.place = place;
+        life.hadNames ||= life.lists.some((list) => !isEmpty(list));
+        life.lists.length = 0;
+      }
       if (life === undefined || own === undefined || life.hasList === hasList) return;
       life.hasList = hasList;
       life.lists.length = 0;
