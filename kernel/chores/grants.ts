@@ -2,7 +2,7 @@
  * Space accounting: a download writes file data only into space that is reserved for it, and reservations leave the disk's reserve free.
  *
  *   prepare with an advance -> the rest fits: reserved -> fetch and commit
- *      ^                   `-> does not fit: delete replaced versions, wait for the next measurement -> still does not: `no_space`
+ *      ^                   `-> does not fit: free space (`eviction.ts`), wait for the next measurement -> still does not: `no_space`
  *
  * The need of a stage is known only after its files are linked. To spare the common case a second pass, a preparation gets an
  * advance, and copies blocks at once if its whole need fits into that. Otherwise it is repeated after the reservation.
@@ -15,7 +15,7 @@ import { rareAt } from "../catalog/rare.ts";
 import { avoidFor } from "../downloads/avoided.ts";
 import type { Space } from "../event.ts";
 import type { DiskPurpose, Download } from "../fetch/state.ts";
-import { makeRoom } from "../history/history.ts";
+import { freeSpaceFor, pruneEstimates } from "../history/eviction.ts";
 import type { MonoMs } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { endSeen, tellSeen } from "../problems/sightings.ts";
@@ -40,6 +40,7 @@ export function grantsAnew(node: NodeState, places: readonly Space[]): void {
   room.lookedAt = node.now.mono;
   room.granted.clear();
   for (const stage of room.awaited.keys()) if (!running.has(stage)) room.awaited.delete(stage);
+  pruneEstimates(node);
   for (const [stage, reservation] of room.reservations) {
     const download = running.get(stage);
     if (download === undefined) room.reservations.delete(stage);
@@ -151,8 +152,11 @@ export function grant(node: NodeState, download: Download, stage: Stage): "now" 
   if (awaited !== undefined && room.lookedAt < awaited) return "later";
   const isSure = awaited !== undefined || fullRoots.has(root) || fullRoots.has(null);
   room.awaited.delete(promised.stage);
-  if (bytes <= spare + advancesOn(node, root)) return "later";
-  if (bytes <= most && (makeRoom(node, root) || !isSure)) {
+  const beyondSpare = bytes - spare - advancesOn(node, root);
+  if (beyondSpare <= 0) return "later";
+  // Only half of the freed space adds to `utmost`.
+  const shortfall = mayUseReserve ? Math.min(beyondSpare, 2 * (bytes - utmost)) : beyondSpare;
+  if (bytes <= most && (freeSpaceFor(node, promised.stage, root, shortfall) || !isSure)) {
     room.awaited.set(promised.stage, (node.now.mono + DELETING_MS) as MonoMs);
     return "later";
   }

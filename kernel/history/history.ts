@@ -169,16 +169,37 @@ export function forgetVersions(node: NodeState, key: string): void {
  * @param root  null for the database, which may be on the disk of any directory
  */
 export function makeRoom(node: NodeState, root: RootName | null): boolean {
-  const isThere = ({ directory }: Pick<KeptVersion, "directory">): boolean =>
-    root === null || directory.root === root;
-  if (forgetLineages(node, (directory) => isThere({ directory }))) return true;
-  if (endGrace(node, isThere)) return true;
+  return freeUnretained(node, root) || evictOlderHalf(node, root);
+}
+
+/** Deletes the spares, or else the trees that stay only for their readers. False if there are none. */
+export function freeUnretained(node: NodeState, root: RootName | null): boolean {
+  return (
+    forgetLineages(node, (directory) => isInRoot(directory, root)) ||
+    endGrace(node, ({ directory }) => isInRoot(directory, root))
+  );
+}
+
+/** In the order of eviction. */
+export function evictableVersions(node: NodeState, root: RootName | null): readonly Placed[] {
   // A rollback that needs space for copies must not delete the version that it restores.
   const isRestored = ({ path, version }: Placed): boolean =>
     node.downloads.running.get(path)?.promised.image === version.image;
-  const kept = placedIn(node, (each) => isThere(each) && !isRestored(each));
-  dropFirst(node, kept, Math.ceil(kept.length / 2));
-  return endGrace(node, isThere);
+  return placedIn(node, (each) => isInRoot(each.directory, root) && !isRestored(each));
+}
+
+/** False if there is no version to evict. */
+export function evictOlderHalf(node: NodeState, root: RootName | null): boolean {
+  const kept = evictableVersions(node, root);
+  const count = Math.ceil(kept.length / 2);
+  for (const { path, version } of kept.slice(0, count))
+    trace(node, "version_evicted", { path, image: version.image, timestamp: version.timestamp });
+  dropFirst(node, kept, count);
+  return endGrace(node, ({ directory }) => isInRoot(directory, root));
+}
+
+function isInRoot(directory: DirectoryConfig, root: RootName | null): boolean {
+  return root === null || directory.root === root;
 }
 
 type Placed = KeptVersion & { readonly path: VPath };

@@ -10,7 +10,17 @@ export type HistoryState = {
   readonly uses: Map<ImageId, number>;
   /** Before this time a lower `keep-versions` deletes nothing: the file that has it may be missing for a moment. */
   lowerFrom: MonoMs;
+  /** By the stage of a download that waits for space: see `eviction.ts`. */
+  readonly estimates: Map<string, ReclaimEstimate>;
 };
+
+/** Space that deleting the retained versions with these stages would free. */
+type ReclaimEstimate = {
+  readonly stages: ReadonlySet<string>;
+  /** Null while the disk request is in flight, and infinite if it has failed. */
+  bytes: number | null;
+};
+
 const LOWER_MS = 60_000;
 
 export function versionsWait({ history }: { readonly history: HistoryState }, now: Now): void {
@@ -30,10 +40,11 @@ export type KeptVersion = {
 
 export type HistoryWaiting =
   | { readonly kind: "keep_version"; readonly path: VPath; readonly stage: string }
+  | { readonly kind: "count_reclaimable"; readonly estimate: ReclaimEstimate }
   | { readonly kind: "forget_version" };
 
 export function createHistory(): HistoryState {
-  return { kept: new Map(), uses: new Map(), lowerFrom: 0 as MonoMs };
+  return { kept: new Map(), uses: new Map(), lowerFrom: 0 as MonoMs, estimates: new Map() };
 }
 
 export function keptAt({ kept }: HistoryState, path: VPath): readonly KeptVersion[] {

@@ -187,6 +187,8 @@ type Members = {
   keep_version: { place: Place; state: SignedState; stage: string; isTakenBack: boolean; hasFailed?: true };
   /** It does not stay: a start does not know it any more. Its tree goes with `delete_old`. */
   forget_version: { place: Place; stage: string };
+  /** Estimates the space that deleting all of these hidden trees would free. */
+  count_reclaimable: { root: RootName; trees: readonly { readonly path: VPath; readonly stage: string }[] };
   /** U15: deletes the tree that a commit displaced, with its record where it was kept. */
   delete_old: { place: Place; stage: string };
   /** U15 of a large image: deletes what that tree does not share with the present version, with its record where it was kept. */
@@ -308,6 +310,7 @@ export type DiskValue =
    */
   | { readonly kind: "ready"; readonly isThere: boolean; readonly at?: number; readonly descent?: Descent }
   | { readonly kind: "committed"; readonly descent: Descent }
+  | { readonly kind: "reclaimable"; readonly bytes: number }
   | { readonly kind: "trimmed"; readonly stamps: Float64Array }
   | ({ readonly kind: "written" } & Written)
   | { readonly kind: "marks"; readonly marks: readonly MarkAt[] }

@@ -1,11 +1,13 @@
 /** Replaced versions that stay: their records, and what a start makes of them. */
 import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
+import { PAGE_BYTES } from "../../kernel/storage/stage-size.ts";
 import {
   below,
   codeOf,
   done,
   freshWorld,
+  type Garden,
   grown,
   PATH,
   placeAt,
@@ -105,6 +107,28 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(records()).toEqual([]);
     expect(treeOf(".tmp.app.s2").size).toBe(0);
     expect(treeOf("app")).toEqual(grown(SECOND));
+  });
+
+  test("counts a file as reclaimable only if all of its links are in the given trees", () => {
+    const [live, old] = ["l".repeat(20 * PAGE_BYTES), "o".repeat(10 * PAGE_BYTES)];
+    const first = put(world, { live, "etc/old": old, page: "1" });
+    const next = (garden: Garden, nth: number, { index }: Sealed): Sealed =>
+      put(world, garden, {
+        stage: `s${nth}`,
+        timestamp: 7 + nth,
+        mode: "replace",
+        sources: [{ path: PATH, image: index.image }],
+      });
+    next({ live }, 3, next({ live, "etc/old": old, page: "2" }, 2, first));
+    const pagesOf = (...stages: string[]): number => {
+      const trees = stages.map((stage) => ({ path: PATH, stage }));
+      const request = { kind: "count_reclaimable", root: world.roots.images, trees } as const;
+      return done(world, "reclaimable", request).bytes / PAGE_BYTES;
+    };
+    // Each tree has a record, two directories and `page` to itself.
+    expect(pagesOf("s2")).toBe(4);
+    expect(pagesOf("s2", "s3")).toBe(2 * 4 + 10);
+    expect(pagesOf("s9", "s2", "s3")).toBeGreaterThanOrEqual(2 * 4 + 10);
   });
 
   test("a version whose tree is gone is not kept", () => {

@@ -98,8 +98,10 @@ gossip n1 Canary image=B timestamp=@20 failed=n1; put a C@30; marked
   /history/site/a versions.image=[C B A] versions.taken_back=[false true false]
 
 # a rollback that needs space does not delete the version that it restores
-keeps 5; three; skip 3s; space totalBytes=64MiB freeBytes=3MiB
-upload a A@40; done put_promise; done load_index blocks=256; done prepare_stage pendingBytes=8MiB; versions
+keeps 5; three; skip 3s; done delete_old; space totalBytes=64MiB freeBytes=3MiB
+upload a A@40; done put_promise; done load_index blocks=256; done prepare_stage pendingBytes=8MiB
+done count_reclaimable bytes=8MiB; wait 1s; space totalBytes=64MiB freeBytes=3MiB
+done load_index blocks=256; done prepare_stage pendingBytes=8MiB; versions
 ----
   /history/site/a versions.image=[C A]
 

@@ -29,6 +29,7 @@ const PLAIN: Readonly<Record<string, Fields>> = {
   list_indexes: { kind: "images", images: [] },
   find_written: { kind: "written", files: [], others: [] },
   trim_spare: { kind: "trimmed", stamps: Float64Array.of(2) },
+  count_reclaimable: { kind: "reclaimable", bytes: 0 },
   scrub_blocks: { kind: "scrubbed", wrong: null },
   list_changes: BYTES,
   read_index: BYTES,

@@ -50,6 +50,7 @@ const MEMBERS = {
   put_mark: ["mark"],
   keep_version: ["isTakenBack"],
   forget_version: ["stage"],
+  count_reclaimable: ["trees"],
   delete_old: ["stage"],
   remove: ["stage"],
   abort: ["stage", "isKept"],

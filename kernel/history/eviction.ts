@@ -1,0 +1,66 @@
+/**
+ * Frees space for a download that does not fit, without deleting retained versions in vain.
+ *
+ *   delete spares and replaced trees -> estimate what the retained versions would free -> enough: evict the older half, repeat
+ *                                                                                     `-> too little: keep all of them
+ *
+ * Retained versions share most files with the live version, so their size says nothing about the space that they would free. If the
+ * estimate fails, they are evicted without it.
+ */
+import { disk, type NodeState, trace } from "../node/state.ts";
+import type { RootName } from "../storage/call.ts";
+import type { DiskResult } from "../storage/request.ts";
+import { evictableVersions, evictOlderHalf, freeUnretained } from "./history.ts";
+import type { HistoryWaiting } from "./state.ts";
+
+/**
+ * Takes the next step towards freeing `shortfallBytes` for a stage. Returns false if there is none; otherwise the caller measures
+ * the disk and calls again.
+ */
+export function freeSpaceFor(
+  node: NodeState,
+  stage: string,
+  root: RootName,
+  shortfallBytes: number,
+): boolean {
+  const { estimates } = node.history;
+  const isFreeing = freeUnretained(node, root);
+  const versions = evictableVersions(node, root);
+  if (versions.length === 0) return isFreeing;
+  // Links in trees that are being deleted would make the estimate too low.
+  if (isFreeing || isDeletingIn(node, root)) {
+    estimates.delete(stage);
+    return true;
+  }
+  const estimate = estimates.get(stage);
+  if (estimate?.bytes === null) return true;
+  if (estimate === undefined || versions.some((each) => !estimate.stages.has(each.stage))) {
+    const trees = versions.map((each) => ({ path: each.path, stage: each.stage }));
+    const pending = { stages: new Set(trees.map((each) => each.stage)), bytes: null };
+    estimates.set(stage, pending);
+    disk(node, { kind: "count_reclaimable", estimate: pending }, { kind: "count_reclaimable", root, trees });
+    return true;
+  }
+  return estimate.bytes >= shortfallBytes && evictOlderHalf(node, root);
+}
+
+export function reclaimableCounted(
+  node: NodeState,
+  { kind, estimate }: Extract<HistoryWaiting, { kind: "count_reclaimable" }>,
+  result: DiskResult,
+): void {
+  if (!result.ok) trace(node, "disk_failed", { what: kind, code: result.code, detail: result.detail });
+  estimate.bytes = result.ok && result.value.kind === "reclaimable" ? result.value.bytes : Infinity;
+}
+
+/** Drops the estimates of stages that no longer wait for space. */
+export function pruneEstimates({ history, chores }: NodeState): void {
+  for (const stage of history.estimates.keys())
+    if (!chores.room.awaited.has(stage)) history.estimates.delete(stage);
+}
+
+function isDeletingIn({ life }: NodeState, root: RootName): boolean {
+  return [...life.operations.waiting.values()].some(
+    (each) => each.kind === "cleanup" && each.request.place.root === root,
+  );
+}

@@ -1,0 +1,60 @@
+/**
+ * Estimates the space that deleting a set of hidden trees would free. Versions share their unchanged files through hard links, so a
+ * file counts only if all of its links are inside these trees.
+ *
+ * The result must not be too low, or an upload that would fit is refused (`history/eviction.ts`).
+ */
+import { usingTree } from "./base-directory.ts";
+import type { FileName, FileStat, Handle, StorageProgram } from "./call.ts";
+import { apart, checkpoint, list, openDirectory, statName, unless, unlessMounted, using } from "./calls.ts";
+import type { DiskRequest } from "./request.ts";
+import { allocatedBytes, PAGE_BYTES } from "./stage-size.ts";
+
+const NAMES_PER_CHECKPOINT = 64;
+/** Limits memory. Each link of a further file counts as its share of the file, which can only overestimate. */
+const TRACKED_FILES_MAX = 250_000;
+
+type Tally = {
+  bytes: number;
+  /** Number of links found so far, by device and inode. */
+  readonly links: Map<string, number>;
+};
+
+export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimable">): StorageProgram<number> {
+  const tally: Tally = { bytes: 0, links: new Map() };
+  for (const { path, stage } of trees) {
+    tally.bytes += 2 * PAGE_BYTES; // the top directory, and the record in the database
+    yield* unless(
+      "missing",
+      usingTree({ root, path }, stage, (tree) => countDirectory(tree, tally)),
+    );
+  }
+  return Math.ceil(tally.bytes);
+}
+
+function* countDirectory(dir: Handle, tally: Tally): StorageProgram<void> {
+  for (const [at, name] of (yield* list(dir)).entries()) {
+    if (at % NAMES_PER_CHECKPOINT === 0) yield* checkpoint();
+    // Deletion does not enter mount points either.
+    yield* unless("missing", unlessMounted(countEntry(dir, name, tally)));
+  }
+}
+
+function* countEntry(dir: Handle, name: FileName, tally: Tally): StorageProgram<void> {
+  const entry = yield* statName(dir, name);
+  if (entry.kind === "directory") {
+    tally.bytes += Math.max(PAGE_BYTES, allocatedBytes(entry.size));
+    yield* using(openDirectory(dir, name, "stop"), (inner) => apart(countDirectory(inner, tally)));
+  } else countLink(entry, tally);
+}
+
+function countLink({ identity, links, size }: FileStat, tally: Tally): void {
+  const bytes = allocatedBytes(size);
+  const found = (tally.links.get(identity) ?? 0) + 1;
+  if (links <= 1) tally.bytes += bytes;
+  else if (found === 1 && tally.links.size >= TRACKED_FILES_MAX) tally.bytes += bytes / links;
+  else {
+    tally.links.set(identity, found);
+    if (found === links) tally.bytes += bytes;
+  }
+}
