@@ -1,7 +1,7 @@
 /** Uploads that are waiting for a stopped server of a closed cluster when it is removed from peers.txt. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
-import { closeServer } from "../rig/closed.ts";
+import { closeServer, securePage } from "../rig/closed.ts";
 import { endOf, until } from "../rig/process.ts";
 import { plant, Rig, rowsOf } from "../rig/rig.ts";
 
@@ -14,6 +14,12 @@ beforeAll(async () => {
     closeServer(rig.configOf(server));
   }
   await rig.startAll(3);
+  // A plain sync waits only for peers that a server has seen.
+  for (const server of [1, 2])
+    await until(`server ${server} knows the configuration of both peers`, async () => {
+      const { body } = await securePage(rig.addressOf(server), rig.port, "/cluster/configs/");
+      return body.split('"/site"').length === 3;
+    });
 });
 afterAll(() => rig.close());
 
