@@ -291,7 +291,8 @@ function chores(
   const { path, directory, promised, index } = fact.download;
   const { stage } = promised;
   if (index !== null) indexStored(node.chores, index);
-  const isUnsure = fact.kind !== "committed" && commitOf(fact.download) === "failed";
+  const isUnsure =
+    fact.kind !== "committed" && commitOf(fact.download) === "failed" && fact.download.mayBePublished;
   perhapsHere(node.chores, path, isUnsure ? promised.image : null, fact.kind === "committed");
   refreshMounts(node, path);
   const isStaying = isKept(node.history, path, stage);
