@@ -38,8 +38,12 @@ export function putLitter(disk: SimDisk, root: RootName, db: RootName, nth: numb
   const records = [...disk.tree(db)]
     .filter(([name]) => name.startsWith("history/") || name.endsWith(".new.state"))
     .map(([, entry]) => (entry.kind === "file" ? byteString(entry.bytes) : ""));
+  // A write to a mounted volume would be blamed on the server.
+  const mounts = disk.mountPoints(root);
+  const isOnVolume = (path: string): boolean => mounts.some((mount) => `/${path}/`.startsWith(`${mount}/`));
   const folders = [...disk.tree(root)].filter(([path, { kind }]) => {
     const tag = /(?:^|\/)\.tmp\.(?!old\.|foreign\.|probe\.)[^/]+\.([0-9a-z]+)(?:\/|$)/.exec(path)?.[1];
+    if (isOnVolume(path)) return false;
     return kind === "directory" && tag !== undefined && !records.some((record) => record.includes(tag));
   });
   const [folder] = folders[nth % Math.max(1, folders.length)] ?? [];

@@ -1,4 +1,5 @@
 /** The figures that a server at rest gives to monitoring, and the versions on its pages, which a restart must not change. */
+import type { NodeState } from "../../kernel/node.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import { historyPagePath } from "../../kernel/page.ts";
 import type { HistoryPage, Metric } from "../../kernel/status.ts";
@@ -103,6 +104,10 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
     ending(host) {
       if (host.station.state === "closed") return; // it has not read its disk
       shown.delete(host.name);
+      // The result of a commit that has ended on the disk may still wait for the server's next turn.
+      const state: Partial<NodeState> | null = host.inspect();
+      const downloads = [...(state?.downloads?.running.values() ?? [])];
+      if (downloads.some(({ phase }) => phase.kind === "committing")) return;
       if (host.requests().size === 0 && !has(host.name, ...OF_DISK, "reload"))
         shown.set(host.name, textsOf(host));
     },
