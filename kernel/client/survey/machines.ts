@@ -234,7 +234,10 @@ function holdingsOf({ config }: SurveyState, { listings, downloading }: Server):
       if (config.path !== null && path !== config.path && base !== config.path) continue;
       const image = parseImageId(textIn(entry, "image") ?? "");
       if (image === null) continue;
-      const arriving = arrivingIn(downloading, path);
+      const download = arrivingIn(downloading, path);
+      // The listing is read later. If it names the committed image again, the download was aborted in between.
+      const isAborted = download?.committed?.image === image && download.image !== image;
+      const arriving = isAborted ? null : download;
       const there = arriving?.committed ? versionOf(arriving.committed) : null;
       // A repair is of the image that is there, and is not whole.
       if (there !== null && there.image !== image)
