@@ -132,7 +132,10 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     const lacking = [...own.fatal].find((server) => !own.received.has(server));
     if (ok && lacking !== undefined && upload.confirm === undefined)
       throw wrong(`well, and ${lacking} has refused its image`);
-    const open = [...own.accepted].find((server) => !own.received.has(server) && !own.refusals.has(server));
+    // An upload stops waiting for a server that has left the cluster; `membership.ts` checks when it may.
+    const open = [...own.accepted].find(
+      (server) => !own.received.has(server) && !own.refusals.has(server) && !has(server, "leave"),
+    );
     if (
       ok &&
       open !== undefined &&
