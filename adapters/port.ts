@@ -102,7 +102,7 @@ export type Ports = {
   ready?(): void;
   /** Of a new server: it keeps this mode from now on. */
   settleMode?(mode: KeyedMode): void;
-  /** Of a server alone: measures its disks now, and feeds a `space` event. */
+  /** Servers only: measures the disks now, and feeds a `space` event. */
   measureSpace?(): void;
   /** Of a server alone: it cannot begin. */
   failed?(code: string, detail: string): void;

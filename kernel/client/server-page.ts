@@ -44,7 +44,7 @@ export type Silence = {
   readonly relayObstacle?: RelayObstacle;
 };
 
-/** `target_closed`: it wants a proof of the user's keys, and the relay was contacted in plain. */
+/** `target_closed`: it wants a proof of the user's keys, and the relay was contacted without TLS. */
 export type RelayObstacle = "relay_too_old" | "target_too_old" | "target_closed";
 
 /** A visible version whose `after` hook has not finished. */

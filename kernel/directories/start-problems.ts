@@ -52,7 +52,7 @@ export function startChecked(node: NodeState, check: StartCheck, result: DiskRes
   checkStartProblems(node);
 }
 
-/** The catalog lacks the images whose records were unreadable. So the problem lasts until the directory is scanned again. */
+/** Images with unreadable records are missing from the catalog. So the problem lasts until the directory is scanned again. */
 function requestRescan({ directories: { partlyRead } }: NodeState, check: StartCheck): boolean {
   const key = check.kind === "readable" ? keyOf(check.base) : null;
   const known = key === null ? undefined : partlyRead.get(key);

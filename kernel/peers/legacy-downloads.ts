@@ -60,7 +60,7 @@ export function peerOf({ gossip }: NodeState, { address }: LegacyDownload): Peer
   return gossip.view.listed.get(address)?.occupant ?? null;
 }
 
-/** What gossip and `/deleted/` report as deleted. An image that was uploaded again is left out. */
+/** The images that gossip and `/deleted/` report as deleted. An image that was uploaded again is left out. */
 export function deletedImages(node: NodeState): Pick<News, "awaited" | "awaiting" | "deleted"> {
   const dropped = droppedDownloads(node).filter(({ path, image }) => !hasImage(node, path, image));
   const awaited = new Map(dropped.map(({ path, image }) => [`${path} ${image}`, [path, image] as const]));

@@ -85,7 +85,7 @@ function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] 
 
 /**
  * A 0.6.12 peer that is stranded on a retained version may finish it, provided that we have a newer version to push afterwards. Otherwise
- * the peer would go on serving a version that our check refused.
+ * the peer would keep serving a version that our check refused.
  */
 function releasesPeer(node: NodeState, path: VPath, image: ImageId): boolean {
   if (!isStrandedOn(node, path, image)) return false;

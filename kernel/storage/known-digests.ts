@@ -40,7 +40,7 @@ export function isWorthKeeping({ entryCount, totalBytes }: IndexBody): boolean {
   return entryCount >= FILES_MIN || totalBytes >= BYTES_MIN;
 }
 
-/** `listed`: names of folders that were listed, and have a stamp. */
+/** `listed`: names of directories that were listed, and have a stamp. */
 export type Recalled = {
   readonly shelf: Shelf;
   readonly kept: Kept | null;

@@ -1,4 +1,4 @@
-/** Lets a comparison of a tree with its index skip mounted volumes. Their files belong to somebody else, and are not damage. */
+/** Lets a comparison of a tree with its index skip mounted volumes. Their files do not belong to the image, and are not damage. */
 import type { ByteString } from "../text.ts";
 import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
 import { listMounts } from "./calls.ts";

@@ -7,7 +7,7 @@
 import type { Run } from "../index/runs.ts";
 import { STAMP_WORDS } from "./call.ts";
 
-/** What a walk recorded about each entry, so that a later pass can detect changes. */
+/** The status that a walk recorded for each entry, so that a later pass can detect changes. */
 export type Observations = {
   readonly stamps: Uint32Array;
   /** One byte per entry: `RACY`, `UNCACHEABLE` and `REMOTE` bits. */

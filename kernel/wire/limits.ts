@@ -40,7 +40,7 @@ export const LISTING_ENTRIES_MAX = 100_000;
 export const LISTING_BYTES_MAX = LISTING_ENTRIES_MAX * 400;
 /** Free text from outside that is kept for a log line. */
 export const TEXT_LENGTH_MAX = 256;
-/** Of the explanation in an `AbortedImage`, which may name a file. */
+/** Maximum length of the explanation in an `AbortedImage`, which may name a file. */
 export const DETAIL_LENGTH_MAX = 1_024;
 /** The last lines of what a hook has printed. */
 export const HOOK_OUTPUT_LENGTH_MAX = 1_000;

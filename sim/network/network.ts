@@ -315,7 +315,7 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     else to.ear.unopened?.(from);
   }
 
-  /** @param isAnonymous  a relay requests the page in plain, and does not switch to TLS */
+  /** @param isAnonymous  a relay requests the page over plain HTTP, and does not switch to TLS */
   function getPage(
     station: Station,
     address: Address,

@@ -146,7 +146,7 @@ test("a lock that the file system refuses does not count as held by another proc
   expect(() => withFault(refused, () => lock.lock())).toThrow(expect.objectContaining({ errno: "ENOLCK" }));
 });
 
-test("the block cache goes on after an error in any of its calls", async () => {
+test("the block cache keeps working after an error in any of its calls", async () => {
   for (let position = 0; ; position++) {
     const fault = faultAt(position, EUCLEAN);
     const parent = newFolder();

@@ -1,4 +1,4 @@
-/** What installations depend on: the install step of the pipeline examples, the base images and the dependencies. */
+/** Checks the packaging: the install step of the pipeline examples, the base images and the dependencies. */
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";

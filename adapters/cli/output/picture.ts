@@ -87,7 +87,7 @@ function drawHosts(upload: UploadFacts, screen: Screen): string {
   let room = screen.columns - 3;
   const parts: string[] = [];
   for (const [at, { about, names, color }] of filled.entries()) {
-    // Leave room to count the later groups: an unreachable server matters more than the name of another holder.
+    // Reserve space to count the later groups: an unreachable server matters more than the name of another holder.
     const later = filled
       .slice(at + 1)
       .reduce((sum, each) => sum + widthOf(`; ${each.about}: ${each.names.length}`), 0);

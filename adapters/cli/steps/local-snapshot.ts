@@ -23,7 +23,7 @@ export type LocalEntry = {
   readonly stats: fs.Stats;
   /** As in `kernel/storage/stamps.ts`. */
   readonly isRacy: boolean;
-  /** Of a directory, in byte order. */
+  /** The names in a directory, in byte order. */
   readonly names: readonly Buffer[];
 };
 

@@ -10,7 +10,7 @@
 import { readFileSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
 
-/** What the pending signals of a blocked thread ask for. `quit` is a SIGINT or SIGTERM whose handler cannot run yet. */
+/** The effect of a blocked thread's pending signals. `quit` is a SIGINT or SIGTERM whose handler cannot run yet. */
 export type SignalIntent = "fatal" | "quit" | "continue" | "unknown";
 
 export type Interrupts = {

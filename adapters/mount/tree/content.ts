@@ -16,7 +16,7 @@ export function readFile(
 ): Answer<Bytes> {
   const end = Math.min(offset + length, size);
   const parts = partsOf(local?.pieces ?? [], offset, end);
-  // Local bytes come first: an error of the disk must not abandon a fetch, whose rejection nobody would handle.
+  // Local bytes come first: an error of the disk must not abandon a fetch, whose rejection would be unhandled.
   const localBytes = parts.map(({ from, to, isLocal }) =>
     isLocal && local !== null ? readLocal(local.data, from, to) : null,
   );

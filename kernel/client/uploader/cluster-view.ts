@@ -48,7 +48,7 @@ export type Poll = {
 export type WaitLog = {
   /** The cause of each server at the previous evaluation. */
   previous: ReadonlyMap<string, WaitCause>;
-  /** What was last reported for each server: `summaryOf`. */
+  /** The last reported `summaryOf` for each server. */
   readonly reported: Map<string, string>;
   isShortfallReported: boolean;
   reports: number;

@@ -7,7 +7,7 @@
  *   - every server that listed it has since omitted it in two surveys, or is leaving too
  *   - at least one of these servers also reports the listed peers that it has never seen, which older releases do not
  *
- * So a late or failed response removes nobody, and when lists disagree the longer one wins. An omission counts only once the server has
+ * So a late or failed response removes no server, and when lists disagree the longer one wins. An omission counts only once the server has
  * resolved its peers.txt. It must occur twice because a list is read from two pages, and a peer can move between them.
  */
 import type { Address, MachineId, Now } from "../../ids.ts";

@@ -122,7 +122,7 @@ function knownServers(transfer: Transfer): number {
   return Math.max(transfer.discovered.size, countAccepting(transfer));
 }
 
-/** Whether a server has the image, has aborted the download, or has rejected the upload for good. */
+/** Whether a server has the image, has aborted the download, or has permanently rejected the upload. */
 function hasAnswered(transfer: Transfer, machine: MachineId): boolean {
   const { done, aborted, rejected } = transfer;
   if (done.has(machine) || aborted.has(machine)) return true;

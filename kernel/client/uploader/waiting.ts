@@ -140,7 +140,7 @@ function explain(
   const poll = transfer.polls.get(address);
   const known = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine ?? "");
   const seen = known?.isCopy === false ? known : seenAt(transfer, address);
-  // What an unreachable server last reported may no longer be true, so it has no share.
+  // The last report of an unreachable server may be stale, so it has no share.
   if (isUnreachable(transfer, seen, poll)) return { cause: "unreachable" };
   const share = transfer.shares.get(address);
   const progress = share === undefined ? {} : { share };
