@@ -68,7 +68,7 @@ export function keepUnreleased(node: NodeState, { path, directory, promised, pha
 }
 
 /**
- * The `check` hook has refused a version, or failed. If this was a rollback, the kept version stays as it is: no rollback has taken it
+ * The `check` hook has refused a version, or failed. If this was a rollback, the kept version stays as it is: no user or canary has taken it
  * back, and that mark would make it the first to be deleted and hide it from the next rollback.
  */
 export function keepAfterCheck(node: NodeState, download: Download): void {
