@@ -3,7 +3,7 @@
  * lock, so the folder gets no other owner before both have ended, also if one of them is killed.
  */
 import { fstatSync, mkdirSync, openSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { flockExclusive, flockShared } from "../disk/libc.ts";
 import { closeQuietly, osErrorName } from "../os-error.ts";
 
@@ -20,7 +20,7 @@ export function openLock(folder: string): FolderLock {
   const path = join(folder, "lock");
   return {
     lock() {
-      mkdirSync(folder, { recursive: true, mode: 0o700 });
+      createDirectory(folder);
       return locked(path, [flockExclusive, flockShared]) !== null;
     },
     joinLock() {
@@ -33,6 +33,19 @@ export function openLock(folder: string): FolderLock {
       return file === null;
     },
   };
+}
+
+/**
+ * Creates the directory unless it exists. A recursive `mkdirSync` of the directory itself would call stat(2) after EEXIST, and
+ * throw ENOENT if the previous owner removed the directory between the two calls.
+ */
+function createDirectory(directory: string): void {
+  mkdirSync(dirname(directory), { recursive: true, mode: 0o700 });
+  try {
+    mkdirSync(directory, { mode: 0o700 });
+  } catch (error) {
+    if (osErrorName(error) !== "EEXIST") throw error;
+  }
 }
 
 /** The lock lasts until it is closed. Null: another process has it, or has just removed the folder. */
