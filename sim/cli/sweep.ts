@@ -6,7 +6,6 @@ import type { CrashModel } from "../disk/disk.ts";
 import { findBugs } from "../sweep/faults.ts";
 import { STORIES, type Story } from "../sweep/stories.ts";
 import { type Swept, sweepStory } from "../sweep/sweep.ts";
-import { writeOrder } from "./bugs/report.ts";
 import { command, EXIT, flag, optional, say } from "./command.ts";
 import { asOneOf, JOBS } from "./options.ts";
 import { sideBySide } from "./side-by-side.ts";
@@ -92,6 +91,5 @@ function sweepFaults(stories: readonly Story[], json: boolean): number {
     for (const [bug, by] of found) say(`${bug}\n    ${by ?? "NOT FOUND"}`);
     say(`${found.size - missed} of ${found.size} are found`);
   }
-  if (stories.length > 1) writeOrder(found);
   return missed === 0 ? EXIT.ok : EXIT.violation;
 }

@@ -19,12 +19,6 @@ export function startTable<Row>(columns: readonly Column<Row>[]): (row: Row) => 
   return (row) => print(columns.map(([, , cell]) => String(cell(row))));
 }
 
-/** A table of a page. */
-export function markdownOf(titles: Cells, rows: readonly Cells[]): string {
-  const escaped = (cell: string): string => cell.replaceAll("|", "\\|");
-  return [titles, titles.map(() => "---"), ...rows].map((row) => rowOf(row.map(escaped), [])).join("\n");
-}
-
 function rowOf(cells: Cells, widths: readonly number[]): string {
   return `| ${cells.map((cell, at) => cell.padStart(widths[at] ?? 0)).join(" | ")} |`;
 }

@@ -1,4 +1,4 @@
-/** Two real servers under attack, what must stay as it was, and the table of outcomes for `docs/dev/reports/hostile.md`. */
+/** Two real servers under attack, what must stay as it was, and the table of outcomes that the run prints. */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { spawnSync } from "node:child_process";
 import { tmpdir } from "node:os";
@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
-import { report } from "../reports.ts";
 import { type MemoryGroup, memoryGroup } from "./memory-group.ts";
 
 /** Of one server, whatever is done to it. */
@@ -123,7 +122,7 @@ export class Victims {
 
   async close(): Promise<void> {
     const table = ["| Attack | Outcome |", "| --- | --- |", ...this.#lines].join("\n");
-    report("hostile", this.#part, `${table}\n\nMost memory of the two servers: ${this.#memory} MiB.`);
+    process.stdout.write(`${this.#part}\n${table}\nPeak memory of the two servers: ${this.#memory} MiB.\n`);
     await this.rig.close();
     for (const group of this.#groups) group.end();
     rmSync(this.outside, { recursive: true });

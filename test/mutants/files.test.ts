@@ -1,7 +1,7 @@
-/** The files of this folder fit the sources and the tests, and the page says what they say. Nothing is planted here. */
+/** The files of this folder fit the sources and the tests. Nothing is planted here. */
 import { expect, test } from "vitest";
 import { readMistakes } from "../../sim/cli/bugs/mistakes.ts";
-import { REPORT, type Result, reportWith, resultsOn, summaryOf, tableOf } from "../../sim/cli/bugs/report.ts";
+import { formatMistake, formatResult, type Result, summaryOf } from "../../sim/cli/bugs/report.ts";
 import {
   allMutants,
   fitting,
@@ -57,22 +57,26 @@ test("each mistake of 0.6.12 is listed once, with something that keeps it out", 
   }
 });
 
-test("the mistakes name all bugs of 0.6.12, and otherwise only bugs that a seed has found", () => {
+test("the mistakes name all bugs of 0.6.12, and otherwise only bugs that the simulator searches for", () => {
   const named = new Set(mistakes.flatMap((mistake) => mistake.bugs));
   const old = bugs.filter(({ origin }) => origin === "0.6.12").map(({ name }) => name);
   expect(old.filter((name) => !named.has(name))).toEqual([]);
-  const results = resultsOn(sourceOf(REPORT));
-  expect([...named].filter((name) => !old.includes(name) && results.get(name)?.seed == null)).toEqual([]);
+  const simulated = bugs.filter((bug) => bug.test === null).map(({ name }) => name);
+  expect([...named].filter((name) => !old.includes(name) && !simulated.includes(name))).toEqual([]);
 });
 
-test("the page says what the files say: `npm run gaps -- --write` writes it", () => {
-  expect(resultsOn(sourceOf(REPORT)).size).toBeGreaterThan(200);
-  expect(sourceOf(REPORT)).toBe(reportWith());
+test("a known bug of 0.6.12 is printed with the planted bugs and tests that guard against it", () => {
+  const text = mistakes.map((mistake) => formatMistake(mistake, bugs)).join("\n");
+  expect(text).toContain(
+    "S1: 0.6.12 accepts an index without comparing it with its hash\n  planted as S1-index-not-hashed, found by test/",
+  );
+  expect(text).toContain("\n  planted as older_accepted, found by the simulator\n");
+  expect(text).toMatch(/^S5: .*\n {2}tested by test\//m);
 });
 
 const TEXT = "// why\nfile a.ts\n- one\n+ two\n";
 
-test("the page counts the found bugs, says how long the others were looked for, and is read back", () => {
+test("a search prints the result for each bug, and a summary", () => {
   const some = ["a", "b", "c", "d"].map((name) => parseMutant(name, `${TEXT}origin fix: 635d971\n`));
   const unfound = { seed: null, tried: 90, kept: null, oracle: null, lines: null };
   const results = new Map<string, Result>([
@@ -80,16 +84,13 @@ test("the page counts the found bugs, says how long the others were looked for, 
     ["b", unfound],
     ["c", { ...unfound, kept: "client-dies", oracle: "went_back" }],
   ]);
-  const table = tableOf(some, results);
-  expect(table.split("\n").slice(2)).toEqual([
-    "| `a` | why Fixed in `635d971`. | 7 | - | `went_back` | 2 |",
-    "| `b` | why Fixed in `635d971`. | (90) | - | **not found** | - |",
-    "| `c` | why Fixed in `635d971`. | (90) | `client-dies` | `went_back` | - |",
-    "| `d` | why Fixed in `635d971`. | - | - | not looked for | - |",
+  expect(Array.from(results.values(), formatResult)).toEqual([
+    "seed 7, went_back, 2 lines",
+    "not found in 90 seeds",
+    "not found in 90 seeds, but found by the script client-dies (went_back)",
   ]);
-  expect(resultsOn(table)).toEqual(results);
-  expect(summaryOf(some, results)).toMatch(
-    /^Found: 1 of 3 by seeds, and 1 more by kept .* 1 more were not looked/,
+  expect(summaryOf(some, results)).toBe(
+    "Found: 1 of 3 by seeds, and 1 more by regression scripts. Median first failing seed: 7. Longest reduced script: 2 lines. Not searched for: 1.",
   );
 });
 

@@ -4,14 +4,15 @@ import { allMutants, type Mutant, ORIGINS, readMutant } from "../mutant.ts";
 import { asOneOf, asSeed, asText, asWhole, JOBS, WORDS_MAX } from "../options.ts";
 import { type Campaign, findBySeeds } from "./by-seeds.ts";
 import { inCopy, isTested, type Tested, tryMutants } from "./by-test.ts";
-import { REPORT, type Result, summaryOf, writeReport } from "./report.ts";
+import { readMistakes } from "./mistakes.ts";
+import { formatMistake, formatResult, type Result, summaryOf } from "./report.ts";
 
 const SEEDS_MAX = 1e9;
 const MINUTES_MAX = 100_000;
 
 export const mutants = command({
-  about: `Plants bugs of test/mutants/, counts the seeds until each is found, and writes its row in ${REPORT};
-with --seeds or --first, no row. Without names: those written with the simulator, each alone for 2,000 seeds, and shrunk.`,
+  about: `Plants bugs from test/mutants/ and reports how many seeds it takes to find each one. By default, each bug of
+origin "simulator" is tried alone for up to 2,000 seeds, and its failing script is reduced.`,
   words: ["[NAME...]", 0, WORDS_MAX],
   options: {
     "--others": flag(
@@ -34,13 +35,7 @@ with --seeds or --first, no row. Without names: those written with the simulator
         ? [...new Set(names)].map(readMutant)
         : allMutants().filter((bug) => origins.includes(bug.origin));
     const [tested, seeded] = [bugs.filter(isTested), bugs.filter(({ test }) => test === null)];
-    const asked = {
-      first: first ?? 1,
-      seeds,
-      minutes: minutes ?? Infinity,
-      jobs,
-      isTrial: first !== null || seeds !== null,
-    };
+    const asked = { first: first ?? 1, seeds, minutes: minutes ?? Infinity, jobs };
     const killed = tested.length === 0 || (await areKilled(tested, false));
     const found = seeded.length === 0 || (await areFound(seeded, asked));
     return killed && found ? EXIT.ok : EXIT.violation;
@@ -53,11 +48,12 @@ which must fail. Exit: 1 a test has passed, is not there, or did not come to its
   options: {
     "--only": optional("ID", asText, "the bugs of this mistake, by the beginning of their names: B16, W2"),
     "--json": flag("one object a line in place of the table"),
-    "--write": flag(`writes ${REPORT} from the files of test/mutants/, and plants nothing`),
+    "--write": flag("only write the list of known bugs and their tests to standard output"),
   },
   async run({ only, json, write }) {
     if (write) {
-      writeReport();
+      const planted = allMutants();
+      for (const mistake of readMistakes()) say(formatMistake(mistake, planted));
       return EXIT.ok;
     }
     const bugs = allMutants().filter(isTested);
@@ -67,8 +63,7 @@ which must fail. Exit: 1 a test has passed, is not there, or did not come to its
   },
 });
 
-/** @member isTrial  the page stays as it is */
-type Asked = Omit<Campaign, "ended" | "failsAnyway"> & { readonly isTrial: boolean };
+type Asked = Omit<Campaign, "ended" | "failsAnyway">;
 
 async function areFound(bugs: readonly Mutant[], asked: Asked): Promise<boolean> {
   const results = new Map<string, Result>();
@@ -77,9 +72,7 @@ async function areFound(bugs: readonly Mutant[], asked: Asked): Promise<boolean>
     ...asked,
     ended({ name }, result) {
       results.set(name, result);
-      say(`${name}: ${printed(result)}`);
-      // A search takes long: the page has all results so far when it is interrupted.
-      if (!asked.isTrial) writeReport(results);
+      say(`${name}: ${formatResult(result)}`);
     },
     failsAnyway(what, oracle) {
       isSound = false;
@@ -88,11 +81,6 @@ async function areFound(bugs: readonly Mutant[], asked: Asked): Promise<boolean>
   });
   say(summaryOf(bugs, results));
   return isSound && [...results.values()].every(({ seed }) => seed !== null);
-}
-
-function printed({ seed, tried, kept, oracle, lines }: Result): string {
-  if (seed !== null) return `seed ${seed}, ${oracle}${lines === null ? "" : `, ${lines} lines`}`;
-  return `survives ${tried} seeds${kept === null ? "" : `, ${kept} finds it, ${oracle}`}`;
 }
 
 async function areKilled(bugs: readonly Tested[], json: boolean): Promise<boolean> {

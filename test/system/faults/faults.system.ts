@@ -4,10 +4,9 @@
  * status that says so; nothing that a client was told is lost; and the story comes to its end, by itself, when it is asked
  * again, or after a restart. At the end the power is cut: a receipt after a sync that failed is true all the same.
  *
- * `docs/dev/reports/crash-tables.md` has a table of each story, of what it took.
+ * The run prints a table for each scenario, with the steps that recovery needed.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { report } from "../../reports.ts";
 import { expectNeeds } from "../rig/needs.ts";
 import { placesOf } from "../rig/places.ts";
 import { play, type Trouble } from "../rig/play.ts";
@@ -54,7 +53,7 @@ test.each(STORIES)("the $name, with trouble at every call", { timeout: 7_200_000
     });
     process.stdout.write(`${story.name}, ${what}: ${at.length} calls, ${failures.length} failures so far\n`);
   }
-  report("crash-tables", `faults: ${story.name}`, table.text());
+  process.stdout.write(`faults: ${story.name}\n${table.text()}\n`);
   expect(failures).toEqual([]);
 });
 

@@ -23,7 +23,6 @@ import { build } from "../../adapters/built.ts";
 import { endOf, until } from "../../rig/process.ts";
 import { plant, Rig } from "../../rig/rig.ts";
 import { CLIENT } from "../../rig/server.ts";
-import { report } from "../../reports.ts";
 import { expectNeeds } from "../rig/needs.ts";
 import { CLEAN } from "../rig/stories.ts";
 import { JUDGED, judge, type Realm } from "./judge.ts";
@@ -106,7 +105,7 @@ test("a server opens and changes only what is its own, one name at a time", {
   const calls = readFileSync(trace, "utf8").split("\n");
   const seen = calls.filter((call) => !call.includes(`${PROGRAM}/dist/cache`)).join("\n");
   const { complaints, judged } = judge(seen, realm());
-  report("crash-tables", "paths", `${judged} calls in its own directories, ${complaints.length} complaints`);
+  process.stdout.write(`${judged} calls in its own directories, ${complaints.length} complaints\n`);
   expect(complaints).toEqual([]);
   expect(judged).toBeGreaterThan(CALLS_MIN);
   expect(listed(outside)).toBe(before);

@@ -17,7 +17,6 @@ import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { endOf, type Ended } from "../../rig/process.ts";
 import { placeAt, plant, realWorld, started, run, seal, upload } from "../../storage/world.ts";
-import { report } from "../../reports.ts";
 import { expectNeeds } from "../rig/needs.ts";
 
 const FLIPS = 1_000_000;
@@ -62,7 +61,7 @@ test("BF4 a million swaps of a parent for a link: no byte outside of the base", 
     expect(readdirSync(outside)).toEqual(["app"]);
     expect(readdirSync(join(outside, "app"))).toEqual(["file"]);
     expect(readFileSync(join(outside, "app/file"), "utf8")).toBe("theirs");
-    report("crash-tables", "races", `${FLIPS} swaps, ${stored} images stored, ${refused} refused`);
+    process.stdout.write(`${FLIPS} swaps, ${stored} images stored, ${refused} refused\n`);
     world.restart();
     expect(started(world).unread).toEqual([]);
   } finally {

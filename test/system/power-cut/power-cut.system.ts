@@ -6,7 +6,6 @@
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Journal } from "../rig/disk.ts";
-import { report } from "../../reports.ts";
 import { expectNeeds } from "../rig/needs.ts";
 import { type Place, placesOf } from "../rig/places.ts";
 import { play, startAgain, startAlone } from "../rig/play.ts";
@@ -56,7 +55,7 @@ test.each(STORIES)("the $name, cut before every call", { timeout: 3_600_000 }, a
 
 test("there were enough cuts", () => {
   const head = ["| Story | Calls | Cuts | Violations |", "| --- | --- | --- | --- |"];
-  report("crash-tables", "power cuts", [...head, ...rows].join("\n"));
+  process.stdout.write(`${[...head, ...rows].join("\n")}\n`);
   expect(cuts).toBeGreaterThanOrEqual(CUTS_MIN);
 });
 
