@@ -82,25 +82,25 @@ export const EXIT_OF_READING: Readonly<Record<ReadingCode, number>> = {
 export type Statuses = Readonly<Record<number, string>>;
 
 const SIGNALS = [EXIT.hungUp, EXIT.interrupted, EXIT.terminated];
-const BUG = "a bug of ciruela: report the message";
+const BUG = "internal error: please report it";
 const OF_ALL: Statuses = {
   [SYSEXIT.local]: "the command succeeded, but stdout could not be written",
-  [EXIT.hungUp]: "ended by SIGHUP, SIGINT or SIGTERM",
+  [EXIT.hungUp]: "interrupted by SIGHUP, SIGINT or SIGTERM",
 };
 /** Usual statuses of commands that speak to servers. */
 export const STATUSES: Statuses = {
   ...OF_ALL,
-  [SYSEXIT.local]: "the command succeeded, but stdout could not be written; or a local system call failed",
-  [SYSEXIT.usage]: "an option, a host or a path is not valid",
-  [SYSEXIT.unreachable]: "no server answered",
+  [SYSEXIT.local]: "stdout could not be written, or a local system call failed",
+  [SYSEXIT.usage]: "an option, host or path is invalid",
+  [SYSEXIT.unreachable]: "no server responded",
   [SYSEXIT.bug]: BUG,
-  [SYSEXIT.refused]: "the cluster is closed, and none of your keys may read there",
-  [SYSEXIT.config]: "a key or key file is not valid",
+  [SYSEXIT.refused]: "the cluster is closed and none of your keys has read access",
+  [SYSEXIT.config]: "a key or key file is invalid",
 };
 /** The same of commands with the statuses of 0.6.12. */
 export const OLD_STATUSES: Statuses = {
   ...OF_ALL,
-  [EXIT.usage]: "an option, a host or a key is not valid; nothing was uploaded",
+  [EXIT.usage]: "an option, host or key is invalid; nothing was uploaded",
   [EXIT.bug]: BUG,
 };
 

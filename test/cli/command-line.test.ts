@@ -152,7 +152,7 @@ test.each([
   ["usage", ["sync", "-t", "5 parsecs", "n1"], /parsecs/],
   ["usage", ["sync", "--early-fraction", "2", "n1"], /from 0 to 1/],
   ["usage", ["sync", "--confirm", "0", "n1"], /from 1 to/],
-  ["usage", ["sync", "--confirm", "most", "n1"], /Write all, or a whole number from 1 to 1000000; see/],
+  ["usage", ["sync", "--confirm", "most", "n1"], /Expected "all" or a whole number from 1 to 1000000; see/],
   ["usage", ["--port", "0", "sync", "n1"], /from 1 to 65535/],
   ["usage", ["snyc"], /unknown command/],
 ] as const)("%s: %j is refused with advice", async (code, words, advice) => {
@@ -180,6 +180,21 @@ test("help and the version are texts, no command is a hint", async () => {
     });
   }
   expect(await parse()).toMatchObject({ value: { kind: "hint", text: expect.stringContaining("--help") } });
+});
+
+test("`help` and `help COMMAND` print the same text as --help", async () => {
+  expect(await parse("help")).toEqual(await parse("--help"));
+  expect(await parse("help", "rollback")).toEqual(await parse("rollback", "--help"));
+  expect(await parse("help", "synk")).toMatchObject({
+    code: "usage",
+    detail: 'unknown command "synk"; did you mean sync?',
+  });
+});
+
+test("help lists examples and common options before the other options", async () => {
+  const order =
+    /^Usage: [^]*\nExamples:\n[^]*\nCommon options:\n {2}--replace [^]*\nOther options:\n[^]*\nExit status:\n/;
+  expect(await parse("sync", "--help")).toMatchObject({ value: { text: expect.stringMatching(order) } });
 });
 
 test("what servers keep for themselves is no destination: client and servers have one rule", () => {

@@ -92,6 +92,7 @@ function wrongForClient(words: readonly string[], client: Table): string | null 
   // `ciruela COMMAND`, `ciruela 0.6.12`, and options of the program itself
   if (first === "" || /^[A-Z0-9{[<.…]/.test(first)) return null;
   if (first.startsWith("-")) return wrongOption(words.slice(0, 1), client);
+  if (first === "help") return wrongForClient(words.slice(1, 2), client);
   const command = client.commands.find(({ name }) => name === first);
   return command === undefined ? `no command ${first}` : wrongOption(words.slice(1), command);
 }

@@ -60,38 +60,39 @@ type Compared = { readonly expected: Expected | null; readonly rows: readonly Ro
 const OPTIONS = {
   ...readOptions("30s"),
   dir: DIR,
-  expect: optional("--expect <HASH>", "expect the image with this id", imageId),
+  expect: optional("--expect <HASH>", "expect the version with this image ID", imageId),
   local: optional("--local <DIR>", "expect the contents of this local directory"),
-  index: optional("--index <FILE>", "expect the index in this file, such as one of --remember"),
+  index: optional("--index <FILE>", "expect the index in this file, such as one saved by --remember"),
   remember: optional(
     "--remember <FILE>",
-    "save the index in this file; if the file exists, expect its index instead",
+    "save the index to FILE on the first run, and expect that index on later runs",
   ),
-  against: repeated("--against <HOST>", "expect the image that the cluster of this server has"),
-  list: flag("--list", "list the entries of the expected image"),
+  against: repeated("--against <HOST>", "expect the version deployed on the cluster of HOST"),
+  list: flag("--list", "list the entries of the expected version"),
 };
 type AuditCommand = Decided<typeof OPTIONS, typeof parse>;
 
 export default command({
   options: OPTIONS,
+  common: ["--dir", "--expect", "--local"],
   examples: [
-    "ciruela audit -d /site/current node1",
-    "ciruela audit -d /site/current --local ./build --trusted-keys deploy.pub node1",
+    "ciruela audit -d /site/current web1",
+    "ciruela audit -d /site/current --local ./build --trusted-keys deploy.pub web1",
   ],
   remarks: [
-    "The client downloads the index of the image from every server of the cluster, verifies it, and compares it with the expected one: the newest signed image, or what the options name.",
-    "States of a server: ok; wrong_image (it has another image); corrupt_index (its index does not match its own hash); wrong_id (the entries are right, the id is not); not_as_listed (it sends another image than it lists); not_signed; absent; stalled (it has no image, and its download stands still; absent with --json); not_configured (it does not serve the path, which is no difference); arriving (it is downloading the image); refused (it runs, but your keys or its cluster key do not fit); silent (it does not answer, or only through a relay, whose word an audit does not accept).",
-    "Below a server that differs, each entry that differs: missing, extra, type, mode (the executable bit), content, or target (of a link).",
+    "The client downloads the index (the list of files and their hashes) from every server, verifies it and compares it with the expected index. By default it expects the most recently signed version. It does not read file contents from the servers.",
+    "Each server is reported in one of these states: ok, wrong_image (it has a different version), corrupt_index (its index does not match its hash), wrong_id (the entries match but the image ID does not), not_as_listed (it lists one version and sends another), not_signed, absent, stalled (it has no version and its download is not progressing; reported as absent with --json), not_configured (it does not serve the path, which does not count as a difference), arriving (it is downloading the version), refused (it rejected your keys, or has an unexpected cluster key) or silent (it is unreachable, or reachable only through a relay, which an audit does not trust).",
+    "If a server differs, each differing entry is listed below it as missing, extra, type, mode (the executable bit), content or target (of a symbolic link).",
   ],
   statuses: {
     ...STATUSES,
-    [SYSEXIT.ok]: "every server that is configured for the path has the expected image",
-    [SYSEXIT.different]: "the copy of at least one server differs from the expected image",
+    [SYSEXIT.ok]: "every server that is configured for the path has the expected version",
+    [SYSEXIT.different]: "at least one server differs from the expected version",
     [SYSEXIT.noInput]: "a local directory or index cannot be read",
-    [SYSEXIT.unreachable]: "no server answered, or the image of the `--against` cluster cannot be read",
-    [SYSEXIT.local]: "the file of `--remember` or stdout cannot be written",
+    [SYSEXIT.unreachable]: "no server responded, or the version on the `--against` cluster cannot be read",
+    [SYSEXIT.local]: "the `--remember` file or stdout cannot be written",
     [SYSEXIT.again]:
-      "no difference was found, but a server is silent or still downloads the image: try again later",
+      "no difference was found, but a server is unreachable or still downloading; try again later",
   },
   parse,
   run: reading(audit, ({ against }) => against.length === 0),

@@ -19,9 +19,10 @@ const OPTIONS = {
 
 export default command({
   options: OPTIONS,
+  common: ["--dir", "--file"],
   examples: [
-    "ciruela cat -d /site/current -f /data.json node1.example.org",
-    "ciruela cat -d /site/current -f /data.json --trusted-keys deploy.pub node1.example.org",
+    "ciruela cat -d /site/current -f /data.json web1",
+    "ciruela cat -d /site/current -f /data.json --trusted-keys deploy.pub web1",
   ],
   remarks: [VERIFIED],
   statuses: READING_STATUSES,

@@ -15,7 +15,7 @@ const WRITERS = { bash: bashCompletion, zsh: zshCompletion, fish: fishCompletion
 
 export default command({
   usage: "[options] <shell>",
-  argument: new Argument("<shell>", "the shell").choices(SHELLS),
+  argument: new Argument("<shell>", "the shell to generate the script for").choices(SHELLS),
   options: {},
   examples: [
     "ciruela completion bash > /etc/bash_completion.d/ciruela",

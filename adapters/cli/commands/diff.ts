@@ -24,15 +24,16 @@ export default command({
   options: {
     ...readOptions("60s"),
     dir: DIR,
-    from: optional("--from <VERSION>", "older version (default: the one before the other)", version),
-    to: optional("--to <VERSION>", "newer version (default: the present one)", version),
+    from: optional("--from <VERSION>", "older version to compare (default: the one before --to)", version),
+    to: optional("--to <VERSION>", "newer version to compare (default: the current version)", version),
   },
+  common: ["--dir", "--from", "--to"],
   examples: [
-    "ciruela diff -d /site/current node1.example.org",
-    "ciruela diff -d /site/current --from 3f9c --to 81d2 node1.example.org",
+    "ciruela diff -d /site/current web1",
+    "ciruela diff -d /site/current --from 3f9c --to 81d2 web1",
   ],
   remarks: [
-    "Without --from and --to the present version is compared with the one before it. Both take an image id of `ciruela history`, or its first digits.",
+    "By default, the current version is compared with the previous one. VERSION is an image ID from `ciruela history`, or a prefix of at least four digits.",
   ],
   statuses: VERSION_STATUSES,
   parse: parseReading,

@@ -8,7 +8,17 @@ import { signing } from "../opening.ts";
 import { quoted, shellWord } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
 import { hostWords } from "../words/entry-points.ts";
-import { DIR, flag, hidden, PORT, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
+import {
+  CONDITIONAL_REMARK,
+  DIR,
+  flag,
+  hidden,
+  PORT,
+  REDO,
+  required,
+  TRUSTED_BASE,
+  UPLOAD_OPTIONS,
+} from "../words/options.ts";
 import {
   changeFile,
   type FileCommand,
@@ -30,24 +40,26 @@ export default command({
     trustedKeys: TRUSTED_BASE,
     yes: flag(
       "-y, --yes",
-      "ask nothing: upload without showing the difference, and only warn of a new signer",
+      "do not prompt: upload without showing the diff, and only warn about an untrusted signer",
     ),
-    editor: { options: [hidden("--editor <PROGRAM>", "accepted for scripts of 0.6.12, without effect")] },
+    editor: { options: [hidden("--editor <PROGRAM>", "ignored; accepted for compatibility with 0.6.12")] },
   },
+  common: ["--dir", "--file", "--identity", "--yes"],
   examples: [
-    "ciruela edit -d /site/current -f /flags.json node1",
-    "EDITOR='code --wait' ciruela edit -d /site/current -f /flags.json --redo 3 node1",
+    "ciruela edit -d /site/current -f /flags.json web1",
+    "EDITOR='code --wait' ciruela edit -d /site/current -f /flags.json --redo 3 web1",
   ],
   remarks: [
-    "The editor is that of CIRUELA_EDITOR, VISUAL or EDITOR, or else vim, vi, nano or editor. Other files of the directory are not downloaded.",
+    "The editor is taken from CIRUELA_EDITOR, VISUAL or EDITOR. If none is set, the client tries vim, vi, nano and editor. Only the file that you edit is downloaded.",
+    CONDITIONAL_REMARK,
   ],
   statuses: {
     ...OLD_STATUSES,
     [EXIT.ok]: "the edited file was uploaded, or the editor left it unchanged",
     [EXIT.destination]:
-      "a path is not valid, temporary files cannot be written, the editor failed, or you declined the signer or the upload; your text is kept",
+      "a path is invalid, temporary files cannot be written, the editor failed, or you declined the signer or the upload; your edits are kept in a local file",
     [EXIT.upload]:
-      "the servers have no such directory or file, the path is a directory, no key of `--trusted-keys` has signed the image, another change was uploaded first, a server refused the upload, no server answered, or the deadline passed",
+      "the path or file does not exist, `--file` is a directory, the current version is not signed by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_OF,

@@ -21,16 +21,20 @@ export default command({
   options: {
     ...readOptions("30min"),
     dir: DIR,
-    output: required("-o, --output <DIR>", "local directory to create; it appears only when it is complete"),
+    output: required(
+      "-o, --output <DIR>",
+      "local directory to create; it appears only once the download is complete",
+    ),
   },
+  common: ["--dir", "--output"],
   examples: [
-    "ciruela get -d /site/current -o ./copy node1.example.org",
-    "ciruela get -d /site/current -o ./copy -t 2h node1.example.org node2.example.org",
+    "ciruela get -d /site/current -o ./copy web1",
+    "ciruela get -d /site/current -o ./copy -t 2h web1 web2",
   ],
   remarks: [VERIFIED],
   statuses: {
     ...READING_STATUSES,
-    [SYSEXIT.local]: "the output directory exists already, or the local disk or stdout cannot be written",
+    [SYSEXIT.local]: "the output directory already exists, or the local disk or stdout cannot be written",
   },
   parse: parseReading,
   run: reading(async (command, voice, trust, stop) => {

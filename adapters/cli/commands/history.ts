@@ -29,13 +29,11 @@ import {
 
 export default command({
   options: { ...readOptions("60s"), dir: DIR },
-  examples: [
-    "ciruela history -d /site/current node1.example.org",
-    "ciruela history -d /site/current --json node1.example.org",
-  ],
+  common: ["--dir", "--json"],
+  examples: ["ciruela history -d /site/current web1", "ciruela history -d /site/current --json web1"],
   remarks: [
-    "Each line has a version, when and by which key it was signed, what changed against the version before it, and how many servers have it. The newest version is the first.",
-    "Servers keep replaced versions where `keep-versions` in their server.yaml says so.",
+    "Versions are listed newest first. Each line shows when the version was signed and by which key, what changed since the previous version, and how many servers have it.",
+    "The `keep-versions` setting in server.yaml controls how many earlier versions a server keeps.",
   ],
   statuses: VERSION_STATUSES,
   parse: parseReading,

@@ -19,12 +19,10 @@ const OPTIONS = {
 
 export default command({
   options: OPTIONS,
-  examples: [
-    "ciruela ls -d /site/current node1.example.org",
-    "ciruela ls -d /site/current -f /images --json node1.example.org",
-  ],
+  common: ["--dir", "--file"],
+  examples: ["ciruela ls -d /site/current web1", "ciruela ls -d /site/current -f /images --json web1"],
   remarks: [
-    "Each line has a kind (f file, x executable file, d directory, l link), the size in bytes, and the path.",
+    "Each line shows the type (f for a file, x for an executable, d for a directory, l for a symbolic link), the size in bytes and the name.",
     VERIFIED,
   ],
   statuses: READING_STATUSES,

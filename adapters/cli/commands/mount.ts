@@ -10,6 +10,7 @@ import { quoted } from "../output/text.ts";
 import { dirOf } from "../words/arguments.ts";
 import { parseClusters } from "../words/entry-points.ts";
 import {
+  CONDITIONAL_REMARK,
   accessOptions,
   ALLOW_EMPTY,
   flag,
@@ -31,66 +32,63 @@ const ENOUGH = {
 };
 const REDO_MAX = 10; // each reads the index and uploads once more
 const OPTIONS = {
-  ...accessOptions("sign changes, and sign in to closed clusters, with"),
-  dir: optional("-d, --dir <PATH>", "uploaded directory, such as /site/current"),
-  write: flag("--write", "let programs change files; see below"),
-  follow: flag(
-    "--follow",
-    "show newer versions too: a file that is opened after an upload has its new content",
-  ),
-  isShared: flag("--allow-other", "let other users read the directory"),
-  isForeground: flag("--foreground", "run until the directory is unmounted"),
+  ...accessOptions("sign changes and authenticate to closed clusters with"),
+  dir: optional("-d, --dir <PATH>", "path on the servers, such as /site/current"),
+  write: flag("--write", "mount read-write; changes stay local until they are committed"),
+  follow: flag("--follow", "follow new deployments, so that a file opened after one has the new content"),
+  isShared: flag("--allow-other", "allow other users to read the mounted directory"),
+  isForeground: flag("--foreground", "stay in the foreground until the directory is unmounted"),
   isCommitOnly: flag(
     "--commit-only",
-    "upload changes with `ciruela mount commit` alone: the end of the mount keeps them here",
+    "upload changes only on `ciruela mount commit`; unmounting keeps them on this machine",
   ),
   cacheBytes: usually(
     "4Gi",
     "--cache-size <SIZE>",
-    "keep at most so many bytes of blocks on this machine, such as 500Mi",
+    "maximum size of the local block cache, such as 500Mi",
     size,
   ),
-  redo: flag("--redo", "put the changes on top of a newer version, if another upload came first"),
+  redo: flag("--redo", "if another change was deployed first, reapply yours on top of it"),
   allowEmpty: ALLOW_EMPTY,
-  trustedKeys: trustedKeys(
-    "accept only a version that a key of this file has signed; its format is that of authorized_keys",
-  ),
+  trustedKeys: trustedKeys("accept only versions signed by a key in FILE (authorized_keys format)"),
   accessMs: usually(
     "30s",
     "-t, --deadline <DUR>",
-    "fail an access to a file after this time without an answer of a server",
+    "fail a file access if no server responds within this time",
     duration,
   ),
 };
 
 export default command({
-  usage: "[options] -d PATH DIR ENTRY_POINT... | status DIR | commit DIR | discard DIR | end DIR | list",
+  usage: "[options] -d PATH DIR HOST... | status DIR | commit DIR | discard DIR | end DIR | list",
   options: OPTIONS,
+  common: ["--dir", "--write", "--follow"],
   examples: [
-    "ciruela mount -d /site/current ./site node1.example.org",
-    "ciruela mount -d /site/current --write ./site node1.example.org",
+    "ciruela mount -d /site/current ./site web1",
+    "ciruela mount -d /site/current --write ./site web1",
     "ciruela mount status ./site",
     "ciruela mount commit ./site",
     "ciruela mount end ./site",
   ],
   remarks: [
-    "DIR shows one version at once; the blocks of a file are fetched when a program reads it, verified, and kept on this machine. The command ends when DIR can be used. `umount DIR` takes it away again, and so does `ciruela mount end DIR`.",
-    "With --write, changes stay on this machine, and `ciruela mount status DIR` lists them. `ciruela mount commit DIR` uploads them in one step, and so does the end of the mount, unless the system stops. If another upload came first, nothing is uploaded and your changes stay: `ciruela mount commit --redo DIR` applies them to the newer version, unless both have changed the same file. `ciruela mount discard DIR` drops them, and shows the newest version.",
-    "`ciruela mount list` shows the mounts of this user, and changes that were not uploaded.",
+    "The command returns as soon as the current version is visible in DIR. File contents are downloaded, verified and cached when a program reads them. To unmount, run `ciruela mount end DIR` or `umount DIR`.",
+    "With --write, your changes stay on this machine until you commit them. `ciruela mount status DIR` lists them, and `ciruela mount commit DIR` deploys them atomically. Unmounting also commits them, except during a system shutdown. `ciruela mount discard DIR` discards them and switches to the newest version.",
+    "If a commit finds that another change was deployed first, it fails and keeps your changes. Run `ciruela mount commit --redo DIR` to reapply them to the newer version, which works unless both changed the same file.",
+    "`ciruela mount list` shows your mounts and any uncommitted changes.",
+    CONDITIONAL_REMARK,
   ],
   statuses: {
     ...STATUSES,
     [SYSEXIT.ok]:
-      "the directory is mounted, the changes were listed, uploaded or dropped, or the mount has ended; `--foreground`: it has ended, and its changes were uploaded, or kept as `--commit-only` or a shutdown wants it",
+      "the operation succeeded; with `--foreground`, the directory was unmounted and its changes were committed, or kept because of `--commit-only` or a shutdown",
     [SYSEXIT.data]:
-      "both sides have changed the same file, the directory has no files any more (see `--allow-empty`), a server sent invalid data, or no key of `--trusted-keys` has signed the image",
-    [SYSEXIT.noInput]: "no server has the image, or nothing is mounted at DIR",
+      "another deployment changed the same file, the commit would remove every file (see `--allow-empty`), a server sent invalid data, or the version is not signed by a key in `--trusted-keys`",
+    [SYSEXIT.noInput]: "no server has the path, or nothing is mounted at DIR",
     [SYSEXIT.local]:
-      "this machine allows no mount there: the message says what to install or to start differently; or the local disk or stdout cannot be written",
+      "DIR cannot be mounted on this machine (the message explains why), or the local disk or stdout cannot be written",
     [SYSEXIT.again]:
-      "another change was uploaded first, the deadline passed, or a command `after` has failed: the changes stay; try again, or use `--redo`",
-    [SYSEXIT.refused]:
-      "a server refused the changes, which stay; or none of your keys may read the directory",
+      "another change was deployed first, the deadline passed, or an `after` hook failed; your changes are kept, so try again or use `--redo`",
+    [SYSEXIT.refused]: "a server rejected the changes (they are kept), or none of your keys has read access",
   },
   parse,
   async run(command, run) {

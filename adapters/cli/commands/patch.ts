@@ -31,6 +31,7 @@ import type { Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
 import {
+  CONDITIONAL_REMARK,
   flag,
   ONE_CLUSTER_OPTIONS,
   OLD_IMAGE,
@@ -72,37 +73,37 @@ const WRITTEN: Row<Written> = {
 const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
   written: WRITTEN,
-  changesFile: optional(
-    "--changes <FILE>",
-    "read further changes from this file, one per line, such as `put LOCAL:PATH`; - for stdin",
-  ),
+  changesFile: optional("--changes <FILE>", "read more changes from FILE, or from stdin if FILE is -"),
   redo: REDO,
   oldImage: OLD_IMAGE,
-  dryRun: flag("--dry-run", "print what would change, and change nothing"),
+  dryRun: flag("--dry-run", "show the changes without deploying them"),
   trustedKeys: TRUSTED_BASE,
 };
 type PatchCommand = Decided<typeof OPTIONS, typeof parse>;
 
 export default command({
   options: OPTIONS,
+  common: ["--dir", "--put", "--remove", "--rename", "--identity", "--redo", "--dry-run"],
   examples: [
-    "ciruela patch -d /debian/stable --put ./x_1.1.deb:/pool/x_1.1.deb --remove /pool/x_1.0.deb node1",
-    "ciruela patch -d /site/current --changes changes.txt --dry-run node1",
+    "ciruela patch -d /site/current --put ./app.js:/app.js --remove /old.js web1",
+    "ciruela patch -d /site/current --changes changes.txt --dry-run web1",
   ],
   remarks: [
-    "The changes are made in the order in which they are written. Servers take all of them or none, and only if the directory was not changed meanwhile. Only blocks that the servers do not have are sent.",
-    "The file of --changes has one change per line, such as `put ./x.deb:/pool/x.deb` or `remove /old`. A note has a line of its own that begins with #. A new name with a blank before a #, or at its end, is refused there unless its source has that name.",
+    "Changes are applied in the order given, and each server activates all of them or none. Only blocks that the servers are missing are uploaded.",
+    CONDITIONAL_REMARK,
+    "The --changes file has one change per line, such as `put ./app.js:/app.js` or `remove /old.js`. Comments start with # and must be on their own line. To catch mistakes, a new name that ends in a space or has a space before a # is rejected, unless its source has the same name.",
   ],
   statuses: {
     ...STATUSES,
-    [SYSEXIT.ok]: "all changes were made; `--dry-run`: they were printed",
+    [SYSEXIT.ok]: "all changes were deployed (with `--dry-run`, printed)",
     [SYSEXIT.data]:
-      "a change is not possible, a server sent invalid data, or no key of `--trusted-keys` has signed the image",
-    [SYSEXIT.noInput]: "no server has the image, the image has no such file, or a local file cannot be read",
+      "a change cannot be applied, a server sent invalid data, or the current version is not signed by a key in `--trusted-keys`",
+    [SYSEXIT.noInput]:
+      "no server has the path, a file to change does not exist, or a local file cannot be read",
     [SYSEXIT.local]: "temporary files or stdout cannot be written, or a local file changed during the upload",
     [SYSEXIT.again]:
-      "another change was uploaded first, the deadline passed, or a command `after` has failed: try again, or use `--redo`",
-    [SYSEXIT.refused]: "a server refused the change, or none of your keys may read the directory",
+      "another change was deployed first, the deadline passed, or an `after` hook failed; try again or use `--redo`",
+    [SYSEXIT.refused]: "a server rejected the change, or none of your keys has read access",
   },
   uploads: true,
   parse,

@@ -7,7 +7,16 @@ import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { quoted } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
-import { DIR, hidden, OLD_IMAGE, REDO, required, TRUSTED_BASE, UPLOAD_OPTIONS } from "../words/options.ts";
+import {
+  CONDITIONAL_REMARK,
+  DIR,
+  hidden,
+  OLD_IMAGE,
+  REDO,
+  required,
+  TRUSTED_BASE,
+  UPLOAD_OPTIONS,
+} from "../words/options.ts";
 import { type Changed, changeFile, parseFileCommand, stagingSentence } from "../steps/change-file.ts";
 import { isClosed } from "../steps/closed.ts";
 import { copyContent } from "../steps/copy-content.ts";
@@ -20,22 +29,24 @@ export default command({
     ...UPLOAD_OPTIONS,
     dir: DIR,
     local: { ...SOURCE, options: [...SOURCE.options, hidden("--source-file <FILE>", "same as --source")] },
-    file: required("-f, --file <PATH>", "path of the file in the directory, such as /data.json"),
+    file: required("-f, --file <PATH>", "destination within the deployed directory, such as /data.json"),
     redo: REDO,
     oldImage: OLD_IMAGE,
     trustedKeys: TRUSTED_BASE,
   },
+  common: ["--dir", "--source", "--file", "--identity", "--redo"],
   examples: [
-    "ciruela put-file -d /site/current -s rates.json -f /rates.json node1",
-    "./make-rates | ciruela put-file -d /site/current -s /dev/stdin -f /rates.json --redo 5 node1",
+    "ciruela put-file -d /site/current -s rates.json -f /rates.json web1",
+    "./make-rates | ciruela put-file -d /site/current -s /dev/stdin -f /rates.json --redo 5 web1",
   ],
+  remarks: [CONDITIONAL_REMARK],
   statuses: {
     ...OLD_STATUSES,
     [EXIT.ok]: "the upload succeeded",
     [EXIT.destination]:
-      "a path is not valid, the local file cannot be read or keeps changing, or temporary files cannot be written",
+      "a path is invalid, the local file cannot be read or keeps changing, or temporary files cannot be written",
     [EXIT.upload]:
-      "the servers have no such directory or file, the path is a directory, no key of `--trusted-keys` has signed the image, another change was uploaded first, a server refused the upload, no server answered, or the deadline passed",
+      "the path or file does not exist, `--file` is a directory, the current version is not signed by a key in `--trusted-keys`, another change was deployed first, a server rejected the upload, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_OF,

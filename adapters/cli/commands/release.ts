@@ -31,39 +31,40 @@ const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
   to: optional(
     "--to <VERSION>",
-    "`retry`: image id of `ciruela history`, or its first digits (default: the last version that was refused or taken back)",
+    "with `retry`, the image ID or ID prefix to retry (default: the last version that was rejected or cancelled)",
     version,
   ),
   canary: optional(
     "--canary <STEPS>",
-    "`retry`: let some servers try the version first, as in `sync`",
+    "with `retry`, roll out in steps, as `sync --canary` does",
     canarySteps,
   ),
-  trustedKeys: trustedKeys("sign only a version that a key of this file has signed"),
-  dryRun: flag("--dry-run", "print what would be done; change nothing"),
+  trustedKeys: trustedKeys("require the target version to be signed by a key in FILE"),
+  dryRun: flag("--dry-run", "show what would happen without changing anything"),
 };
 type ReleaseCommand = Decided<typeof OPTIONS, typeof parse>;
 
 export default command({
-  usage: "[options] stop|retry -d PATH [--] ENTRY_POINT...",
+  usage: "[options] stop|retry -d PATH [--] HOST...",
   options: OPTIONS,
+  common: ["--dir", "--identity", "--dry-run"],
   examples: [
-    "ciruela release stop -d /site/current node1.example.org",
-    "ciruela release retry -d /site/current node1.example.org",
-    "ciruela release retry -d /site/current --canary 1,all node1.example.org",
+    "ciruela release stop -d /site/current web1",
+    "ciruela release retry -d /site/current web1",
+    "ciruela release retry -d /site/current --canary 1,all web1",
   ],
   remarks: [
-    "`stop` takes back a version that not all servers show yet: it is on its way, a check looks at it, or some servers try it first. All servers have the version before then. `ciruela rollback` passes over a version that was taken back.",
-    "`retry` releases a version once more that a check has refused or that was taken back, without its uploader. Some server must have it: those that others tried first have kept it where `keep-versions` is set.",
-    "Both sign with your key, and upload no files.",
+    "`stop` cancels a version that is not yet live on every server, because it is still replicating, being checked by a hook or running on canaries. All servers keep or return to the previous version. `ciruela rollback` skips cancelled versions.",
+    "`retry` deploys a version again after it was rejected by a `check` hook or cancelled. You do not need the original files, but at least one server must still have the version, which requires `keep-versions` in server.yaml.",
+    "Both subcommands sign with your deploy key. Neither uploads any files.",
   ],
   statuses: {
     ...OLD_STATUSES,
     [EXIT.ok]:
-      "the servers have the version before (`stop`), or the version that was tried again (`retry`), as many as `sync` asks for; `--dry-run`: what would be done was printed",
-    [EXIT.destination]: "the path of `--dir` is not valid",
+      "enough servers have the previous version (`stop`) or the retried version (`retry`), by the same rules as `sync`; with `--dry-run`, the plan was printed",
+    [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
-      "there is nothing to stop or to try again, no server has the version that it takes, no key of `--trusted-keys` has signed it, a server refused it, no server answered, or the deadline passed",
+      "there is nothing to stop or retry, no server has the target version, it is not signed by a key in `--trusted-keys`, a server rejected it, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_OF,

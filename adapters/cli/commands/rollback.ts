@@ -45,31 +45,32 @@ const OPTIONS = {
   ...ONE_CLUSTER_OPTIONS,
   to: optional(
     "--to <VERSION>",
-    "image id of `ciruela history`, or its first digits (default: the version before the present one)",
+    "image ID or ID prefix from `ciruela history` (default: the previous version)",
     version,
   ),
-  trustedKeys: trustedKeys("go back only to a version that a key of this file has signed"),
-  dryRun: flag("--dry-run", "print the version and what would change; change nothing"),
+  trustedKeys: trustedKeys("require the rollback target to be signed by a key in FILE"),
+  dryRun: flag("--dry-run", "show the target version and the differences without rolling back"),
 };
 type RollbackCommand = Decided<typeof OPTIONS, typeof parse>;
 
 export default command({
   options: OPTIONS,
+  common: ["--dir", "--to", "--identity", "--dry-run"],
   examples: [
-    "ciruela rollback -d /site/current node1.example.org",
-    "ciruela rollback -d /site/current --to 3f9c --confirm all node1.example.org",
+    "ciruela rollback -d /site/current web1",
+    "ciruela rollback -d /site/current --to 3f9c --confirm all web1",
   ],
   remarks: [
-    "The client signs the old version again with your key. Servers that have kept it need no bytes; the others fetch them from these.",
-    "A second rollback without --to takes the first one back.",
+    "The client signs the earlier version again with your deploy key and uploads no files. Servers that no longer have that version fetch it from those that kept it.",
+    "A second rollback without --to undoes the first. To go further back, choose a version with --to.",
   ],
   statuses: {
     ...OLD_STATUSES,
     [EXIT.ok]:
-      "the old version is back, on as many servers as `sync` asks for; `--dry-run`: what would change was printed",
-    [EXIT.destination]: "the path of `--dir` is not valid",
+      "enough servers have the earlier version, by the same rules as `sync`; with `--dry-run`, the differences were printed",
+    [EXIT.destination]: "the `--dir` path is invalid",
     [EXIT.upload]:
-      "no server has such a version, no key of `--trusted-keys` has signed it, another upload came first, a server refused the version, no server answered, or the deadline passed",
+      "no server has the target version, it is not signed by a key in `--trusted-keys`, another version was deployed first, a server rejected it, no server responded, or the deadline passed",
   },
   uploads: true,
   exits: EXIT_OF,

@@ -27,23 +27,25 @@ import { failed, MAY_NOT_READ, patientSurvey } from "../steps/read.ts";
 
 const OPTIONS = {
   ...readOptions("30s"),
-  trustedKeys: trustedKeys("accepted as by other commands that read; `status` checks no signatures"),
+  trustedKeys: trustedKeys("has no effect, because `status` does not verify signatures"),
   dir: optional(
     "-d, --dir <PATH>",
-    "show only this image, such as /site/current, or this base directory, such as /site (default: all)",
+    "show only this path, such as /site/current, or this base directory, such as /site (default: all)",
   ),
 };
 
 export default command({
   options: OPTIONS,
+  common: ["--dir", "--json"],
   examples: [
-    "ciruela status -d /site/current node1.example.org",
-    "ciruela status -d /site --json node1.example.org",
+    "ciruela status web1",
+    "ciruela status -d /site/current web1",
+    "ciruela status -d /site --json web1",
   ],
   remarks: [
-    "Each line has a server, a path, an image id, the state of the image, and when it was signed last.",
+    "The client queries every server of the cluster, and reports the version that each one has, its state and when it was last signed.",
   ],
-  statuses: { ...STATUSES, [SYSEXIT.ok]: "at least one server answered" },
+  statuses: { ...STATUSES, [SYSEXIT.ok]: "at least one server responded" },
   parse,
   run: reading(async (command, voice) => {
     const servers = await patientSurvey(command.path, command);

@@ -24,48 +24,50 @@ import { parseUploadArgument } from "../words/upload-argument.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
-  append: repeated("--append <SRC:DEST>", "upload to a new destination"),
+  append: repeated(
+    "--append <SRC:DEST>",
+    "deploy the directory SRC to the new path DEST; fail if DEST already has a different version",
+  ),
   append_weak: repeated(
     "--append-weak <SRC:DEST>",
-    "upload to a new destination; leave another image that is there already, without an error",
+    "like --append, but if DEST already has a different version, keep it and succeed",
   ),
   replace: repeated(
     "--replace <SRC:DEST[:OLD_ID]>",
-    "upload and replace the image at the destination; with OLD_ID only if it is that image",
+    "deploy the directory SRC to the path DEST, replacing the current version; with OLD_ID, a server rejects the upload if it has a different version",
   ),
   allowEmpty: ALLOW_EMPTY,
   cache: CACHE,
   canary: optional(
     "--canary <STEPS>",
-    "let some servers try the version first, as in 1,10%,all or web1.example.org,all; if one has trouble, all go back to the version before",
+    "roll out in steps, such as 1,10%,all or web1,all; if a hook fails on a canary, all servers return to the previous version",
     canarySteps,
   ),
-  trustedKeys: trustedKeys(
-    "with --canary, sign the way back only to a version that a key of this file has signed",
-  ),
-  dryRun: flag(
-    "--dry-run",
-    "print what would be uploaded, how much of it is new, and what each server has; upload nothing",
-  ),
+  trustedKeys: trustedKeys("with --canary, require the rollback target to be signed by a key in FILE"),
+  dryRun: flag("--dry-run", "show what would be uploaded and what each server has, without deploying"),
 };
 export type SyncCommand = Decided<typeof OPTIONS, typeof parse>;
 
 export default command({
   options: OPTIONS,
+  common: ["--replace", "--append", "--identity", "--confirm", "--canary", "--dry-run"],
   examples: [
-    "ciruela sync --replace ./build:/site/current node1.example.org",
-    "ciruela sync -m --append ./build:/site/v1.2.3 -- a1 a2 a3 -- b1 b2 b3",
+    "ciruela sync --replace ./build:/site/current web1",
+    "ciruela sync --replace ./build:/site/current --canary 1,all web1",
+    "ciruela sync --replace ./build:/site/current -m web1 web2 web3",
+    "ciruela sync --append ./build:/site/v1.2.3 -m -- eu1 eu2 -- us1 us2",
   ],
   remarks: [
-    "Without -m each entry point is a cluster of its own. The client learns the other servers of a cluster from its entry points.",
+    "One HOST is enough, because the servers replicate the version among themselves. Each HOST is treated as a separate cluster and gets its own upload. To list several servers of the same cluster, in case one is down, add -m.",
+    "OLD_ID is not a lock. Each server compares it only with its own copy, so an upload through a server that is behind or cut off can overwrite a newer version. See docs/guarantees.md.",
   ],
   statuses: {
     ...OLD_STATUSES,
-    [EXIT.ok]: "every upload succeeded; `--dry-run`: every cluster answered",
+    [EXIT.ok]: "every upload succeeded; with `--dry-run`, every cluster responded",
     [EXIT.destination]:
-      "a destination is not valid; or a source cannot be read, changed during the upload, or has no files and would replace files (see `--allow-empty`)",
+      "a destination is invalid, or a source is unreadable, changed during the upload or is empty (see `--allow-empty`)",
     [EXIT.upload]:
-      "an upload failed: a server refused it, no server answered, the deadline passed, or no key of `--trusted-keys` has signed the version before a canary release; other uploads of the same command may have succeeded",
+      "an upload failed because a server rejected it, no server responded, the deadline passed, or a canary's rollback target is not signed by a key in `--trusted-keys`; other uploads in the same command may have succeeded",
   },
   uploads: true,
   exits: EXIT_OF,

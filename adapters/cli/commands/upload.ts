@@ -13,12 +13,12 @@ import { parseDestination } from "../words/upload-argument.ts";
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
   directory: optional("-d, --directory <DIR>", "directory to upload"),
-  replace: flag("--replace", "replace the image at the destination"),
+  replace: flag("--replace", "replace the current version at the destination"),
   allowEmpty: ALLOW_EMPTY,
   cache: CACHE,
   failOnConflict: flag(
     "-x, --no-fail-on-conflict",
-    "leave another image at the destination, without an error",
+    "if the destination already has a different version, keep it and succeed",
   ),
   // For the help alone: the program reads its own options also behind the command.
   shownPort: optional("--port <N>", "same as --port before the command"),
@@ -28,18 +28,19 @@ const OPTIONS = {
 export default command({
   usage: "[options] HOST:/PATH...",
   options: OPTIONS,
+  common: ["--directory", "--replace", "--identity"],
   examples: [
-    "ciruela upload -d ./build node1.example.org:/site/v1 node2.example.org:/site/v1",
-    "ciruela upload -d ./build --replace node1.example.org:/site/current",
+    "ciruela upload -d ./build web1:/site/v1 web2:/site/v1",
+    "ciruela upload -d ./build --replace web1:/site/current",
   ],
-  remarks: ["Deprecated, for scripts of 0.6.12. `ciruela sync` has more options and reports more."],
+  remarks: ["This command exists for scripts written for 0.6.12. Use `ciruela sync` in new scripts."],
   statuses: {
     ...OLD_STATUSES,
     [EXIT.ok]: "the upload succeeded",
     [EXIT.destination]:
-      "`-d` is missing, a server refused the upload, no server answered, or the deadline passed",
+      "`-d` is missing, a server rejected the upload, no server responded, or the deadline passed",
     [EXIT.usage]:
-      "an option, a host, a key or a destination is not valid, or the directory cannot be read, or has no files and would replace files",
+      "an option, host, key or destination is invalid, or the directory is unreadable or empty (see `--allow-empty`)",
   },
   uploads: true,
   exits: EXIT_OF,

@@ -42,12 +42,12 @@ type Arrived = {
 type Deal = (arrived: Arrived) => Promise<number | null>;
 
 const OPTIONS = {
-  ...accessOptions("sign in to closed clusters with"),
+  ...accessOptions("authenticate to closed clusters with"),
   dir: required(
     "-d, --dir <PATH>",
-    "directory of this machine, such as /srv/ciruela/site/current; with hosts an uploaded directory, such as /site/current",
+    "local directory, such as /srv/ciruela/site/current, or with HOST a path on the servers, such as /site/current",
   ),
-  onlyNew: flag("--only-new", "leave out the version that is there at the start"),
+  onlyNew: flag("--only-new", "skip the version that is already deployed when the command starts"),
 };
 type WatchCommand = Decided<typeof OPTIONS, typeof parse>;
 type Watched =
@@ -55,24 +55,25 @@ type Watched =
   | { readonly kind: "path"; readonly path: VPath; readonly entryPoints: readonly string[] };
 
 export default command({
-  usage: "[options] -d PATH [ENTRY_POINT...] [-- COMMAND [ARGUMENT...]]",
+  usage: "[options] -d PATH [HOST...] [-- COMMAND [ARGUMENT...]]",
   options: OPTIONS,
+  common: ["--dir", "--only-new"],
   examples: [
     "ciruela watch -d /srv/ciruela/site/current -- systemctl reload my-application",
-    "ciruela watch -d /site/current node1.example.org -- ./deployed.sh",
-    "ciruela watch -d /site/current --json node1.example.org",
+    "ciruela watch -d /site/current web1 -- ./deployed.sh",
+    "ciruela watch -d /site/current --json web1",
   ],
   remarks: [
-    "Without a host, PATH is a directory of this machine, as a server keeps it there; no server has to answer. With hosts it is a path of their cluster, and the client asks one of them every second.",
-    "COMMAND runs once at the start if a version is there, and once for each new version that stays. If versions come while it runs, it runs once more for the last one. If it fails, the client reports that and waits for the next version. Without COMMAND the client prints a line for each version.",
-    "COMMAND runs without a shell. It gets CIRUELA_DIR, the directory, or with hosts CIRUELA_PATH, CIRUELA_IMAGE and CIRUELA_OLD_IMAGE, which is empty for the first version. {} in an argument is replaced by PATH.",
+    "Without HOST, the client watches a local directory that a server on this machine manages, and makes no network connection. With HOST, it polls one server of the cluster every second.",
+    "COMMAND runs once at start-up if a version is deployed, and then once for each new version. If several versions arrive while it is running, it runs once more for the latest. If it fails, the client reports the failure and waits for the next version. Without COMMAND, the client prints a line for each version.",
+    "COMMAND runs without a shell. Any {} in an argument is replaced by PATH. For a local directory, the environment contains CIRUELA_DIR. With HOST, it contains CIRUELA_PATH, CIRUELA_IMAGE and CIRUELA_OLD_IMAGE (empty for the first version).",
   ],
   statuses: {
     ...STATUSES,
-    [SYSEXIT.ok]: "the program that reads its output has ended",
+    [SYSEXIT.ok]: "the program that was reading the output has exited",
     [SYSEXIT.noInput]:
       "the local directory cannot be watched, no server is configured for the path, or COMMAND cannot be started for the first version",
-    [SYSEXIT.unreachable]: "no server answered at the start",
+    [SYSEXIT.unreachable]: "no server responded at start-up",
     [SYSEXIT.local]: "stdout could not be written",
   },
   parse,

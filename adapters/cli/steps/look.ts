@@ -9,13 +9,13 @@ import type { Voice } from "../output/voice.ts";
 import { type Trust, trustedKeysSentence } from "./trust.ts";
 
 export const VERIFIED =
-  "The client verifies the index and every block. With --trusted-keys it reads only images that one of these keys has signed.";
+  "The client verifies the index and every block against their hashes. Use --trusted-keys to also require a signature from a key that you trust.";
 export const READING_STATUSES = {
   ...STATUSES,
   [SYSEXIT.ok]: "everything was read",
-  [SYSEXIT.data]: "a server sent invalid data, or no key of `--trusted-keys` has signed the image",
-  [SYSEXIT.noInput]: "no server has the image, or the image has no such file",
-  [SYSEXIT.again]: "the deadline passed, or the image changed while it was read: try again",
+  [SYSEXIT.data]: "a server sent invalid data, or the version is not signed by a key in `--trusted-keys`",
+  [SYSEXIT.noInput]: "no server has the path, or the file does not exist",
+  [SYSEXIT.again]: "the deadline passed, or the version was replaced while it was being read; try again",
 };
 
 type Good = Extract<Reading, { ok: true }>;

@@ -17,12 +17,12 @@ export type Change = (
 };
 
 export const DIRECTIVES = {
-  put: ["LOCAL:PATH", "upload a local file or directory to this path"],
+  put: ["LOCAL:PATH", "upload the local file or directory LOCAL to PATH"],
   remove: ["PATH", "remove a file, or a directory with its contents"],
   rename: ["FROM:TO", "rename a file or directory"],
-  copy: ["FROM:TO", "copy a file or directory; its contents are not sent again"],
+  copy: ["FROM:TO", "copy a file or directory; its contents are not uploaded again"],
   "set-exec": ["PATH", "make a file executable"],
-  "clear-exec": ["PATH", "make a file not executable"],
+  "clear-exec": ["PATH", "clear a file's executable bit"],
 } as const;
 
 /**

@@ -171,10 +171,10 @@ export async function readVersion(
 export const VERSION_STATUSES = {
   ...STATUSES,
   [SYSEXIT.ok]: "the versions were read",
-  [SYSEXIT.data]: "a server sent invalid data, or no key of `--trusted-keys` has signed a version",
-  [SYSEXIT.noInput]: "no server has such a version",
+  [SYSEXIT.data]: "a server sent invalid data, or a version is not signed by a key in `--trusted-keys`",
+  [SYSEXIT.noInput]: "no server has the requested version",
   [SYSEXIT.again]:
-    "the deadline passed, servers that may have the version are silent, or a version was deleted while it was read: try again",
+    "the deadline passed, servers that may have the version are unreachable, or a version was deleted while it was being read; try again",
 };
 
 const EXIT_OF = {

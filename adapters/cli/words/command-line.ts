@@ -7,7 +7,7 @@ import { COMMANDS, commandIn, loadCommand } from "../command-list.ts";
 import type { ClientCommand } from "../command.ts";
 import type { Trouble } from "../exit.ts";
 import { quoted } from "../output/text.ts";
-import { helpAfter, PROGRAM_HELP } from "./help.ts";
+import { addHelp, PROGRAM_HELP } from "./help.ts";
 import { addOptions, GLOBAL_OPTIONS, type Globals, valuesOf } from "./options.ts";
 
 type Write = (text: string) => void;
@@ -22,12 +22,13 @@ export type Typed = Globals & {
 export type CommandLine = Typed | { readonly kind: "text" | "hint"; readonly text: string };
 
 export async function parseCommandLine(
-  words: readonly string[],
+  given: readonly string[],
   version: string,
 ): Promise<Result<CommandLine, Trouble>> {
+  const words = expandHelpCommand(given);
   // All that follows the first `--` are entry points and further separators, which commander would lose, or a command to run.
   const end = words.includes("--") ? words.indexOf("--") : words.length;
-  const hint = `Ciruela ${version}: no command; try \`ciruela sync --help\` or \`ciruela --help\`\n`;
+  const hint = `Ciruela ${version}: no command given; run \`ciruela --help\` to list the commands\n`;
   let found: Result<CommandLine, Trouble> = accepted({ kind: "hint", text: hint });
   let shown = "";
   const program = describeProgram(version, (text) => (shown += text));
@@ -48,6 +49,14 @@ export async function parseCommandLine(
   return found;
 }
 
+/** `ciruela help [COMMAND]` means `ciruela [COMMAND] --help`. An unknown COMMAND is left for the parser to report. */
+function expandHelpCommand(words: readonly string[]): readonly string[] {
+  const [first, topic = "help"] = words;
+  if (first !== "help") return words;
+  if (topic === "help" || topic.startsWith("-")) return ["--help"];
+  return Object.hasOwn(COMMANDS, topic) ? [topic, "--help"] : [topic];
+}
+
 /** Loads all commands, for completions and manual pages. Returns a function that makes the whole program. */
 export async function loadClient(): Promise<(version: string, write: Write) => Command> {
   const commands = await Promise.all(Object.keys(COMMANDS).map(loadCommand));
@@ -61,26 +70,22 @@ export async function loadClient(): Promise<(version: string, write: Write) => C
 /** Of its commands it knows only the rows of the list. */
 function describeProgram(version: string, write: Write): Command {
   const program = new Command("ciruela")
-    .description("Upload directories to clusters of servers, which replace their copies atomically.")
+    .description("Deploy a signed directory to every server of a cluster.")
     .version(version, "--version", "print the version")
     .helpOption("-h, --help", "print this help")
     .helpCommand(false)
-    .addHelpText("after", () => helpAfter(PROGRAM_HELP))
-    .configureHelp({
-      subcommandTerm: (each) => `${each.name()} ${COMMANDS[each.name()]?.[2] ?? "[options] [hosts...]"}`,
-    })
     .configureOutput({ writeOut: write, writeErr: () => {} })
     .exitOverride();
   for (const [name, [about]] of Object.entries(COMMANDS)) program.command(name).description(about);
-  return addOptions(program, GLOBAL_OPTIONS).addOption(disableFeatureOption());
+  return addOptions(addHelp(program, PROGRAM_HELP), GLOBAL_OPTIONS).addOption(disableFeatureOption());
 }
 
 function describeCommand(typed: Command, command: ClientCommand): Command {
-  const hosts = "servers to connect to first: HOST, HOST:PORT, [IPv6] or [IPv6]:PORT";
-  return addOptions(typed, command.options)
-    .usage(command.usage ?? "[options] [--] ENTRY_POINT...")
-    .addArgument(command.argument ?? new Argument("[hosts...]", hosts))
-    .addHelpText("after", () => helpAfter(command));
+  const hosts =
+    "a server to connect to, as HOST, HOST:PORT, [IPv6] or [IPv6]:PORT; the client discovers the rest of its cluster";
+  return addOptions(addHelp(typed, command), command.options, command.common)
+    .usage(command.usage ?? "[options] [--] HOST...")
+    .addArgument(command.argument ?? new Argument("[HOST...]", hosts));
 }
 
 function decide(

@@ -1,9 +1,12 @@
-/** What `--help` of a command shows below its options: examples, remarks and exit statuses. */
+/** The layout of `--help`: usage, description and examples first, then options, remarks and exit statuses. */
+import { type Command, Help as Formatter } from "commander";
 import { EXIT, type Statuses, statusRows } from "../exit.ts";
 
-const COLUMNS = 100;
+const COLUMNS = 80;
 
 export type Help = {
+  /** Long flags of the options to list first, under a heading of their own. */
+  readonly common?: readonly string[];
   readonly examples: readonly string[];
   /** Paragraphs. */
   readonly remarks?: readonly string[];
@@ -12,23 +15,39 @@ export type Help = {
 
 export const PROGRAM_HELP: Help = {
   examples: [
-    "ciruela sync --replace ./build:/site/current node1.example.org",
-    "ciruela status -d /site/current node1.example.org",
+    "ciruela sync --replace ./build:/site/current web1   # deploy",
+    "ciruela status web1                                 # see what each server has",
+    "ciruela rollback -d /site/current web1              # roll back",
   ],
-  remarks: ["Each command has its own options, examples and exit statuses: see `ciruela COMMAND --help`."],
+  remarks: ["Run `ciruela help COMMAND` for the examples, options and exit statuses of a command."],
   statuses: {
-    [EXIT.ok]: "`--help`, `--version`, or no command",
+    [EXIT.ok]: "the help or the version was printed, or no command was given",
     [EXIT.usage]: "the command or an option is unknown",
   },
 };
 
-export function helpAfter({ examples, remarks = [], statuses }: Help): string {
+/** Adds `help` to the output of `--help` for this command. */
+export function addHelp(command: Command, help: Help): Command {
+  const heading = help.examples.length === 1 ? "Example:" : "Examples:";
+  const examples = [heading, ...help.examples.map((each) => `  ${each}`)].join("\n");
+  const formatHelp = (shown: Command, formatter: Formatter): string => {
+    const standard = Formatter.prototype.formatHelp.call(formatter, shown, formatter);
+    const [usage, description, ...lists] = standard.trimEnd().split("\n\n");
+    const commands = lists.filter((list) => list.startsWith("Commands:"));
+    const others = lists
+      .filter((list) => !commands.includes(list))
+      .map((list) => (help.common === undefined ? list : list.replace(/^Options:/, "Other options:")));
+    return `${[usage, description, examples, ...commands, ...others].join("\n\n")}\n`;
+  };
+  return command
+    .configureHelp({ formatHelp, subcommandTerm: (each) => each.name() })
+    .addHelpText("after", () => helpAfter(help));
+}
+
+function helpAfter({ remarks = [], statuses }: Help): string {
   const rows = statusRows(statuses);
   const width = Math.max(...rows.map(([status]) => status.length));
   return [
-    "",
-    examples.length === 1 ? "Example:" : "Examples:",
-    ...examples.map((each) => `  ${each}`),
     ...remarks.flatMap((text) => ["", ...wrapped(text, COLUMNS)]),
     "",
     "Exit status:",

@@ -33,7 +33,7 @@ export type Table = {
   readonly words: { readonly value: Value; readonly about: string } | null;
   readonly options: readonly OptionRow[];
   readonly commands: readonly Table[];
-  /** Below the options: remarks, examples, statuses. */
+  /** The paragraphs of `--help` other than usage and options: examples, remarks, statuses. */
   readonly after: string;
 };
 
@@ -56,7 +56,9 @@ export function tableOf(describe: (write: (text: string) => void) => Command): T
   const tabled = (command: Command): Table => {
     shown = "";
     command.outputHelp();
-    const after = shown.slice(command.helpInformation().length).trim();
+    const information = command.helpInformation();
+    const [examples = ""] = /^Examples?:\n(?: {2}.*\n)+/m.exec(information) ?? [];
+    const after = `${examples}${shown.slice(information.length)}`.trim();
     const [argument] = command.registeredArguments;
     return {
       name: command.name(),

@@ -1,5 +1,6 @@
 /** Options as a table: the parser, the line of `--help` and the type of a value follow from one row. And the rows that commands share. */
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { assert } from "../../../kernel/assert.ts";
 import type { ClusterJob, Confirm } from "../../../kernel/client/uploader.ts";
 import type { Features } from "../../../kernel/features/feature.ts";
 import { parseDuration } from "../../config/duration.ts";
@@ -12,10 +13,17 @@ export type Values<Own extends Options> = {
 };
 type Parser<Value> = (text: string) => Value;
 
-export function addOptions(command: Command, rows: Options): Command {
-  for (const [name, { options }] of Object.entries(rows))
-    for (const option of options)
-      command.addOption(Object.assign(Object.create(option) as Option, { attributeName: () => name }));
+/** @param common  long flags of the options that `--help` lists first, in this order */
+export function addOptions(command: Command, rows: Options, common: readonly string[] = []): Command {
+  const all = Object.entries(rows).flatMap(([name, { options }]) =>
+    options.map(
+      (option): Option => Object.assign(Object.create(option) as Option, { attributeName: () => name }),
+    ),
+  );
+  const first = common.flatMap((wanted) => all.filter(({ long }) => long === wanted));
+  assert(first.length === common.length, "every common option is an option of the command");
+  for (const option of first) command.addOption(option.helpGroup("Common options:"));
+  for (const option of all) if (!first.includes(option)) command.addOption(option);
   return command;
 }
 
@@ -54,9 +62,10 @@ export function usually<Value>(
   return { options: [new Option(flags, about).default(parse(usual), usual).argParser(parse)] };
 }
 
-export function repeated(flags: string, about: string, without = "none"): Row<readonly string[]> {
-  const add = (value: string, before: readonly string[]) => [...before, value];
-  return { options: [new Option(flags, `${about}; repeatable`).default([], without).argParser(add)] };
+export function repeated(flags: string, about: string, without?: string): Row<readonly string[]> {
+  const add = (value: string, before: readonly string[] = []) => [...before, value];
+  const option = new Option(flags, `${about}; repeatable`).argParser(add);
+  return { options: [without === undefined ? option : option.default([], without)], absent: [] };
 }
 
 /** An option that scripts of 0.6.12 may have, and that `--help` does not show. */
@@ -68,7 +77,7 @@ export function integer(min: number, max: number): Parser<number> {
   return (text) => {
     const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : Number.NaN;
     if (value >= min && value <= max) return value;
-    throw new InvalidArgumentError(`Write a whole number from ${min} to ${max}.`);
+    throw new InvalidArgumentError(`Expected a whole number from ${min} to ${max}.`);
   };
 }
 
@@ -81,7 +90,7 @@ export function duration(text: string): number {
 /** An image id or its beginning. Four digits tell the versions of a path apart, and are no slip of a finger. */
 export function version(text: string): string {
   if (/^[0-9a-f]{4,64}$/i.test(text)) return text.toLowerCase();
-  throw new InvalidArgumentError("Write an image id, or at least its first 4 digits.");
+  throw new InvalidArgumentError("Expected an image ID, or a prefix of at least 4 hexadecimal digits.");
 }
 
 /** How many servers must confirm to the client that they have the image. */
@@ -89,14 +98,14 @@ function confirmation(text: string): Confirm {
   if (text === "all") return text;
   const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : 0;
   if (value >= 1 && value <= HOSTS_MAX) return value;
-  throw new InvalidArgumentError(`Write all, or a whole number from 1 to ${HOSTS_MAX}.`);
+  throw new InvalidArgumentError(`Expected "all" or a whole number from 1 to ${HOSTS_MAX}.`);
 }
 
 /** Thousandths, because decisions are made with integers. */
 function fraction(text: string): number {
   const value = /^[0-9]*\.?[0-9]+$/.test(text) ? Number(text) : Number.NaN;
   if (value >= 0 && value <= 1) return Math.round(value * 1_000);
-  throw new InvalidArgumentError("Write a number from 0 to 1, such as 0.75.");
+  throw new InvalidArgumentError("Expected a number from 0 to 1, such as 0.75.");
 }
 
 export const PORT = 24_783;
@@ -105,19 +114,14 @@ const HOSTS_MAX = 1_000_000;
 const REDO_MAX = 100; // each reads the directory and uploads once more
 /** Where keys are searched without -i and -k, as in `keys/private.ts`. */
 const USUAL_KEYS =
-  "the variable CIRUELA_KEY, ~/.ssh/id_ed25519, ~/.ssh/id_ciruela, ~/.ciruela/id_ed25519; if there is none, those of ssh-agent";
+  "$CIRUELA_KEY, ~/.ssh/id_ed25519, ~/.ssh/id_ciruela, ~/.ciruela/id_ed25519; if none exists, the keys in ssh-agent";
 
 export const GLOBAL_OPTIONS = {
-  port: usually(
-    `${PORT}`,
-    "--port <N>",
-    "connect to this TCP port of each server that is named without one",
-    integer(1, 65_535),
-  ),
+  port: usually(`${PORT}`, "--port <N>", "TCP port for hosts that are given without one", integer(1, 65_535)),
   diskThreads: usually(
     "4",
     "--disk-threads <N>",
-    "read large directories with up to this many threads",
+    "maximum number of threads for reading large directories",
     integer(0, THREADS_MAX),
   ),
 };
@@ -130,14 +134,14 @@ export type Globals = Values<typeof GLOBAL_OPTIONS> & { readonly features: Featu
  */
 export function accessOptions(keyUse: string) {
   return {
-    identityFiles: repeated("-i, --identity <FILE>", `${keyUse} this private key file`, USUAL_KEYS),
+    identityFiles: repeated("-i, --identity <FILE>", `${keyUse} the private key in FILE`, USUAL_KEYS),
     identityVariables: repeated(
       "-k, --key-from-env <VAR>",
-      `${keyUse} the private key in this environment variable`,
+      `${keyUse} the private key in the environment variable VAR`,
     ),
     cluster: optional(
       "--cluster <FINGERPRINT|FILE>",
-      "speak only TLS, and only to servers with this cluster key; FILE has its fingerprint (default: $CIRUELA_CLUSTER, or the key of the first connection)",
+      "require TLS and the cluster key with this fingerprint, which may be read from FILE (default: $CIRUELA_CLUSTER, or the key seen on the first connection)",
     ),
     json: flag("--json", "print one JSON object per line on stdout; the last one has the type `result`"),
   };
@@ -149,18 +153,21 @@ export function trustedKeys(about: string): Row<string | null> {
 }
 
 function deadline(usual: string): Row<number> {
-  return usually(usual, "-t, --deadline <DUR>", "give up after this time", duration);
+  return usually(
+    usual,
+    "-t, --deadline <DUR>",
+    "fail if the command has not finished after this time",
+    duration,
+  );
 }
 
-export const DIR = required("-d, --dir <PATH>", "uploaded directory, such as /site/current");
+export const DIR = required("-d, --dir <PATH>", "path on the servers, such as /site/current");
 
 /** A command that reads signs nothing: it shows whether one of the user's keys has signed the image. */
 export function readOptions(usualDeadline: string) {
   return {
-    ...accessOptions("sign in to closed clusters with, and recognize signatures of,"),
-    trustedKeys: trustedKeys(
-      "accept only images that a key of this file has signed; its format is that of authorized_keys",
-    ),
+    ...accessOptions("authenticate to closed clusters and recognise your own signatures with"),
+    trustedKeys: trustedKeys("accept only versions signed by a key in FILE (authorized_keys format)"),
     deadlineMs: deadline(usualDeadline),
   };
 }
@@ -173,43 +180,46 @@ export const ENOUGH_OPTIONS = {
   earlyMs: usually(
     "30s",
     "-e, --early-timeout <DUR>",
-    "succeed after this time if enough servers have the image",
+    "after this time, succeed without the remaining servers if --early-fraction and --early-hosts are both met",
     duration,
   ),
   earlyShare: usually(
     "0.75",
     "--early-fraction <F>",
-    "require this share of the known servers for that",
+    "fraction of the known servers that must have the version for an early success",
     fraction,
   ),
   earlyHosts: usually(
     "3",
     "--early-hosts <N>",
-    "require at least this many servers for that, or all if the cluster has fewer",
+    "number of servers that must have the version for an early success, or all servers in a smaller cluster",
     integer(0, HOSTS_MAX),
   ),
   deadlineMs: deadline("30min"),
   confirm: optional(
     "--confirm <all|N>",
-    "succeed only when all servers with the path, or N of them, have confirmed to the client that they have the image; there is no early success then",
+    "succeed only when all servers configured for the path, or N of them, confirm that they have the version; disables early success",
     confirmation,
   ),
   progressMs: optional(
     "--print-progress <DUR>",
-    "print a line about the progress at this interval (default: 30sec)",
+    "print a progress line at this interval (default: 30s)",
     duration,
   ),
 };
 export const UPLOAD_OPTIONS = {
   ...accessOptions("sign with"),
-  multiple: flag("-m, --multiple", "treat all entry points as one cluster; `--` separates clusters"),
+  multiple: flag(
+    "-m, --multiple",
+    "treat the hosts as servers of one cluster instead of uploading to each separately; `--` starts another cluster",
+  ),
   ...ENOUGH_OPTIONS,
 };
 export const ONE_CLUSTER_OPTIONS = {
   ...UPLOAD_OPTIONS,
   multiple: flag(
     "-m, --multiple",
-    "without effect: all hosts belong to one cluster; for another cluster run the command again",
+    "has no effect, because this command always treats its hosts as one cluster",
   ),
   dir: DIR,
 };
@@ -227,26 +237,29 @@ export type ClusterOptions = Globals &
 
 export const ALLOW_EMPTY = flag(
   "--allow-empty",
-  "let a source without files replace an image with files; otherwise the client asks at a terminal, or refuses",
+  "allow a source with no files to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",
 );
 /** For sources that are changed through memory maps: the times of such a file stay the same. */
 export const CACHE = flag(
   "--no-cache",
-  "read every file, also those with the same size and times as at the last upload",
+  "read every file, even if its size and timestamps have not changed since the last upload",
 );
 /** For changes that another one overtakes. */
 export const REDO = usually(
   "0",
   "--redo <N>",
-  "reapply this change, up to N times, if another one was uploaded first",
+  "if another change is deployed first, reapply yours on top of it, up to N times",
   integer(0, REDO_MAX),
 );
 /** For changes that were made of what an earlier command has read. */
 export const OLD_IMAGE = optional(
   "--old-image <VERSION>",
-  "change the directory only while it is this image: its id, or the first digits",
+  "fail if the server reports a current version other than this image ID or ID prefix",
   version,
 );
+/** A remark for every command whose upload is conditional on the current version. */
+export const CONDITIONAL_REMARK =
+  "A server rejects the change if its current version is not the one that the change is based on. Each server checks only its own copy, so this is not a lock: a change made through a server that is behind or cut off can overwrite one that already succeeded. See docs/guarantees.md.";
 export const TRUSTED_BASE = trustedKeys(
-  "change only an image that a key of this file has signed; its format is that of authorized_keys",
+  "require the current version to be signed by a key in FILE (authorized_keys format)",
 );
