@@ -71,7 +71,7 @@ test("a known bug of 0.6.12 is printed with the planted bugs and tests that guar
     "S1: 0.6.12 accepts an index without comparing it with its hash\n  planted as S1-index-not-hashed, found by test/",
   );
   expect(text).toContain("\n  planted as older_accepted, found by the simulator\n");
-  expect(text).toMatch(/^S5: .*\n {2}tested by test\//m);
+  expect(text).toContain("\n  tested by test/bad-input/gossip.test.ts\n");
 });
 
 const TEXT = "// why\nfile a.ts\n- one\n+ two\n";
