@@ -1,9 +1,12 @@
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { limitsOf, printLimits, readLimits } from "./limits.ts";
 
-test("docs/dev/reports/constants.md is what the sources say: `npm run limits` writes it", () => {
-  expect(readFileSync("docs/dev/reports/constants.md", "utf8")).toBe(printLimits(readLimits()));
+test("prints one table row for each limit", () => {
+  const printed = printLimits(limitsOf("kernel/x.ts", "const WAIT_MS_MAX = 5_000; // a | b"));
+  expect(printed.split("\n").slice(2)).toEqual([
+    "| `WAIT_MS_MAX` | 5_000 | ms | a \\| b | kernel/x.ts |",
+    "",
+  ]);
 });
 
 test("constants are found with their values, units and reasons, wherever the comment stands", () => {

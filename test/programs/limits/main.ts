@@ -1,11 +1,10 @@
-/** `npm run limits`: writes `docs/dev/reports/constants.md`. */
-import { writeFileSync } from "node:fs";
+/** `npm run limits`: prints every limit in the source code as a Markdown table. */
 import { withoutArguments } from "../../usage.ts";
 import { printLimits, readLimits } from "./limits.ts";
 
 const status = withoutArguments(
   "limits",
-  "Writes docs/dev/reports/constants.md from the constants of the sources.",
+  "Prints every limit in the source code, with its value, reason and file.",
 );
-if (status === null) writeFileSync("docs/dev/reports/constants.md", printLimits(readLimits()));
+if (status === null) process.stdout.write(printLimits(readLimits()));
 else process.exitCode = status;

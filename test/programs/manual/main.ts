@@ -1,16 +1,15 @@
-/** `npm run manual`: writes the pages of `packaging/man/`, their list in `package.json`, and the exit statuses in `docs/scripting.md`. */
+/** `npm run manual`: regenerates `packaging/man/`, its list in `package.json`, and the generated sections of `docs/reference/`. */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { readVersion } from "../../../adapters/version.ts";
 import { withoutArguments } from "../../usage.ts";
 import { manualPages } from "./manual.ts";
-import { withStatuses } from "./statuses.ts";
+import { referencePages } from "./reference.ts";
 
 const FOLDER = "packaging/man";
-const SCRIPTING = "docs/scripting.md";
 
 const status = withoutArguments(
   "manual",
-  `Writes the pages of ${FOLDER}, and the exit statuses in ${SCRIPTING}, from the tables of --help.`,
+  `Regenerates the manual pages in ${FOLDER} and the tables in docs/reference from the source code.`,
 );
 if (status === null) {
   rmSync(FOLDER, { recursive: true, force: true });
@@ -20,5 +19,5 @@ if (status === null) {
   const described = JSON.parse(readFileSync("package.json", "utf8")) as object;
   const man = pages.map(({ file }) => `${FOLDER}/${file}`);
   writeFileSync("package.json", `${JSON.stringify({ ...described, man }, null, 2)}\n`);
-  writeFileSync(SCRIPTING, await withStatuses(readFileSync(SCRIPTING, "utf8")));
+  for (const [path, text] of await referencePages()) writeFileSync(path, text);
 } else process.exitCode = status;

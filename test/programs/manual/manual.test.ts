@@ -5,7 +5,6 @@ import { loadClient } from "../../../adapters/cli/words/command-line.ts";
 import { tableOf } from "../../../adapters/cli/words/option-table.ts";
 import { readVersion } from "../../../adapters/version.ts";
 import { manualPages } from "./manual.ts";
-import { withStatuses } from "./statuses.ts";
 import { COMMANDS } from "../../../adapters/cli/command-list.ts";
 
 const describeClient = await loadClient();
@@ -18,11 +17,6 @@ test("packaging/man/ is what --help says, and the package hands it to man: `npm 
   for (const { file, text } of pages) expect(readFileSync(`packaging/man/${file}`, "utf8"), file).toBe(text);
   const described = JSON.parse(readFileSync("package.json", "utf8")) as { readonly man: readonly string[] };
   expect(described.man.toSorted()).toEqual(files.map((file) => `packaging/man/${file}`).toSorted());
-});
-
-test("the exit statuses in docs/scripting.md are those of --help: `npm run manual` writes them", async () => {
-  const page = readFileSync("docs/scripting.md", "utf8");
-  expect(await withStatuses(page)).toBe(page);
 });
 
 test("each file of commands/ is a command of the list, which tells its words as its options do", () => {

@@ -1,36 +1,48 @@
-/** The exit statuses of the client in `docs/scripting.md`: those of `--help`, with one row for commands that say the same. */
-import { COMMANDS, loadCommand } from "../../../adapters/cli/command-list.ts";
-import { EXIT, statusRows, SYSEXIT } from "../../../adapters/cli/exit.ts";
-import { PROGRAM_HELP } from "../../../adapters/cli/words/help.ts";
+/** The overview of the client's exit statuses in `docs/reference/cli.md`. The help of each command has the exact causes. */
+import { EXIT, type Statuses, statusRows, SYSEXIT } from "../../../adapters/cli/exit.ts";
+import { table } from "./markdown.ts";
 
-const BY_REASON = "by `reason`";
-/** Statuses whose cause may pass by itself. 69 also stands for a server with another cluster key, and 1 for a source that changed. */
-const AGAIN: Readonly<Record<number, string>> = {
-  [EXIT.ok]: "-",
-  [EXIT.destination]: BY_REASON,
-  [EXIT.upload]: BY_REASON,
-  [SYSEXIT.unreachable]: BY_REASON,
-  [SYSEXIT.again]: "yes",
-  [EXIT.hungUp]: "yes",
+const BY_REASON = "Depends on `reason`";
+
+const OVERVIEW: Readonly<Record<number, readonly [meaning: string, retry: string]>> = {
+  [EXIT.ok]: ["Success.", ""],
+  [EXIT.destination]: [
+    "A local source or a destination path is unusable. `upload` also uses 1 for a failed deployment.",
+    BY_REASON,
+  ],
+  [EXIT.usage]: [
+    "A command, option, host or key is invalid. For `audit`: a server has different content.",
+    "No",
+  ],
+  [EXIT.upload]: [
+    "The deployment failed: it was rejected, no server responded, or the deadline passed.",
+    BY_REASON,
+  ],
+  [SYSEXIT.usage]: ["An option, host or path is invalid.", "No"],
+  [SYSEXIT.data]: [
+    "The data is invalid or not signed by a trusted key, or the change cannot be applied.",
+    "No",
+  ],
+  [SYSEXIT.noInput]: ["The version, file or directory does not exist.", "No"],
+  [SYSEXIT.unreachable]: ["No server responded, or a server presented the wrong cluster key.", BY_REASON],
+  [SYSEXIT.bug]: ["Internal error. Please report it.", "No"],
+  [SYSEXIT.local]: ["A local write or system call failed. This includes writing to stdout.", "No"],
+  [SYSEXIT.again]: ["Temporary failure, such as a missed deadline or a concurrent change.", "Yes"],
+  [SYSEXIT.refused]: ["Permission denied, or a server rejected the change.", "No"],
+  [SYSEXIT.config]: ["A key or key file is invalid.", "No"],
+  [EXIT.bug]: ["Internal error. Please report it.", "No"],
+  [EXIT.hungUp]: ["Interrupted by SIGHUP, SIGINT or SIGTERM.", "Yes"],
 };
-const TABLE = /(?<=^\| Status \| Commands \|.*\n.*\n)(?:\|.*\n)+/m;
 
-export async function withStatuses(page: string): Promise<string> {
-  const helps = [["no command", PROGRAM_HELP] as readonly [string, typeof PROGRAM_HELP]];
-  for (const name of Object.keys(COMMANDS)) helps.push([`\`${name}\``, await loadCommand(name)]);
-  const rows: { readonly status: string; readonly means: string; readonly names: string[] }[] = [];
-  for (const [name, { statuses }] of helps)
-    for (const [status, means] of statusRows(statuses)) {
-      const row = rows.find((each) => each.status === status && each.means === means);
-      if (row === undefined) rows.push({ status, means, names: [name] });
-      else row.names.push(name);
-    }
-  if (!TABLE.test(page)) throw new Error("docs/scripting.md has no table of statuses");
-  const lines = rows
-    .toSorted((a, b) => parseInt(a.status) - parseInt(b.status))
-    .map(
-      ({ status, means, names }) =>
-        `| ${status} | ${names.join(", ")} | ${means} | ${AGAIN[parseInt(status)] ?? "no"} |\n`,
-    );
-  return page.replace(TABLE, () => lines.join(""));
+/** Lists every status that one of the commands uses. Throws if a status has no description here. */
+export function statusOverview(commands: readonly Statuses[]): string {
+  const used = statusRows(Object.fromEntries(commands.flatMap((statuses) => Object.entries(statuses))));
+  return table(
+    ["Status", "Meaning", "Retry?"],
+    used.map(([status]) => {
+      const row = OVERVIEW[parseInt(status)];
+      if (row === undefined) throw new Error(`exit status ${status} is missing from the overview`);
+      return [status, ...row];
+    }),
+  );
 }

@@ -1,0 +1,95 @@
+/** The generated sections of `docs/reference/cli.md`: commands, options and exit statuses, from the tables behind `--help`. */
+import { loadCommand } from "../../../adapters/cli/command-list.ts";
+import { statusRows } from "../../../adapters/cli/exit.ts";
+import { loadClient } from "../../../adapters/cli/words/command-line.ts";
+import type { Help } from "../../../adapters/cli/words/help.ts";
+import { type OptionRow, type Table, tableOf } from "../../../adapters/cli/words/option-table.ts";
+import { describeServer } from "../../../adapters/config/server-options.ts";
+import { readVersion } from "../../../adapters/version.ts";
+import { blocks, code, paragraph, sentence, table } from "./markdown.ts";
+import { statusOverview } from "./statuses.ts";
+
+/** An option is described once if at least this many commands have it, all with the same description. */
+const SHARED_COMMANDS_MIN = 3;
+
+export async function commandSections(): Promise<Readonly<Record<string, string>>> {
+  const describeClient = await loadClient();
+  const client = tableOf((write) => describeClient(readVersion(), write));
+  const server = tableOf((write) => describeServer(readVersion(), write));
+  const commands = await Promise.all(
+    client.commands.map(async (command) => ({ command, help: await loadCommand(command.name) })),
+  );
+  const shared = sharedOptions(client.commands);
+  return {
+    "command list": table(
+      ["Command", "Purpose"],
+      client.commands.map(({ name, about }) => [`[${code(name)}](#ciruela-${name})`, sentence(about)]),
+    ),
+    "exit statuses": statusOverview(commands.map(({ help }) => help.statuses)),
+    "global options": optionTable(client.options),
+    "shared options": optionTable(shared),
+    commands: blocks(commands.map(({ command, help }) => commandSection(command, help, shared))),
+    "server options": optionTable(server.options),
+    "server commands": blocks(
+      server.commands.flatMap((command) => [
+        ...introduction("ciruela-server", command),
+        ...optionalTable(ownOptions(command)),
+      ]),
+    ),
+  };
+}
+
+function commandSection(command: Table, help: Help, shared: readonly OptionRow[]): string {
+  const isShared = ({ long }: OptionRow): boolean => shared.some((option) => option.long === long);
+  const options = ownOptions(command);
+  const inherited = options.filter(isShared).map(({ long }) => code(long));
+  return blocks([
+    ...introduction("ciruela", command),
+    ["```sh", ...help.examples, "```"].join("\n"),
+    ...(help.remarks ?? []).map((remark) => paragraph(sentence(remark))),
+    ...optionalTable(options.filter((option) => !isShared(option))),
+    ...(inherited.length === 0
+      ? []
+      : [paragraph(`[Shared options](#shared-options): ${inherited.join(", ")}.`)]),
+    table(
+      ["Exit status", "Meaning"],
+      statusRows(help.statuses).map(([status, meaning]) => [status, sentence(meaning)]),
+    ),
+  ]);
+}
+
+function introduction(program: string, { name, usage, about }: Table): readonly string[] {
+  return [
+    `### ${code(`${program} ${name}`)}`,
+    paragraph(sentence(about)),
+    ["```text", `${program} ${name} ${usage}`, "```"].join("\n"),
+  ];
+}
+
+function ownOptions({ options }: Table): readonly OptionRow[] {
+  return options.filter(({ long }) => long !== "--help");
+}
+
+function sharedOptions(commands: readonly Table[]): readonly OptionRow[] {
+  const all = commands.flatMap(ownOptions);
+  return all.filter((option) => {
+    const namesakes = all.filter(({ long }) => long === option.long);
+    const isUniform = new Set(namesakes.map((each) => optionRow(each).join())).size === 1;
+    return option === namesakes[0] && namesakes.length >= SHARED_COMMANDS_MIN && isUniform;
+  });
+}
+
+function optionalTable(options: readonly OptionRow[]): readonly string[] {
+  return options.length === 0 ? [] : [optionTable(options)];
+}
+
+function optionTable(options: readonly OptionRow[]): string {
+  return table(["Option", "Description"], options.map(optionRow));
+}
+
+function optionRow({ short, long, form, about, defaultText }: OptionRow): readonly string[] {
+  const flags = [...(short === null ? [] : [short]), form === null ? long : `${long} ${form}`];
+  const fallback =
+    defaultText === null || defaultText === "none" ? "" : ` ${sentence(`default: ${defaultText}`)}`;
+  return [flags.map(code).join(", "), `${sentence(about)}${fallback}`];
+}

@@ -1,0 +1,60 @@
+/** Markdown formatting for the generated sections of the reference. Each function returns whole blocks without a final newline. */
+
+const COLUMNS = 140;
+/** A longer table cell is hard to read, so it becomes a paragraph below its table. */
+const CELL_WORDS_MAX = 30;
+
+export type Row = readonly string[];
+
+export function code(text: string): string {
+  return `\`${text}\``;
+}
+
+/**
+ * Turns a fragment of program text into a sentence. Options become code spans, names of pages become links, and other Markdown
+ * syntax is escaped.
+ */
+export function sentence(text: string): string {
+  const escaped = text
+    .split(/(`[^`]*`)/)
+    .map((part) =>
+      part.startsWith("`")
+        ? part
+        : part
+            .replace(/[*<]/g, "\\$&")
+            .replace(/\bdocs\/([\w/-]+\.md(?:#[\w-]+)?)/g, "[$1](../$1)")
+            .replace(/(?<![\w-])(--[a-z][\w-]*|-[a-z]\b)/g, "`$1`"),
+    )
+    .join("");
+  // A first word such as `ciruela-server`, `server.yaml` or `stdout` is a name, and keeps its case.
+  const capitalised = escaped.replace(/^(?!std)[a-z](?=[a-z]*(?:[ ,:;]|$))/, (letter) =>
+    letter.toUpperCase(),
+  );
+  return /[.?]$/.test(capitalised) ? capitalised : `${capitalised}.`;
+}
+
+/** Wraps text at spaces outside code spans. No line starts with a character that Markdown would read as a list or heading. */
+export function paragraph(text: string): string {
+  const lines: string[] = [];
+  for (const word of text.match(/(?:`[^`]*`|\S)+/g) ?? []) {
+    const last = lines.at(-1);
+    const fits = last !== undefined && (last.length + word.length < COLUMNS || /^[-+#>\d]/.test(word));
+    if (fits) lines[lines.length - 1] = `${last} ${word}`;
+    else lines.push(word);
+  }
+  return lines.join("\n");
+}
+
+export function table(head: Row, rows: readonly Row[]): string {
+  const isLong = (cell: string): boolean => cell.split(" ").length > CELL_WORDS_MAX;
+  const line = (row: Row): string =>
+    `| ${row.map((cell) => (isLong(cell) ? "See below." : cell.replaceAll("|", "\\|"))).join(" | ")} |`;
+  const notes = rows.flatMap(([name, ...cells]) =>
+    cells.filter(isLong).map((cell) => paragraph(`${head[0]} ${name}: ${cell}`)),
+  );
+  return blocks([[head, head.map(() => "---"), ...rows].map(line).join("\n"), ...notes]);
+}
+
+export function blocks(parts: readonly string[]): string {
+  return parts.join("\n\n");
+}

@@ -1,0 +1,64 @@
+/** The generated sections of `docs/reference/reasons.md`, from the tables that the client prints its explanations from. */
+import {
+  CHANGE_REASONS,
+  COMMAND_REASONS,
+  READING_REASONS,
+  SOURCE_REASONS,
+  UPLOAD_REASONS,
+  WARNING_REASONS,
+  WHY_AGAIN,
+  type WHY_WORDS,
+  type Words,
+} from "../../../adapters/cli/output/reasons.ts";
+import { code, type Row, sentence, table } from "./markdown.ts";
+
+type Reasons = Readonly<Record<string, Words>>;
+type Outcome = keyof typeof WHY_WORDS | "unfinished";
+
+/** The client's own texts for these codes are frozen phrases of 0.6.12, which explain too little. */
+const OUTCOMES: Readonly<Record<Outcome, string>> = {
+  received: "Enough servers have the version.",
+  rejected: "Servers rejected the version or aborted its download.",
+  deadline: "The deadline passed.",
+  unreachable: "No server could be reached.",
+  source: "Some blocks are no longer in the source directory, and no server has them.",
+  hook: "The servers activated the version, but the `after` hook failed on some of them.",
+  may_not_read: "Servers have the version, but `--confirm` needs a key with read access to the directory.",
+  canary_left: "The rollout is waiting for a canary server that has left the cluster.",
+  unfinished: "The command exited before the upload finished.",
+};
+
+export function reasonSections(): Readonly<Record<string, string>> {
+  return {
+    "server rejections": errorTable(UPLOAD_REASONS),
+    "source errors": errorTable(SOURCE_REASONS),
+    "read errors": errorTable(READING_REASONS),
+    "patch errors": errorTable(CHANGE_REASONS),
+    "command errors": errorTable(COMMAND_REASONS),
+    warnings: table(["Code", "Meaning", "What to do"], Object.entries<Words>(WARNING_REASONS).map(explained)),
+    "upload outcomes": table(
+      ["Code", "Meaning", "Retry?"],
+      Object.entries(OUTCOMES).map(([name, meaning]) => [
+        code(name),
+        meaning,
+        name === "received" ? "" : retry(WHY_AGAIN[name as Outcome]),
+      ]),
+    ),
+  };
+}
+
+function errorTable(reasons: Reasons): string {
+  return table(
+    ["Code", "Meaning", "What to do", "Retry?"],
+    Object.entries(reasons).map((entry) => [...explained(entry), retry(entry[1][2])]),
+  );
+}
+
+function explained([name, [meaning, remedy]]: readonly [string, Words]): Row {
+  return [code(name), sentence(meaning), sentence(remedy)];
+}
+
+function retry(advice: Words[2]): string {
+  if (advice === undefined) return "No";
+  return advice === "yes" ? "Yes" : advice.replace(/^by /, "Depends on ");
+}

@@ -1,0 +1,55 @@
+/** The generated sections of `docs/reference/server.md`: metrics, problems, disk codes and log events. */
+import { processMetrics } from "../../../adapters/daemon/process-metrics.ts";
+import { securityMetrics } from "../../../adapters/daemon/security-metrics.ts";
+import { certificateOf } from "../../../adapters/trust/certificate.ts";
+import { PROBLEMS } from "../../../kernel/about.ts";
+import { rowOf } from "../../../kernel/log-events.ts";
+import { metricsOf } from "../../../kernel/status.ts";
+import { DISK_WORDS } from "../../../kernel/storage/words.ts";
+import { createRig } from "../../kernel/rig.ts";
+import { CLUSTER } from "../../rig/closed.ts";
+import { LOG_EVENT_MEANINGS } from "./log-event-meanings.ts";
+import { code, type Row, sentence, table } from "./markdown.ts";
+
+export async function serverSections(): Promise<Readonly<Record<string, string>>> {
+  return {
+    metrics: table(["Metric", "Type", "Labels", "Meaning"], await metricRows()),
+    problems: table(["Problem", "Cause", "What to do"], remedyRows(PROBLEMS)),
+    "disk codes": table(["Code", "Cause", "What to do"], remedyRows(DISK_WORDS)),
+    "log events": table(
+      ["Event", "Level", "Fields", "Meaning"],
+      Object.entries(LOG_EVENT_MEANINGS).map(logEventRow),
+    ),
+  };
+}
+
+/** Metrics have no static table, so this reads them from a server in a closed cluster, which has all of them. */
+async function metricRows(): Promise<readonly Row[]> {
+  const metrics = [
+    ...metricsOf(createRig().node),
+    ...securityMetrics({ mode: "closed", keys: [CLUSTER], certificate: await certificateOf(CLUSTER) }, null),
+    ...processMetrics("1"),
+  ];
+  return metrics.map(({ name, type, help, samples }) => {
+    const labels = new Set(samples.flatMap((sample) => Object.keys(sample.labels)));
+    return [code(name), type, [...labels].map(code).join(", "), sentence(help)];
+  });
+}
+
+function remedyRows(
+  rows: Readonly<Record<string, readonly [cause: string, remedy: string]>>,
+): readonly Row[] {
+  return Object.entries(rows).map(([name, [cause, remedy]]) => [
+    code(name),
+    sentence(cause),
+    sentence(remedy),
+  ]);
+}
+
+function logEventRow([event, meaning]: readonly [string, string]): Row {
+  const row = rowOf(event);
+  if (row === null) throw new Error(`${event} is not a log event`);
+  const fields = [...row.members.map(code), ...(row.optional ?? []).map((name) => `[${code(name)}]`)];
+  const peerLevel = row.levelOfPeers === undefined ? "" : ` (${row.levelOfPeers} if \`peer\` is set)`;
+  return [code(event), `${row.level}${peerLevel}`, fields.join(", "), meaning];
+}
