@@ -46,7 +46,9 @@ const OLD_TREES_MAX = 8;
 export function watchKept(cluster: Watched, has: Has): Watcher {
   const { script, world, nodes, sites } = cluster;
   const servers = new Map<string, Server>();
-  const grace = 0.95 * (script.cluster.limits?.oldTreeGraceMs ?? DEFAULT_LIMITS.oldTreeGraceMs) * MILLISECOND;
+  const graceMs = script.cluster.limits?.oldTreeGraceMs ?? DEFAULT_LIMITS.oldTreeGraceMs;
+  // The server's clock may run fast, and it counts whole milliseconds, so a timer can fire up to one millisecond early.
+  const grace = 0.95 * (graceMs - 1) * MILLISECOND;
   const isCleaned = script.cluster.clean !== undefined || has("*", "config");
 
   /** A canary release goes on only after this server, and its image has just come there. */
