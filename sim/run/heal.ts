@@ -81,7 +81,8 @@ function healPeerFiles(cluster: Cluster, heals: (name: string) => boolean): void
   const differing =
     script.lines.some(({ verb }) => ["config", "reload", "keys"].includes(deedOf(verb).kind)) ||
     script.cluster.core !== undefined;
-  const conflicts = script.cluster.append && hasRivals(cluster);
+  const hasForeign = script.lines.some(({ verb }) => deedOf(verb).kind === "put");
+  const conflicts = script.cluster.append && (hasRivals(cluster) || hasForeign);
   if (cluster.hostile.size > 0 || cluster.spoilt || differing || conflicts || (alone && members.length > 1)) {
     for (const name of members) if (heals(name)) setPeers(cluster, name, peerFileOf(name, members));
   }
