@@ -74,6 +74,8 @@ export type Trees = {
   put(site: Site, path: string): void;
   /** Whether that still stands there. */
   isBlocked(site: Site, path: string): boolean;
+  /** Whether the path is a parent directory, possibly empty, that remains from a higher `num-levels`. */
+  isFormerParent(site: Site, path: string): boolean;
   /** Whether a fault has taken what a path had. */
   hasLost(host: string, path: string): boolean;
   /** Whether a fault has changed what a server reads. */
@@ -392,6 +394,10 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     isBlocked(site, path) {
       const subtree = site.disk.subtree(site.root, insideOf(site, path));
       return subtree !== null && isPut(site, path, subtree);
+    },
+    isFormerParent(site, path) {
+      const subtree = site.isChanged ? site.disk.subtree(site.root, insideOf(site, path)) : null;
+      return subtree !== null && isGroup(site, path, subtree);
     },
     hasLost: (host, path) => losses.has(placeOf(host, path)),
     isDamaged: (host) => damagedHosts.has(host) || unreadable.has(host),

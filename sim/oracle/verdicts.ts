@@ -145,6 +145,7 @@ export function createVerdicts(
           });
         case "already_exists":
         case "already_uploading_different_version":
+          if (reason === "already_exists" && trees.isFormerParent(site, path)) return true;
           return heads.some((head) => head !== image && !isLost(head)) || trees.isBlocked(site, path);
         case "replace_doesnt_match_index":
           // Nothing matches nothing, nor does what was given up; else one of the heads is the one that was compared.
