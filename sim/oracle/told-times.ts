@@ -4,7 +4,10 @@ import { pathOf } from "../../kernel/index/view.ts";
 import type { Subtree } from "../disk/trees.ts";
 import { Violation } from "./violation.ts";
 
-/** @param isClockSet  a folder does not follow files that were dated before the clock of its server was set far back */
+/**
+ * @param isClockSet  a folder does not follow files that were dated before the clock of its server was set far back
+ * @param isCovered  whether a mount hides the file from the server, which then sends 0 for "unknown"
+ */
 export function judgeTimes(
   client: string,
   host: string,
@@ -12,6 +15,7 @@ export function judgeTimes(
   times: Float64Array,
   { entries }: Subtree,
   isClockSet: boolean,
+  isCovered: (name: string) => boolean,
 ): void {
   let latest = 0;
   for (const [entry, told] of times.entries()) {
@@ -20,7 +24,7 @@ export function judgeTimes(
     if (file?.kind !== "file") continue;
     const modified = Math.round(file.modified * 1_000);
     latest = Math.max(latest, modified);
-    if (told === modified) continue;
+    if (told === modified || (told === 0 && isCovered(name))) continue;
     throw new Violation(
       "wrong_reading",
       `${client} is told by ${host} that ${name} is of ${told}, and it is of ${modified}`,

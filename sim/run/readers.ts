@@ -16,7 +16,7 @@ import { type Oracle, type Site, Violation } from "../oracle/oracle.ts";
 import { keepsVersion } from "../oracle/versions.ts";
 import { OF_THE_IMAGE } from "../oracle/readings.ts";
 import { judgeTimes } from "../oracle/told-times.ts";
-import { treeAt } from "../oracle/trees.ts";
+import { insideOf, treeAt } from "../oracle/trees.ts";
 import type { Subtree } from "../disk/trees.ts";
 import { deedOf, type ReadVerb, type Script } from "../script/script.ts";
 import { serversBehindRelay } from "./relayed-servers.ts";
@@ -81,6 +81,14 @@ type Client = {
 function treeOf({ sites, hostile }: Cluster, server: string, { path }: ReadVerb): Subtree | null {
   const site = hostile.has(server) ? undefined : sites.get(server);
   return site === undefined ? null : treeAt(site, path);
+}
+
+/** Whether a volume is mounted on a file of the image, or on one of its parent directories. */
+function isCovered({ sites }: Cluster, server: string, { path }: ReadVerb, file: string): boolean {
+  const site = sites.get(server);
+  if (site === undefined) return false;
+  const full = `/${insideOf(site, path)}/${file}/`;
+  return site.disk.mountPoints(site.root).some((point) => full.startsWith(`${point}/`));
 }
 
 /** Then it has ended. */
@@ -229,7 +237,9 @@ export function createReaders(): Readers {
       return deed.kind === "clock" && deed.host === sender;
     });
     if (times !== null && isSame && tree !== null && !isDamaged)
-      judgeTimes(name, sender, index, times, tree, isClockSet);
+      judgeTimes(name, sender, index, times, tree, isClockSet, (file) =>
+        isCovered(cluster, sender, verb, file),
+      );
     client.blocks = createWantedBlocks({
       client: name,
       index,
