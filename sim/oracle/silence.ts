@@ -2,6 +2,7 @@
  * Listed servers that are heard no more: a server names each of them in the end, and none that it hears. By the machine id of a
  * packet, since one machine may be heard at several addresses.
  */
+import { decodePacket } from "../../kernel/wire/packet.ts";
 import { SECOND } from "../world/timeline.ts";
 import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
@@ -14,6 +15,10 @@ type Known = {
   /** Machines by the address from which they were heard, with the time of each. */
   readonly machineAt: Map<string, string>;
   readonly heardAt: Map<string, number>;
+  /** Unlisted addresses that have answered a challenge. The server must ignore datagrams from other unlisted addresses. */
+  readonly verified: Set<string>;
+  /** Like `heardAt`, but only for datagrams from listed or verified addresses. */
+  readonly acceptedAt: Map<string, number>;
   /** Addresses with more than one machine, where it takes a while to learn the machine id; its own; and those of copied machines. */
   readonly changed: Set<string>;
   readonly told: Set<string>;
@@ -37,6 +42,11 @@ function machineIn(packet: Uint8Array): string {
   return packet.subarray(13, 29).join(" ");
 }
 
+function answersChallenge(bytes: Uint8Array): boolean {
+  const packet = decodePacket(bytes);
+  return !packet.ok || packet.value.answers !== undefined; // a sealed datagram cannot be inspected
+}
+
 export function createSilence(): Silence {
   const servers = new Map<string, Known>();
 
@@ -47,6 +57,8 @@ export function createSilence(): Silence {
       since: new Map(),
       machineAt: new Map(),
       heardAt: new Map(),
+      verified: new Set(),
+      acceptedAt: new Map(),
       changed: new Set(),
       told: new Set(),
       own: null,
@@ -56,8 +68,8 @@ export function createSilence(): Silence {
     return made;
   }
 
-  function heardAt({ machineAt, heardAt: times }: Known, address: string): number {
-    const machine = machineAt.get(address);
+  function heardAt(known: Known, address: string, times = known.heardAt): number {
+    const machine = known.machineAt.get(address);
     return machine === undefined ? -Infinity : (times.get(machine) ?? -Infinity);
   }
 
@@ -91,6 +103,9 @@ export function createSilence(): Silence {
             for (const one of [address, event.from]) known.changed.add(one);
         known.machineAt.set(event.from, machine);
         known.heardAt.set(machine, time);
+        const isKnown = known.since.has(event.from) || known.verified.has(event.from);
+        if (!isKnown && answersChallenge(event.bytes)) known.verified.add(event.from);
+        if (isKnown || known.verified.has(event.from)) known.acceptedAt.set(machine, time);
       }
       if (event.kind !== "wake") return;
       if (time - known.lastStep > PAUSE)
@@ -110,7 +125,7 @@ export function createSilence(): Silence {
       if (about === NETWORK && mark === "problem" && !what.includes(CLOSED)) {
         known.told.add(NETWORK);
         const others = [...known.since.keys()].filter((each) => !known.changed.has(each));
-        if (!doubt && others.some((each) => time - heardAt(known, each) < ASKED))
+        if (!doubt && others.some((each) => time - heardAt(known, each, known.acceptedAt) < ASKED))
           throw new Violation("silence_untold", `${host} takes all servers for silent, and hears one`);
       } else if (about === NETWORK && known.told.delete(NETWORK))
         for (const address of known.since.keys()) known.since.set(address, time); // each is asked anew
@@ -123,7 +138,7 @@ export function createSilence(): Silence {
       const isHeard = time - heardAt(known, address) < HEARD;
       if (what.includes(CLOSED) && !isHeard)
         throw new Violation("silence_untold", `${host} takes ${address} for heard, and does not hear it`);
-      if (!what.includes(CLOSED) && isHeard)
+      if (!what.includes(CLOSED) && time - heardAt(known, address, known.acceptedAt) < HEARD)
         throw new Violation("silence_untold", `${host} takes ${address} for silent, and hears it`);
     },
   };
