@@ -134,10 +134,12 @@ function takeFound(node: NodeState, found: FoundImage): void {
       });
     }
   }
-  if (committed !== null && found.missing) putRare(node.catalog.rare, found.path, { isMissing: true });
+  if (committed !== null && found.missing) {
+    putRare(node.catalog.rare, found.path, { isMissing: true });
+    trace(node, "image_missing", { path: found.path, image: committed.image });
+  }
   if (committed !== null && found.missing && found.promised === null) {
     // The state is a promise, not proof: the tree is fetched again under it.
-    trace(node, "image_missing", { path: found.path, image: committed.image });
     const promised: Promised = { ...committed, stage: next(node.life.prng).toString(16), mode: "append" };
     const place = { path: found.path, root: directory.root };
     const request: DiskRequest = {
