@@ -24,7 +24,7 @@ import { judgeNext } from "../publish/publish.ts";
 import { agree, roundSoon } from "../gossip/state.ts";
 import { forgetAllContained, forgetContainedOf } from "../reconcile/state.ts";
 import { forgetKeepList, rulesChanged } from "../retention/state.ts";
-import { scrubBases } from "../scrub/state.ts";
+import { scrubAgainAt, scrubBases } from "../scrub/state.ts";
 import { putKeys } from "../trust/state.ts";
 import type { DiskResult, FoundImage, Inventory, KeptTree } from "../storage/request.ts";
 import { wordsOfDisk } from "../storage/words.ts";
@@ -32,7 +32,7 @@ import { digestOfConfigList } from "../wire/state-file.ts";
 import { leaveCleanups } from "../chores/cleaning.ts";
 import { againAt, mergeScans, SCANS_AGAIN_MAX, tellFound } from "./scans.ts";
 import { SEEN } from "./state.ts";
-import { keyForgotten } from "../problems/texts.ts";
+import { forgetDamage, keyForgotten } from "../problems/texts.ts";
 import { endSeen } from "../problems/sightings.ts";
 import { tellProblems } from "../problems/telling.ts";
 import { next } from "../prng.ts";
@@ -71,10 +71,17 @@ function change(node: NodeState, wanted: readonly DirectoryConfig[]): void {
   const stay = wanted.filter((each) => isSamePlace(each, before.get(each.key)));
   const staying = new Set(stay.map(({ key }) => key));
   const { scans } = node.directories;
-  for (const [key, { directory }] of scans)
-    if (!wanted.some((each) => isSamePlace(each, directory))) scans.delete(key);
+  for (const [key, { directory }] of scans) {
+    if (wanted.some((each) => isSamePlace(each, directory))) continue;
+    scans.delete(key);
+    forgetDamage(node, key);
+  }
   setDirectories(node, stay);
-  for (const each of before.values()) if (!staying.has(each.key)) drop(node, each);
+  for (const each of before.values()) {
+    if (staying.has(each.key)) continue;
+    drop(node, each);
+    forgetDamage(node, each.key);
+  }
   leaveCleanups(node);
   for (const each of stay) {
     const old = before.get(each.key);
@@ -183,7 +190,16 @@ export function adopted(node: NodeState, asked: DirectoryConfig, result: DiskRes
     node.scrub,
     basesOf(node.catalog).filter((base) => keyOf(base) === key),
   );
+  recheckDamage(node, key);
   trace(node, "directory_added", { directory: key, images });
+}
+
+/** After a rescan, images that were damaged before it are read again at once. Damage of images that are gone is forgotten. */
+function recheckDamage(node: NodeState, key: string): void {
+  const isPartial = node.directories.partlyRead.has(key);
+  forgetDamage(node, key, (path) => isPartial || getEntry(node.catalog, path).committed !== null);
+  for (const path of node.scrub.damaged.keys())
+    if (keyOf(path) === key) scrubAgainAt(node.scrub, path, node.now.mono);
 }
 
 /** Serves all directories at once, when each was looked at: peers would take the others for not configured. */

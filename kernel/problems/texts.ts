@@ -112,16 +112,22 @@ export function levelsDiffer(
   tellSeen(node, `num-levels of ${key}`, what);
 }
 
-/** A directory is no longer served: its problems end. */
+/** Forgets the damage found in a directory, except at the paths for which `isKept` holds. */
+export function forgetDamage(
+  node: NodeState,
+  key: string,
+  isKept: (path: VPath) => boolean = () => false,
+): void {
+  const isOver = (path: VPath): boolean => keyOf(path) === key && !isKept(path);
+  for (const path of node.scrub.damaged.keys()) if (isOver(path)) scrubForget(node.scrub, path);
+  for (const about of node.problems.list.keys())
+    if (about.startsWith("damage of ") && isOver(about.slice("damage of ".length) as VPath))
+      problem(node, about, null);
+}
+
+/** A directory is no longer served: its problems end. Damage outlasts a rescan, so `forgetDamage` ends it separately. */
 export function keyForgotten(node: NodeState, key: string): void {
-  for (const path of node.scrub.damaged.keys()) if (keyOf(path) === key) scrubForget(node.scrub, path);
-  const own = [
-    `damage of /${key}/`,
-    `download /${key}/`,
-    `removal of /${key}/`,
-    `start: /${key}/`,
-    `listing of /${key}/`,
-  ];
+  const own = [`download /${key}/`, `removal of /${key}/`, `start: /${key}/`, `listing of /${key}/`];
   const ofKey: readonly About[] = [
     aboutStart(`/${key}`),
     aboutImages(key),
