@@ -211,6 +211,7 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     turnAt: now.mono,
     finished: null,
     untoldSince: null,
+    decidedAt: null,
   };
 }
 

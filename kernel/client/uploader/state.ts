@@ -277,6 +277,8 @@ export type Transfer = {
   finished: { readonly ok: boolean; readonly why: Why } | null;
   /** When it has finished, as long as that is not reported. */
   untoldSince: MonoMs | null;
+  /** When the verdict became known. All delays for explanations count from this time. */
+  decidedAt: MonoMs | null;
 };
 
 export type Tag = { readonly kind: "upload" | "confirm"; readonly at: number; readonly conn: ConnId };

@@ -95,19 +95,25 @@ export function mayNameOthers(state: UploaderState, transfer: Transfer, now: Now
 }
 
 /** An upload has failed before any survey has ended: one is made now, and may still say why servers lack the image. */
-export function maySayWhy(
-  state: UploaderState,
-  { cluster }: Transfer,
-  waitedMs: number,
-  now: Now,
-  out: Effect[],
-): boolean {
+export function maySayWhy(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): boolean {
+  const { cluster } = transfer;
   const { surveys } = cluster;
   if (surveys.looks === 0 && surveys.survey === null) begin(state, cluster, now, out);
   if (surveys.looks > 0 || surveys.survey === null) return false;
-  if (waitedMs < FAILED_MS) return true;
+  if (!isOverdue(transfer, now)) return true;
   note(state, cluster, surveys.survey);
   return false;
+}
+
+/** Whether the verdict has to wait for the report of wrong clocks. Once it is overdue, it waits only for the servers that refused. */
+export function awaitsClocks(transfer: Transfer, now: Now, out: Effect[]): boolean {
+  const { survey } = transfer.cluster.surveys;
+  if (survey !== null && isOverdue(transfer, now)) reportKnownClocks(transfer, survey, now, out);
+  return transfer.clocks === "wanted";
+}
+
+function isOverdue({ decidedAt }: Transfer, now: Now): boolean {
+  return decidedAt !== null && now.mono - decidedAt >= FAILED_MS;
 }
 
 /** An answer for the survey that has asked; one that is over hears nothing. */
@@ -143,11 +149,15 @@ function reportClocksEarly(
   now: Now,
   out: Effect[],
 ): void {
-  for (const transfer of state.transfers) {
-    if (transfer.cluster !== cluster || transfer.clocks !== "wanted" || !isRetrying(survey)) continue;
-    const machines = surveyed(survey, transfer.job.path).filter(({ isConfigured }) => isConfigured !== false);
-    if (areRefusingClocksKnown(transfer, machines)) tellClocks(transfer, machines, now, out);
-  }
+  for (const transfer of state.transfers)
+    if (transfer.cluster === cluster && transfer.clocks === "wanted" && isRetrying(survey))
+      reportKnownClocks(transfer, survey, now, out);
+}
+
+function reportKnownClocks(transfer: Transfer, survey: SurveyState, now: Now, out: Effect[]): void {
+  if (transfer.clocks !== "wanted") return;
+  const machines = surveyed(survey, transfer.job.path).filter(({ isConfigured }) => isConfigured !== false);
+  if (areRefusingClocksKnown(transfer, machines)) tellClocks(transfer, machines, now, out);
 }
 
 function ended(state: UploaderState, cluster: Cluster, survey: SurveyState, now: Now, out: Effect[]): void {

@@ -5,7 +5,7 @@ import type { Address, MachineId, Now } from "../../ids.ts";
 import type { EarlyRule, Progress, Why } from "../../report.ts";
 import { plainName } from "../told-name.ts";
 import { addressesOf, identifiedAt } from "./addresses.ts";
-import { mayNameOthers, maySayWhy } from "./surveys.ts";
+import { awaitsClocks, mayNameOthers, maySayWhy } from "./surveys.ts";
 import { reportBehind } from "./behind.ts";
 import { isConfirmed, isLost, isSettled, isUnconfirmable } from "./confirm.ts";
 import { isHeldForDepartedCanary } from "./membership-changes.ts";
@@ -25,8 +25,8 @@ export function judge(state: UploaderState, transfer: Transfer, now: Now, out: E
   if (transfer.conns.size > 0) transfer.aloneSince = null;
   else transfer.aloneSince ??= now.mono;
   const why = verdict(state, transfer, now);
-  // Clocks that differ are reported before the end.
-  if (why === null || (why !== "deadline" && transfer.clocks === "wanted")) return;
+  transfer.decidedAt = why === null ? null : (transfer.decidedAt ?? now.mono);
+  if (why === null || (why !== "deadline" && awaitsClocks(transfer, now, out))) return;
   if (why === "received" && mayNameOthers(state, transfer, now)) return;
   const isReceivedByAll = why === "received" && !isLost(transfer);
   const ok = isReceivedByAll && transfer.troubled.size === 0;
@@ -35,14 +35,22 @@ export function judge(state: UploaderState, transfer: Transfer, now: Now, out: E
   tellEnd(state, transfer, now, out);
 }
 
-/** The verdict stands. A failure is reported when it is known why servers lack the image that have not said so themselves. */
+/**
+ * Reports the verdict. A failure is delayed until a survey shows why other servers are missing the image. If the servers that
+ * refused the upload send receipts during that delay, the verdict is withdrawn, and `judge` decides again.
+ */
 export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
   const { finished, untoldSince, accepted } = transfer;
   if (finished === null || untoldSince === null) return;
+  if (finished.why === "rejected" && !isLost(transfer) && verdict(state, transfer, now) === "received") {
+    transfer.finished = null;
+    transfer.untoldSince = null;
+    return;
+  }
   const isEarly =
     !finished.ok && finished.why !== "deadline" && finished.why !== "may_not_read" && accepted.size > 0;
   const isOpen = isEarly && missingOf(transfer).some(({ refusal }) => refusal === null);
-  if (isOpen && maySayWhy(state, transfer, now.mono - untoldSince, now, out)) return;
+  if (isOpen && maySayWhy(state, transfer, now, out)) return;
   transfer.untoldSince = null;
   const subject = subjectOf(transfer);
   assert(subject !== null, "what is finished was scanned");
