@@ -6,8 +6,8 @@ import { expect, test } from "vitest";
 import { torrentOf } from "./lines/torrent.ts";
 import { parseOptions } from "./options.ts";
 import { measuredText, withMeasured } from "./page.ts";
-import { targetsOf } from "./print.ts";
-import { type Check, Costs, isReached, measuredOf, type Row } from "./row.ts";
+import { headlineOf, targetsOf } from "./print.ts";
+import { type Check, Costs, isReached, measuredOf, OURS, type Row } from "./row.ts";
 
 const cost = (seconds: number) => ({
   seconds,
@@ -66,6 +66,7 @@ test.each([
   ["--before", "/missing"],
   ["--dir", "/missing"],
   ["--write-docs", "--quick"],
+  ["--write-docs", "--only", "small"],
   ["more"],
 ])("%s %s is refused", (...args) => {
   expect(optionsOf(...args)).toMatchObject({ kind: "wrong" });
@@ -74,14 +75,29 @@ test.each([
 test("the marked part of the page has the form that a new run writes", () => {
   const page = readFileSync("docs/performance.md", "utf8");
   const [, machine = ""] = /^Machine: (.+)\.$/m.exec(page) ?? [];
-  const [targets = "", costs = ""] = Array.from(
-    page.matchAll(/^\| Work [^]*?\n(?=\n)/gm),
-    ([table]) => table,
-  );
+  const [table = ""] = /^\| Workload [^]*?\n(?=\n)/m.exec(page) ?? [];
+  const rounds = Number(/--rounds (\d+)/.exec(page)?.[1]);
   expect(machine).toMatch(/GiB of memory/);
-  expect(withMeasured(page, measuredText({ machine, failed: [], targets, costs }))).toBe(page);
-  const failed = measuredText({ machine, failed: ["many"], targets, costs });
-  expect(failed).toContain("\n\nFailed, so not in these tables: many.\n\n| Work");
+  expect(withMeasured(page, measuredText({ machine, rounds, table }))).toBe(page);
+});
+
+test("--write-docs measures what the command on the performance page measures", () => {
+  const [, command = ""] = /^npm run bench -- (.+)$/m.exec(readFileSync("docs/performance.md", "utf8")) ?? [];
+  expect(optionsOf("--write-docs")).toEqual({ ...optionsOf(...command.split(" ")), writesDocs: true });
+});
+
+test("the headline table compares Ciruela with rsync only, including the time to flush", () => {
+  const costs = new Costs();
+  costs.add("cp -a", cost(1));
+  costs.add("rsync -a", { ...cost(2), durableSeconds: 3 });
+  for (const seconds of [4, 9, 5])
+    costs.add(OURS, { ...cost(seconds), servers: { processorSeconds: seconds + 2, peakMiB: seconds * 10 } });
+  const [, , ...lines] = headlineOf([{ id: "x", title: "work", costs, checks: [] }]).split("\n");
+  expect(lines.map((line) => line.replaceAll(/ +/g, " "))).toEqual([
+    "| work | ciruela sync | 5.00 | 5.00 | 7.00 | 90 |",
+    "| | rsync -a | 3.00 | 2.00 | | |",
+    "",
+  ]);
 });
 
 test("figures go between the two marks of the page, again and again", () => {

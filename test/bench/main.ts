@@ -9,7 +9,7 @@ import { GROUPS } from "./groups.ts";
 import { machineOf, missingPrograms } from "./machine.ts";
 import { HELP, MINUTES, type Options, parseOptions, ROUNDS, ROUNDS_LEAST } from "./options.ts";
 import { measuredText, writePage } from "./page.ts";
-import { costsOf, objectOf, targetsOf } from "./print.ts";
+import { costsOf, headlineOf, objectOf, targetsOf } from "./print.ts";
 import type { Group, Row } from "./row.ts";
 import { openWorkplace } from "./workplace.ts";
 
@@ -54,9 +54,8 @@ async function main(): Promise<number> {
   const targets = targetsOf(rows);
   say(`\n${targets}`);
   if (options.json) process.stdout.write(`${JSON.stringify({ machine, missing, rows: objectOf(rows) })}\n`);
-  if (options.writesDocs) {
-    writePage(measuredText({ machine, failed, targets, costs: costsOf(rows) }));
-  }
+  if (options.writesDocs && failed.length === 0)
+    writePage(measuredText({ machine, rounds: options.rounds ?? ROUNDS, table: headlineOf(rows) }));
   return failed.length === 0 ? 0 : 1;
 }
 

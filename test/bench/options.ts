@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { GROUPS } from "./groups.ts";
+import { HEADLINE_ROUNDS, HEADLINE_ROWS } from "./page.ts";
 import { SWARM_MEGABYTES } from "./rows/swarm.ts";
 import { UPDATE_FILES } from "./rows/update.ts";
 
@@ -49,7 +50,7 @@ Options:
   --before DIR     another checkout, already built: in rows of swarms and lines it runs in turns with this one
   --json           one JSON object on stdout; progress goes to stderr
   --dir DIR        measure in a temporary folder there (default: ${tmpdir()}); needs 30 GB and 4 million files
-  --write-docs     also write the result into docs/performance.md
+  --write-docs     measure the rows of docs/performance.md (${HEADLINE_ROUNDS} rounds by default), and rewrite its table
   --repeat, --small  older names of --rounds and --quick
   --help           print this
 
@@ -61,7 +62,8 @@ export function parseOptions(args: readonly string[]): Parsed {
   const values = valuesOf(args);
   if (typeof values === "string") return wrong(values);
   if (values.help) return { kind: "help" };
-  const rounds = values.rounds ?? values.repeat ?? null;
+  const writesDocs = values["write-docs"];
+  const rounds = values.rounds ?? values.repeat ?? (writesDocs ? String(HEADLINE_ROUNDS) : null);
   if (rounds !== null && !/^([1-9][0-9]?|100)$/.test(rounds))
     return wrong(`--rounds ${rounds}: give a number from 1 to 100`);
   const files = values.files === undefined ? null : Number(values.files);
@@ -73,16 +75,15 @@ export function parseOptions(args: readonly string[]): Parsed {
   const before = values.before === undefined ? null : resolve(values.before);
   if (before !== null && !existsSync(join(before, "dist/adapters/daemon/main.js")))
     return wrong(`--before ${before}: there is no built checkout, run "npm run build" in one`);
-  const rows = rowsOf(values.only);
+  const rows = rowsOf(writesDocs ? HEADLINE_ROWS : values.only);
   if (typeof rows === "string") return wrong(rows);
   const parent = resolve(values.dir ?? tmpdir());
   if (!existsSync(parent) || !statSync(parent).isDirectory())
     return wrong(`--dir ${parent}: there is no such directory`);
   const quick = values.quick || values.small;
-  const writesDocs = values["write-docs"];
-  if (writesDocs && (quick || files !== null || megabytes !== null || rows.size < ROWS.length))
+  if (writesDocs && (quick || files !== null || megabytes !== null || values.only !== undefined))
     return wrong(
-      "--write-docs needs all rows in full size: leave out --quick, --files, --megabytes and --only",
+      "--write-docs measures fixed rows at full size: leave out --quick, --files, --megabytes and --only",
     );
   return {
     kind: "run",

@@ -6,25 +6,20 @@ const PAGE = fileURLToPath(new URL("../../docs/performance.md", import.meta.url)
 const BEGIN = "<!-- measured: written by `npm run bench -- --write-docs` -->\n";
 const END = "<!-- end of what is measured -->\n";
 
+/** The workloads in the table of the performance page, and the number of rounds of each. */
+export const HEADLINE_ROWS = "first,changed,large,small";
+export const HEADLINE_ROUNDS = 3;
+
 export type Measured = {
   readonly machine: string;
-  /** Rows that could not be measured. */
-  readonly failed: readonly string[];
-  /** Tables of Markdown. */
-  readonly targets: string;
-  readonly costs: string;
+  readonly rounds: number;
+  /** A Markdown table. */
+  readonly table: string;
 };
 
-/** The machine stands first, since the whole page names it nowhere else. */
-export function measuredText({ machine, failed, targets, costs }: Measured): string {
-  return [
-    `Machine: ${machine}.`,
-    "## Uploads",
-    "```\nnpm run bench\n```",
-    ...(failed.length === 0 ? [] : [`Failed, so not in these tables: ${failed.join(", ")}.`]),
-    targets.trim(),
-    costs.trim(),
-  ].join("\n\n");
+export function measuredText({ machine, rounds, table }: Measured): string {
+  const command = `npm run bench -- --only ${HEADLINE_ROWS} --rounds ${rounds}`;
+  return [`\`\`\`sh\n${command}\n\`\`\``, table.trim(), `Machine: ${machine}.`].join("\n\n");
 }
 
 /** @returns the page with another text between the two marks */

@@ -1,5 +1,5 @@
 /** Results as tables that read well at a terminal and in docs/performance.md, and as JSON. */
-import { type Check, type Cost, isReached, measuredOf, median, type Row } from "./row.ts";
+import { type Check, type Cost, isReached, measuredOf, median, OURS, type Row } from "./row.ts";
 
 type Cells = readonly string[];
 
@@ -46,6 +46,29 @@ export function costsOf(rows: readonly Row[]): string {
   if (lines.length === 0) return "";
   const head = ["Time s", "On disk s", "Processor s", "of servers", "Peak MiB", "of a server"];
   return tableOf(["Work", "Program", "Rounds", ...head], lines);
+}
+
+/** Ciruela beside rsync, for the performance page. Times include flushing the copy to disk. */
+export function headlineOf(rows: readonly Row[]): string {
+  const lines = rows.flatMap(({ title, costs }) =>
+    [OURS, ...costs.tools.filter((tool) => tool.startsWith("rsync"))].map((tool, at): Cells => {
+      const rounds = costs.of(tool);
+      const servers = rounds.flatMap((cost) => cost.servers ?? []);
+      const hasServers = servers.length > 0;
+      return [
+        at === 0 ? title : "",
+        tool,
+        median(rounds.map((cost) => cost.durableSeconds)).toFixed(2),
+        median(rounds.map((cost) => cost.processorSeconds)).toFixed(2),
+        hasServers ? median(servers.map((cost) => cost.processorSeconds)).toFixed(2) : "",
+        hasServers ? Math.max(...servers.map((cost) => cost.peakMiB)).toFixed(0) : "",
+      ];
+    }),
+  );
+  return tableOf(
+    ["Workload", "Program", "Time (s)", "CPU (s)", "Server CPU (s)", "Server memory (MiB)"],
+    lines,
+  );
 }
 
 export function objectOf(rows: readonly Row[]): unknown {

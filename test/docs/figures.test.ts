@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { MEASURED, repeated, strayRates, unmeasured } from "./figures.ts";
+import { BENCHMARKS, MEASURED, repeated, strayRates, unmeasured } from "./figures.ts";
 import { pageOf } from "./markdown.ts";
 import { readPages } from "./tree.ts";
 
@@ -31,6 +31,15 @@ test.each([
   expect(unmeasured(of(readme))).toEqual(
     wrong.map((number) => expect.stringContaining(`README.md: ${number} is not in ${MEASURED}`)),
   );
+});
+
+test("a figure is checked against the page that its paragraph links to", () => {
+  const quoting = (text: string) => [pageOf(MEASURED, text), pageOf(BENCHMARKS, measured)];
+  expect(unmeasured(quoting("It [uses](dev/benchmarks.md) 96 MiB."))).toEqual([]);
+  expect(unmeasured(quoting("It [uses](dev/benchmarks.md) 97 MiB."))).toEqual([
+    expect.stringContaining(`${MEASURED}: 97 is not in ${BENCHMARKS}`),
+  ]);
+  expect(repeated(quoting(table))).toEqual(["upload of 20,000 files | 2.59 s | 96 MiB"]);
 });
 
 test("a rate that no link leads to is found", () => {

@@ -1,57 +1,62 @@
 /**
- * Measured figures stand once, in `docs/performance.md`, under the command that prints them. Another page may quote one:
- * in a section called Figures, or in a paragraph that links there. A quoted figure is one of that page, or rounded from it.
+ * Each measured figure appears once, with its command, in `docs/performance.md` or `docs/dev/benchmarks.md`. Another page may quote
+ * it, exactly or rounded, in a paragraph that links to its source. A section called Figures quotes the performance page.
  */
+import { basename } from "node:path";
 import type { Page } from "./markdown.ts";
 
 export const MEASURED = "docs/performance.md";
+export const BENCHMARKS = "docs/dev/benchmarks.md";
+const SOURCES: readonly string[] = [MEASURED, BENCHMARKS];
 /** What only a measurement tells. */
-const RATE = /\d ?(?:[kMG]i?B\/s|µs)(?![\w/])|\d ?% of a core|times the processor time/;
+const RATE = /\d ?(?:[kMG]i?B\/s|µs)(?![\w/])|\d ?% of a core|times the (?:processor|CPU) time/;
 
-/** Figures of other pages that the page of measurements does not have. */
+/** Quoted figures that their source does not contain. */
 export function unmeasured(pages: readonly Page[]): readonly string[] {
-  const source = pages.find(({ path }) => path === MEASURED);
-  const known = source === undefined ? [] : numbersOf(textOf(source)).map(Number);
-  return pages.flatMap((page) =>
-    quotesIn(page).flatMap((quote) =>
-      numbersOf(quote)
-        .filter((number) => !known.some((value) => isRounded(number, value)))
-        .map((number) => `${page.path}: ${number} is not in ${MEASURED}: ${quote.trim().slice(0, 80)}`),
-    ),
-  );
+  return SOURCES.flatMap((path) => {
+    const known = pages.flatMap((page) => (page.path === path ? numbersOf(textOf(page)).map(Number) : []));
+    return pages.flatMap((page) =>
+      quotesIn(page, path).flatMap((quote) =>
+        numbersOf(quote)
+          .filter((number) => !known.some((value) => isRounded(number, value)))
+          .map((number) => `${page.path}: ${number} is not in ${path}: ${quote.trim().slice(0, 80)}`),
+      ),
+    );
+  });
 }
 
 /** Measured rates of pages that neither quote nor measure them. */
 export function strayRates(pages: readonly Page[]): readonly string[] {
   return pages.flatMap((page) => {
     if (page.path === MEASURED || page.path.startsWith("docs/dev/")) return [];
-    const quotes = quotesIn(page);
+    const quotes = SOURCES.flatMap((source) => quotesIn(page, source));
     return paragraphsOf(page.prose)
       .filter((text) => RATE.test(text) && !quotes.some((quote) => quote.includes(text)))
       .map((text) => `${page.path}: ${text.trim().slice(0, 80)}`);
   });
 }
 
-/** Commands and table rows of the page of measurements that occur a second time, there or elsewhere. */
+/** Commands and table rows of the pages of measurements that occur a second time, there or elsewhere. */
 export function repeated(pages: readonly Page[]): readonly string[] {
-  const source = pages.find(({ path }) => path === MEASURED);
-  if (source === undefined) return [];
-  const commands = source.code
+  const sources = pages.filter(({ path }) => SOURCES.includes(path));
+  const commands = sources
+    .flatMap(({ code }) => code)
     .filter(({ language }) => language !== null)
     .flatMap(({ text }) => text.split("\n"));
-  const own = rowsOf(source.prose);
+  const own = sources.flatMap(({ prose }) => rowsOf(prose));
   const others = pages
-    .filter((page) => page !== source)
+    .filter((page) => !sources.includes(page))
     .flatMap(({ prose }) => rowsOf(prose))
     .filter((row) => own.includes(row));
   const isAgain = (text: string, at: number, all: readonly string[]): boolean => all.indexOf(text) !== at;
   return [...commands.filter(isAgain), ...own.filter(isAgain), ...others];
 }
 
-function quotesIn(page: Page): readonly string[] {
-  if (page.path === MEASURED) return [];
-  const linked = paragraphsOf(page.prose).filter((text) => /\]\([^)]*\bperformance\.md/.test(text));
-  const section = page.sections.get("figures");
+function quotesIn(page: Page, source: string): readonly string[] {
+  if (page.path === source) return [];
+  const link = new RegExp(`\\]\\([^)]*\\b${basename(source, ".md")}\\.md`);
+  const linked = paragraphsOf(page.prose).filter((text) => link.test(text));
+  const section = source === MEASURED ? page.sections.get("figures") : undefined;
   return section === undefined ? linked : [section, ...linked.filter((text) => !section.includes(text))];
 }
 
