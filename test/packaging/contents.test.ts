@@ -1,5 +1,5 @@
 /** What a scanner learns of the programs, and where reports go. */
-import { execFileSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { withNode } from "../../packaging/contents.ts";
@@ -33,17 +33,8 @@ test("the bill of materials has each package whose code is in a program, in the 
   });
 }, 120_000);
 
-test("the address for reports stands in package.json alone", () => {
-  const { bugs } = json("package.json") as { bugs: { email: string } };
-  const found = execFileSync("grep", [
-    "-rlF",
-    bugs.email,
-    "package.json",
-    "README.md",
-    "SECURITY.md",
-    "docs",
-    "packaging",
-    "adapters",
-  ]);
-  expect(found.toString()).toBe("package.json\n");
+test("no page or manifest sends reports to a placeholder address", () => {
+  const places = ["package.json", "README.md", "SECURITY.md", "docs", "packaging", "adapters"];
+  const found = spawnSync("grep", ["-rlF", "@example.invalid", ...places], { encoding: "utf8" });
+  expect([found.status, found.stdout]).toEqual([1, ""]);
 });
