@@ -1,21 +1,20 @@
 /**
- * The README and `docs/install.md`, typed into a shell as they are printed. All servers that they name are one on this machine, and
- * the folders of the system are below that of the test. Programs that would change the system have stand-ins; the real package
- * under systemd is in `test/system/packaging/deb.system.ts`.
+ * Runs the commands of the README, `docs/install.md` and `docs/migrate.md` as printed. Every host that they name is one server on this
+ * machine, and system directories are moved into the test's directory. Programs that would change the system are replaced by shell
+ * functions. `test/system/packaging/deb.system.ts` tests the real package under systemd.
  */
 import { execFileSync } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { commandsOf } from "../docs/commands.ts";
 import { type Code, pageOf } from "../docs/markdown.ts";
-import { type Ended, type Running, start, until } from "../rig/process.ts";
+import { type Running, start, until } from "../rig/process.ts";
 import { Rig } from "../rig/rig.ts";
 import { CLIENT, machineOf, SERVER } from "../rig/server.ts";
 
 /** The shell finds no other program of this machine. */
-const TOOLS = ["bash", "cat", "cp", "date", "mkdir", "sed", "sh", "sleep", "ssh-keygen", "umount"];
-const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
+const TOOLS = ["bash", "cat", "cp", "mkdir", "sh", "sleep", "ssh-keygen"];
 /** `sleep` waits for the server, however busy this machine is. */
 const STAND_INS = `
 npm() { if [ "$1" = root ]; then echo "$HOME/node_modules"; fi; }
@@ -74,73 +73,40 @@ const hasOwnLine = ({ text }: Code): boolean =>
 /** With the server and the folders of this test. */
 function moved(text: string): string {
   return text
-    .replaceAll(/\bnode\d(?:\.example\.org)?|127\.0\.0\.1/g, rig.addressOf(1))
+    .replaceAll(/\bweb\d\b/g, rig.addressOf(1))
     .replaceAll(/(?<= )\/(?=etc\/|srv\/|var\/)/g, `${rig.path("")}/`);
 }
 
-function begin(text: string, folder: string, environment = {}) {
-  const env = rig.environment({ PATH: rig.path("bin"), ...environment });
+/** Runs commands and returns the deployed page. Waits only for the shell, because a server that it started keeps the output pipes open. */
+async function type(text: string): Promise<string> {
+  const env = rig.environment({ PATH: rig.path("bin") });
   const shell = start(["bash", "-ec", `${STAND_INS}${moved(text)}`], {
-    cwd: rig.path(folder),
+    cwd: rig.path("home"),
     env,
     group: true,
   });
   shells.push(shell);
-  return shell;
-}
-
-/** Ends with the shell: a server that it has started keeps its output open. */
-async function type(
-  text: string,
-  folder: string,
-  environment = {},
-): Promise<Pick<Ended, "status"> & { log: string }> {
-  const shell = begin(text, folder, environment);
-  await until(`this ends: ${text}`, () => shell.end() !== null, 55_000);
-  return { status: Number(shell.end()), log: `${text}\n${shell.log()}` };
+  await until(`this exits: ${text}`, () => shell.end() !== null, 110_000);
+  expect(shell.end(), `${text}\n${shell.log()}`).toBe(0);
+  return read("srv/ciruela/site/current/index.html");
 }
 
 const read = (path: string): string => readFileSync(rig.path(path), "utf8");
 
-test("the README starts a server, and each command of its table works after that", async () => {
-  const code = codeOf("README.md");
-  const [own] = code.filter(({ heading, language }) => heading === "A server of your own" && language === "");
-  const rows = code.filter((each) => each.heading === "Use it" && hasOwnLine(each));
-  expect(code.filter(hasOwnLine)).toEqual([own, ...rows]);
-  const begun = await type(`ssh-keygen -qt ed25519 -N '' -f ~/.ssh/id_ed25519\n${own?.text}`, "home");
-  expect(begun.status, begun.log).toBe(0);
-  expect(read("home/ciruela/site/current/rates.json")).toBe('{"EUR": 1.08}\n');
-  for (const { text } of rows) {
-    const [, command] = text.split(" ");
-    if (command === "watch") {
-      const watching = begin(text, "home/ciruela");
-      await until("date has run", () => /\d\d:\d\d:\d\d/.test(watching.log()));
-      await watching.stop("SIGINT");
-    } else if (command === "mount") {
-      if (!canMount) continue;
-      const mounted = await type(
-        `${text}\ntrap 'umount -l mounted' EXIT\ncp mounted/rates.json seen`,
-        "home/ciruela",
-      );
-      expect(mounted.status, mounted.log).toBe(0);
-      expect(read("home/ciruela/seen")).toContain("1.09");
-    } else {
-      const ended = await type(text, "home/ciruela", { EDITOR: "sed -i s/1.08/1.09/" });
-      expect(ended.status, ended.log).toBe(command === "release" ? 3 : 0);
-    }
-  }
-  expect(read("home/ciruela/copy/rates.json")).toContain("1.09"); // edited, removed, and brought back
-}, 120_000);
-
-test("the steps of the installation end with a rollback that works", async () => {
-  const code = codeOf("docs/install.md");
-  const blocks = ["Without the Debian package", "Set up a cluster", "Kubernetes"].flatMap((title) =>
-    code.filter(({ heading, language }) => heading === title && language === ""),
+test("the installation steps and the README's commands deploy and roll back", async () => {
+  const code = [...codeOf("docs/install.md"), ...codeOf("docs/migrate.md")];
+  const blocks = ["Install with npm", "Set up a cluster", "Kubernetes"].flatMap((title) =>
+    code.filter(({ heading, language }) => heading === title && language === "sh"),
   );
   const spans = code.filter((each) => each.language === null && hasOwnLine(each));
   expect(code.filter((each) => hasOwnLine(each) && ![...blocks, ...spans].includes(each))).toEqual([]);
   symlinkSync(".ssh/id_ciruela.pub", rig.path("home/id_ciruela.pub"));
-  const ended = await type([...blocks, ...spans].map(({ text }) => text).join("\n"), "home");
-  expect(ended.status, ended.log).toBe(0);
-  expect(read("srv/ciruela/site/current/index.html")).toBe("one\n");
-}, 120_000);
+  expect(await type([...blocks, ...spans].map(({ text }) => text).join("\n"))).toBe("one\n");
+
+  const everyday = codeOf("README.md")
+    .filter(hasOwnLine)
+    .flatMap(({ text }) => text.split("\n"));
+  const served: string[] = [];
+  for (const line of everyday) served.push(await type(line));
+  expect(served).toEqual(["two\n", "two\n", "one\n"]); // after sync, status and rollback
+}, 240_000);
