@@ -24,7 +24,7 @@ test("the package has every page that one of its pages names", () => {
   const isPacked = (name: string) =>
     files.some(({ path }) => `${path}/`.startsWith(`${name.replace(/\/$/, "")}/`));
   const pages = files.map(({ path }) => path).filter((path) => path.endsWith(".md"));
-  expect(pages).toContain("docs/operations.md");
+  expect(pages).toContain("docs/reference/server.md");
   const missing = pages.flatMap((page) =>
     namedIn(page, readFileSync(page, "utf8")).flatMap((named) =>
       isPacked(named) ? [] : `${page}: ${named}`,

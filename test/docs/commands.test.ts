@@ -41,7 +41,7 @@ test("every script, command and option that the documentation names exists", () 
 });
 
 /** These pages speak of options of other programs, too. */
-const OTHERS = /^docs\/(?:dev\/|performance|compatibility)/;
+const OTHERS = /^docs\/(?:dev\/|performance|reference\/compatibility)/;
 
 test("every option in a sentence of the manual exists", () => {
   const manual = readPages().filter(({ path }) => !OTHERS.test(path));

@@ -1,11 +1,11 @@
-/** `docs/operations.md` against a server that runs. */
+/** `docs/reference/server.md` against a server that runs. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { codeIn, tableBelow } from "../reference.ts";
 import { until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
 
-const PAGE = "docs/operations.md";
+const PAGE = "docs/reference/server.md";
 
 let rig: Rig;
 beforeAll(async () => {
@@ -30,7 +30,7 @@ function membersOf(page: object, closed: readonly string[], before = ""): readon
 
 test("the members of /status/ are those of its table", async () => {
   const page = (await rig.page(1)) as object;
-  const documented = tableBelow(PAGE, "Status page").flatMap(([members]) => codeIn(members));
+  const documented = tableBelow(PAGE, "Status").flatMap(([members]) => codeIn(members));
   expect(
     membersOf(page, ["conflicts", "problems", "process", "threads", "security.datagrams_refused"]).toSorted(),
   ).toEqual(documented.toSorted());
@@ -38,8 +38,8 @@ test("the members of /status/ are those of its table", async () => {
 });
 
 test("the other pages are there, with the members of their table", async () => {
-  const rows = tableBelow(PAGE, "Other pages").map(
-    ([pages, content]) => [codeIn(pages), codeIn(content)] as const,
+  const rows = tableBelow(PAGE, "Other endpoints").map(
+    ([pages, , fields]) => [codeIn(pages), codeIn(fields)] as const,
   );
   const { pages } = (await rig.page(1, "/")) as { readonly pages: readonly string[] };
   expect(["/status/", ...rows.flatMap(([names]) => names)].toSorted()).toEqual(pages.toSorted());

@@ -1,7 +1,6 @@
 /**
- * Every object that `--json` prints, with its members and their types. A member that is missing here is not printed, so
- * `docs/scripting.md`, which a test compares with these tables, describes all of them. Names and meanings of members
- * stay the same in every release; new ones may be added.
+ * The fields and types of every object that `--json` prints. A field that is not listed here is never printed, and a test compares these
+ * tables with `docs/reference/json.md`. The names and meanings of fields are frozen, but new ones may be added.
  */
 import { byEvent } from "../../../kernel/hook-events.ts";
 import { jsonLine } from "../../printable.ts";

@@ -1,5 +1,4 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { Help } from "commander";
 import { expect, test } from "vitest";
 import { loadClient } from "../../../adapters/cli/words/command-line.ts";
 import { tableOf } from "../../../adapters/cli/words/option-table.ts";
@@ -19,11 +18,11 @@ test("packaging/man/ is what --help says, and the package hands it to man: `npm 
   expect(described.man.toSorted()).toEqual(files.map((file) => `packaging/man/${file}`).toSorted());
 });
 
-test("each file of commands/ is a command of the list, which tells its words as its options do", () => {
+test("each file of commands/ is a command, and --help lists it by its name alone", () => {
   const files = Object.keys(COMMANDS).map((name) => `${name}.ts`);
   expect(readdirSync("adapters/cli/commands").toSorted()).toEqual(files.toSorted());
   for (const command of describeClient("1.2.3", () => {}).commands)
-    expect(command.createHelp().subcommandTerm(command)).toBe(new Help().subcommandTerm(command));
+    expect(command.createHelp().subcommandTerm(command)).toBe(command.name());
 });
 
 test("each command has two examples or more, which show that command and no other", () => {

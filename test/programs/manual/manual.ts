@@ -10,7 +10,6 @@ const describeClient = await loadClient();
 
 export type Page = { readonly file: string; readonly text: string };
 
-/** `docs/scripting.md` has what a page of the server cannot take from its options. */
 const SECTIONS = { ciruela: 1, "ciruela-server": 8 } as const;
 
 export function manualPages(version: string): readonly Page[] {

@@ -1,0 +1,16 @@
+/** The table of log events, from which the reference is generated, has no unused entries. */
+import { readdirSync, readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { LOG_EVENTS } from "../../kernel/log-events.ts";
+
+test("a server writes every log event of the table", () => {
+  const sources = ["kernel", "adapters"].flatMap((room) =>
+    readdirSync(room, { recursive: true, encoding: "utf8" })
+      .filter((name) => name.endsWith(".ts") && name !== "log-events.ts")
+      .map((name) => readFileSync(`${room}/${name}`, "utf8")),
+  );
+  const unwritten = Object.keys(LOG_EVENTS).filter(
+    (event) => !sources.some((text) => text.includes(`"${event}"`)),
+  );
+  expect(unwritten).toEqual([]);
+});
