@@ -56,7 +56,7 @@ export function strayOptions(pages: readonly Page[], { client, server }: Known):
   const commands = new Map(client.commands.map((command) => [command.name, command]));
   const anywhere: Table = {
     ...client,
-    options: [client, server, ...client.commands].flatMap(({ options }) => options),
+    options: [client, server, ...client.commands, ...server.commands].flatMap(({ options }) => options),
   };
   return pages.flatMap(({ path, code }) =>
     code.flatMap(({ line, text, language }) => {
