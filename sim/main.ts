@@ -1,4 +1,6 @@
 /** The simulator as a program: seeds or a script in, a verdict and a digest out. */
+import { exitOnClosedPipe } from "./cli/command.ts";
 import { runLine } from "./cli/commands.ts";
 
+exitOnClosedPipe();
 process.exitCode = await runLine(process.argv.slice(2));

@@ -1,17 +1,19 @@
 /** What `npm run sim` runs: packs the simulator's program and runs it in this process. */
+import { EXIT, exitOnClosedPipe } from "./cli/command.ts";
+
+exitOnClosedPipe();
 if (process.argv.length === 2) {
   // The program needs a moment to be packed, and a new user wants to know meanwhile what it is.
   process.stdout.write(
-    `This simulates a cluster of ciruela servers in one process, with one virtual clock. A seed decides which
-messages get lost, which disks fail and which servers lose their power; then every promise is checked.
+    `The simulator runs a Ciruela cluster in one process, on a virtual clock. A seed determines which messages are
+lost, which disks fail and which servers lose power. Invariants are checked after every step.
 
-As an example, a bug is planted in a copy of the code, found, made small and explained: about 20 seconds.
+This demo plants a bug in a copy of the code, then finds, reduces and explains it. It takes about 20 seconds.
 
 `,
   );
 }
 const { pack } = await import("./cli/pack.ts");
-const { EXIT } = await import("./cli/command.ts");
 
 const { program } = await pack(new URL("./main.ts", import.meta.url), null);
 process.once("SIGINT", () => process.exit(EXIT.interrupted));

@@ -32,7 +32,7 @@ export function firstDifference(script: Script, cast: Cast, crypto: Crypto): str
   const seen = differenceOf(before, moment);
   const field = seen === null ? fieldOfState(parting, script, cast, crypto) : seen.path.join(".");
   const where = `event ${moment.step} at ${printTime(moment.time)}`;
-  return `the runs part at ${where}, in ${field}:\n${printed(before)}\nand\n${printed(moment)}`;
+  return `the runs diverge at ${where}, in ${field}:\n${printed(before)}\nand\n${printed(moment)}`;
 }
 
 function stepsOf(script: Script, cast: Cast, crypto: Crypto): readonly Step[] {
@@ -75,7 +75,7 @@ function partingFrom(first: readonly Step[], script: Script, cast: Cast, crypto:
 /** The first run once more, to look at what was known when the runs parted. */
 function fieldOfState({ at, knows }: Parting, script: Script, cast: Cast, crypto: Crypto): string {
   let steps = 0;
-  let field = "something before it that no event shows";
+  let field = "earlier state that no event shows";
   let known: Known | null = null;
   runScript(script, cast, {
     crypto,

@@ -3,7 +3,7 @@
 /** A wrong command line, or one that is understood and cannot be done. */
 export class Usage extends Error {}
 
-/** Ends of the program; `docs/dev/simulator.md` tells what they mean. */
+/** Exit statuses, documented in `docs/dev/simulator.md`. */
 export const EXIT = {
   ok: 0,
   violation: 1,
@@ -11,7 +11,18 @@ export const EXIT = {
   usage: 64,
   failed: 70,
   interrupted: 130,
+  closedPipe: 141,
 } as const;
+
+/** Exits quietly when the reader of a pipe closes it, as `head` does. The status is not 0, because the run is unfinished. */
+export function exitOnClosedPipe(): void {
+  for (const stream of [process.stdout, process.stderr]) {
+    stream.on("error", (error: NodeJS.ErrnoException) => {
+      if (error.code !== "EPIPE") throw error;
+      process.exit(EXIT.closedPipe);
+    });
+  }
+}
 
 export function say(text: string): void {
   process.stdout.write(`${text}\n`);
@@ -23,28 +34,32 @@ export type Read<Value> = (option: string, text: string) => Value;
 export type Option<Value> = {
   /** Its value in the help; null for an option that takes none. */
   readonly shown: string | null;
-  readonly about: string | undefined;
+  readonly about: string;
   readonly isNeeded?: true;
   /** @param text  undefined when the option is not given */
   readonly read: (option: string, text: string | undefined) => Value;
 };
 
-export function flag(about?: string): Option<boolean> {
+export function flag(about: string): Option<boolean> {
   return { shown: null, about, read: (_, text) => text !== undefined };
 }
 
-export function optional<Value>(shown: string, read: Read<Value>, about?: string): Option<Value | null> {
+export function optional<Value>(shown: string, read: Read<Value>, about: string): Option<Value | null> {
   return { shown, about, read: (option, text) => (text === undefined ? null : read(option, text)) };
 }
 
 /** The help shows the value that counts when the option is not given. */
-export function usually<Value>(shown: string, read: Read<Value>, about?: string): Option<Value> {
-  return { shown, about, read: (option, text) => read(option, text ?? shown) };
+export function usually<Value>(shown: string, read: Read<Value>, about: string): Option<Value> {
+  return {
+    shown,
+    about: `${about} (default: ${shown})`,
+    read: (option, text) => read(option, text ?? shown),
+  };
 }
 
 export function needed<Value>(shown: string, read: Read<Value>, about: string): Option<Value> {
   const refuse = (option: string): never => {
-    throw new Usage(`${option} ${shown} is needed: ${about}`);
+    throw new Usage(`${option} ${shown} is required: ${about}`);
   };
   return { shown, about, isNeeded: true, read: (option, text) => read(option, text ?? refuse(option)) };
 }
@@ -61,13 +76,19 @@ export type Values<Table extends Options> = {
 } & { readonly words: readonly string[] };
 
 type Spec<Table extends Options> = {
+  /** One line for the list of commands. */
+  readonly summary: string;
   readonly about: string;
+  /** Arguments that follow the name of the command. */
+  readonly examples?: readonly string[];
   /** As the help shows them, and the fewest and the most. */
   readonly words?: readonly [shown: string, least: number, most: number];
   readonly options: Table;
 };
 
 export type Command = {
+  readonly summary: string;
+  readonly examples: readonly string[];
   readonly usage: (name: string) => string;
   /** @throws Usage */
   readonly prepare: (line: readonly string[], name: string) => Prepared;
@@ -84,6 +105,8 @@ export function command<Table extends Options, More extends object = object>(
   },
 ): Command {
   return {
+    summary: spec.summary,
+    examples: spec.examples ?? [],
     usage: (name) => usageOf(spec, name),
     prepare(line, name) {
       const values = valuesOf(spec, line, name) as Values<Table>;
@@ -110,10 +133,11 @@ function valuesOf(
       const value = joined.length > 0 ? joined.join("=") : line[++at];
       if (value === undefined || value === "") throw new Usage(`${option} needs a value`);
       given.set(option, value);
-    } else if (word.startsWith("-") && word !== "-") throw new Usage(`${word} is no option of ${name}`);
+    } else if (word.startsWith("-") && word !== "-") throw new Usage(`${name} has no option ${word}`);
     else words.push(word);
   }
-  if (words.length < least || words.length > most) throw new Usage(`${name} takes ${least} to ${most} words`);
+  if (words.length < least) throw new Usage(`${name} is missing an argument`);
+  if (words.length > most) throw new Usage(`unexpected argument for ${name}: ${words[most]}`);
   const values = Array.from(
     known,
     ([option, { read }]) => [option.slice(2), read(option, given.get(option))] as const,
@@ -121,21 +145,34 @@ function valuesOf(
   return { ...Object.fromEntries(values), words };
 }
 
-const COLUMNS = 110;
-
-function usageOf({ about, words, options }: Spec<Options>, name: string): string {
+function usageOf({ about, examples = [], words, options }: Spec<Options>, name: string): string {
   const all = Object.entries(options).map(([option, each]) => ({
     ...each,
     written: each.shown === null ? option : `${option} ${each.shown}`,
   }));
-  const lines = [words === undefined ? name : `${name} ${words[0]}`];
-  for (const { written, isNeeded } of all) {
-    const last = lines.pop() ?? "";
-    const part = isNeeded === true ? written : `[${written}]`;
-    lines.push(...(last.length + part.length < COLUMNS ? [`${last} ${part}`] : [last, `    ${part}`]));
-  }
-  const explained = all.filter((each) => each.about !== undefined);
-  const width = Math.max(...explained.map(({ written }) => written.length));
-  const notes = explained.map((each) => `    ${each.written.padEnd(width)}  ${each.about}`);
-  return [...lines, about.replace(/^/gm, "  "), ...notes].join("\n");
+  const invocation = `npm run sim -- ${name}`;
+  const synopsis = [
+    invocation,
+    ...(words === undefined ? [] : [words[0]]),
+    ...all.filter(({ isNeeded }) => isNeeded === true).map(({ written }) => written),
+    ...(all.length === 0 ? [] : ["[OPTIONS]"]),
+  ];
+  const width = Math.max(...all.map(({ written }) => written.length));
+  return [
+    `Usage: ${synopsis.join(" ")}`,
+    about,
+    ...helpSection(
+      "Examples",
+      examples.map((example) => `${invocation} ${example}`),
+    ),
+    ...helpSection(
+      "Options",
+      all.map((each) => `${each.written.padEnd(width)}  ${each.about}`),
+    ),
+  ].join("\n\n");
+}
+
+/** A titled, indented block of help text, or nothing if there are no lines. */
+export function helpSection(title: string, lines: readonly string[]): readonly string[] {
+  return lines.length === 0 ? [] : [[`${title}:`, ...lines].join("\n  ")];
 }

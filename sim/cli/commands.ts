@@ -1,6 +1,6 @@
 /** All commands by name, and the one that a command line asks for. */
 import { gaps, mutants } from "./bugs/mutants.ts";
-import { type Command, EXIT, type Prepared, Usage } from "./command.ts";
+import { type Command, EXIT, helpSection, type Prepared, Usage } from "./command.ts";
 import { compare } from "./compare.ts";
 import { demo } from "./demo.ts";
 import { keep, property, replay, shrink, why } from "./failure.ts";
@@ -13,29 +13,16 @@ import { swarm } from "./swarm.ts";
 import { sweep } from "./sweep.ts";
 import { verbs } from "./verbs.ts";
 
-/** In the order of the help text. */
+/** The commands, grouped as in the help text. */
+const GROUPS: Readonly<Record<string, Readonly<Record<string, Command>>>> = {
+  "Find failures": { demo, run, hunt, property, sweep },
+  "Debug a failure": { replay, shrink, why, fork, keep, verbs },
+  "Check coverage": { map, merge, mutants, gaps },
+  "Measure performance": { compare, swarm, gossip, speed },
+};
+
 export const COMMANDS: ReadonlyMap<string, Command> = new Map(
-  Object.entries({
-    demo,
-    run,
-    hunt,
-    replay,
-    shrink,
-    why,
-    keep,
-    verbs,
-    fork,
-    compare,
-    map,
-    property,
-    merge,
-    mutants,
-    gaps,
-    sweep,
-    speed,
-    swarm,
-    gossip,
-  }),
+  Object.values(GROUPS).flatMap((group) => Object.entries(group)),
 );
 
 export type ParsedArguments =
@@ -62,7 +49,9 @@ export async function runLine(line: readonly string[]): Promise<number> {
 }
 
 function refuse(what: string, name: string | null): number {
-  process.stderr.write(`sim: ${what}\nnpm run sim -- ${name === null ? "" : `${name} `}--help tells more\n`);
+  process.stderr.write(
+    `sim: ${what}\nRun \`npm run sim -- ${name === null ? "" : `${name} `}--help\` for usage.\n`,
+  );
   return EXIT.usage;
 }
 
@@ -72,11 +61,11 @@ export function parseArguments(line: readonly string[]): ParsedArguments {
   const name = named ? first : first === undefined ? "demo" : "run";
   const command = COMMANDS.get(name);
   if (command === undefined) {
-    const what = `${name} is none of the commands ${[...COMMANDS.keys()].join(", ")}`;
+    const what = `unknown command ${name}; the commands are ${[...COMMANDS.keys()].join(", ")}`;
     return { kind: "wrong", what, of: null };
   }
   if (line.includes("--help") || line.includes("-h")) {
-    return { kind: "help", text: named ? `npm run sim -- ${command.usage(name)}\n` : helpText() };
+    return { kind: "help", text: named ? `${command.usage(name)}\n` : helpText() };
   }
   try {
     return { kind: "command", name, ...command.prepare(named ? line.slice(1) : line, name) };
@@ -87,16 +76,29 @@ export function parseArguments(line: readonly string[]): ParsedArguments {
 }
 
 function helpText(): string {
-  return `npm run sim -- COMMAND ...
+  const width = Math.max(...Array.from(COMMANDS.keys(), (name) => name.length));
+  const groups = Object.entries(GROUPS).flatMap(([title, group]) =>
+    helpSection(
+      title,
+      Object.entries(group).map(([name, { summary }]) => `${name.padEnd(width)}  ${summary}`),
+    ),
+  );
+  return `Usage: npm run sim -- [COMMAND] [OPTIONS]
 
-Runs the kernel in a simulated cluster under faults, and judges it.
+Runs a Ciruela cluster on a virtual clock, injects faults and checks invariants.
+The same seed gives the same run on every machine.
 
-${Array.from(COMMANDS, ([name, { usage }]) => usage(name)).join("\n\n")}
+Examples:
+  npm run sim -- --seed 1             replay one seed
+  npm run sim -- hunt --minutes 5     search for a failing seed
+  npm run sim -- shrink --seed N      reduce a failing seed to a minimal script
+  npm run sim -- why found.sim        explain why a script fails
 
---mutant NAME plants the bug test/mutants/NAME.mutant in a copy of the kernel. --jobs N is processes side by side, and
-changes no result. --cast FILE runs another protocol, as docs/dev/own-protocol.md tells. \`run\` ends with \`digest HEX\`: the
-same for the same run, on every machine. A value in place of a placeholder, as in [--runs 100], counts without the option.
-Exit: 0 all well, 1 a promise was broken, 2 two runs of one script differed, 64 a wrong command line, 70 the simulator
-failed, 130 interrupted.
+${groups.join("\n\n")}
+
+Exit status: 0 passed, 1 invariant violated, 2 nondeterministic run, 64 usage error,
+70 internal error, 130 interrupted, 141 output pipe closed.
+
+Run \`npm run sim -- COMMAND --help\` for options. The guide is docs/dev/simulator.md.
 `;
 }

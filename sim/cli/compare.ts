@@ -13,19 +13,20 @@ import { tasksOf, workOf } from "./work.ts";
 const LIMIT_MAX = 2 ** 40;
 
 export const compare = command({
-  about: `The same seeds under two sets of parameters, so that chance is the same for both: the share of failing seeds, seconds
-until all agree after the last fault, datagrams and bytes sent. A parameter is a limit of kernel/config.ts, nodes=N servers,
-mutant=NAME, kernel=DIR for the kernel of another checkout, or cast=FILE for another protocol.
-  compare --a gossipIntervalMs=1000 --b gossipIntervalMs=500 --seeds 1..100`,
+  summary: "Compare two sets of parameters on the same seeds",
+  examples: ["--a gossipIntervalMs=1000 --b gossipIntervalMs=500 --seeds 1..100"],
+  about: `Runs the same seeds with two sets of parameters and compares the failure rate, convergence time and traffic.
+A parameter is a limit from kernel/config.ts, nodes=N, mutant=NAME, kernel=DIR (the kernel of another
+checkout) or cast=FILE (another protocol).`,
   options: {
-    "--a": optional("NAME=VALUE,...", variantOf, "the first set; without it, all is as it is"),
-    "--b": needed("NAME=VALUE,...", variantOf, "the second set, as gossipIntervalMs=500"),
-    "--seeds": usually("1..100", asSeeds),
-    "--marks": optional("MARK,...", asList(asText), "also how often these trace marks were seen"),
+    "--a": optional("NAME=VALUE,...", variantOf, "the first set of parameters (default: no changes)"),
+    "--b": needed("NAME=VALUE,...", variantOf, "the second set of parameters, such as gossipIntervalMs=500"),
+    "--seeds": usually("1..100", asSeeds, "the seeds to compare"),
+    "--marks": optional("MARK,...", asList(asText), "also count these trace marks"),
     "--rows": optional(
       "FILE",
       asText,
-      "a row a seed with all measures, for a plot: CSV when FILE ends with .csv, else JSON lines",
+      "write one row per seed: CSV if FILE ends in .csv, otherwise JSON lines",
     ),
     ...JOBS,
   },
@@ -64,15 +65,17 @@ export function variantOf(option: string, text: string): Variant {
       limits[name] = asWhole(0, LIMIT_MAX)(`${option} ${name}`, value);
     else {
       const known = ["nodes", ...NAMED, ...Object.keys(DEFAULT_LIMITS)].join(", ");
-      throw new Usage(`${option} ${name} is none of ${known}`);
+      throw new Usage(`${option} ${name} is not one of ${known}`);
     }
   }
   if (
     named.cast !== null &&
     (named.kernel !== null || named.mutant !== null || Object.keys(limits).length > 0)
   )
-    throw new Usage(`${option}: limits, a bug and a kernel are of ciruela's protocol, not of ${named.cast}`);
-  return { text: text === "" ? "as it is" : text, limits, nodes, ...named };
+    throw new Usage(
+      `${option}: limits, mutant= and kernel= apply only to Ciruela's protocol, not to ${named.cast}`,
+    );
+  return { text: text === "" ? "defaults" : text, limits, nodes, ...named };
 }
 
 const NAMED = ["mutant", "kernel", "cast"] as const;
@@ -110,7 +113,7 @@ export function describeComparison(
     const other = right[at];
     return other === undefined ? [] : [[FAILED.of(one), FAILED.of(other)] as const];
   });
-  if (pairs.length === 0) return [...head, "no seed is all well under both"].join("\n");
+  if (pairs.length === 0) return [...head, "no seed passed with both sets of parameters"].join("\n");
   const titles = ["", "A", "B", "B - A", "95 %", "less", "same", "more", "sign test"];
   const rows = [
     cellsOf(`${FAILED.name}, of ${all.length}`, comparePairs(all)),
@@ -118,7 +121,7 @@ export function describeComparison(
   ];
   return [
     ...head,
-    `means of a run, but for the first row of the ${pairs.length} seeds that are all well under both:`,
+    `means per run; except for the first row, over the ${pairs.length} seeds that passed with both sets:`,
     tableOf(titles, rows),
   ].join("\n");
 }

@@ -21,7 +21,7 @@ async function begin(): Promise<() => Covered> {
       if (error !== null) throw error;
       functions = answer.result.find(({ url }) => url.endsWith(`/${program}`))?.functions ?? null;
     });
-    if (functions === null) throw new Error("V8 has counted nothing of the program");
+    if (functions === null) throw new Error("V8 collected no coverage for the program");
     return functions;
   };
 }

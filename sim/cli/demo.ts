@@ -9,11 +9,12 @@ import { tasksOf, workOf } from "./work.ts";
 const MUTANT = "reported_early";
 const SEEDS = { kind: "seeds", from: 1, to: 12 } as const;
 const RUNS_MAX = 200;
-const MESSAGE = /^ *\S+ {2}(?:! .*|\S+ sends \w+ to .*)$/;
+const MESSAGE = /^ *\S+ {2}(?:! .*|\S+ sends \w+(?: response)? to .*)$/;
 
 export const demo = command({
+  summary: "Find, reduce and explain a planted bug (the default)",
   about:
-    "A planted bug is found, made small and explained; then the same script without the bug. This runs without a command.",
+    "Plants a bug, finds it, reduces the failing script and explains the failure. This is the default command.",
   options: JOBS,
   run({ jobs }) {
     const bug = readMutant(MUTANT);
@@ -22,39 +23,37 @@ export const demo = command({
 });
 
 async function show({ file, before, after }: Mutant, jobs: number | null): Promise<number> {
-  say(`The bug, in ${file}: a server reports an image while it is still moving it into its place.\n`);
+  say(`The bug, in ${file}: a server confirms an image before it has finished committing it.\n`);
   say(`${before.replace(/^/gm, "  - ")}\n${after.replace(/^/gm, "  + ")}\n`);
 
-  say("Running seeds until one breaks a promise ...");
+  say("Running seeds until one violates an invariant ...");
   const work = await workOf(SEEDS);
   const bugged = { mutant: MUTANT, jobs };
   const findings = await findingsOf(bugged, tasksOf(work));
   const last = findings.length - 1;
   const found = findings[last];
   if (found?.trouble?.kind !== "violation") {
-    say("No seed has found it, which is a bug of the simulator.");
+    say("No seed found the planted bug. This is a bug in the simulator.");
     return EXIT.violation;
   }
   const first = SEEDS.from + last;
-  say(`Seed ${first} does, with a script of ${linesIn(found.script)} lines. Leaving out lines ...`);
+  say(`Seed ${first} fails, with a script of ${linesIn(found.script)} lines. Reducing the script ...`);
   const small = smallestIn(
     await findingOf(bugged, { of: { script: found.script }, shrinkRunsMax: RUNS_MAX }),
   );
   const left = linesIn(small) === 1 ? "One line is" : `${linesIn(small)} lines are`;
-  say(`${left} enough to break it:\n\n${small.replace(/^(?=.)/gm, "  ")}`);
+  say(`${left} enough to reproduce the failure:\n\n${small.replace(/^(?=.)/gm, "  ")}`);
 
   const told = await findingOf(bugged, { of: { script: small }, story: true });
   const deeds = (told.story ?? []).filter((sentence) => !MESSAGE.test(sentence));
-  say(`What happened, without the messages; * is what the script did:\n\n${deeds.join("\n")}\n`);
+  say(`What happened (* marks a script line; network messages are omitted):\n\n${deeds.join("\n")}\n`);
 
   const real = await findingOf({}, { of: { script: small } });
-  say(
-    `The same script without the bug: ${real.trouble === null ? "all promises are kept" : "fails, too"}.\n`,
-  );
+  say(`Without the bug, the same script ${real.trouble === null ? "passes" : "also fails"}.\n`);
   const seed = `--seed ${first} --mutant ${MUTANT}`;
-  say(`Next, look for a bug that is not planted:
+  say(`Next, search for a real bug:
   npm run sim -- hunt --minutes 5
-or look at this one in a browser, with every message:
+or inspect this failure in a browser, with every message:
   npm run sim -- shrink ${seed} --html found.html
 All commands: npm run sim -- --help`);
   return exitOf(real);

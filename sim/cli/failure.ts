@@ -18,29 +18,31 @@ const SHRINK_RUNS_MAX = 3_000;
 const DRAWN_MAX = 1_000_000;
 
 export const property = command({
-  about: `Scripts as fast-check draws them, until one fails, and what its shrinking makes of that one: a script on standard
-output, as \`replay\` takes it.
-  property --mutant reported_early > found.sim; replay found.sim --mutant reported_early`,
+  summary: "Generate and shrink scripts with fast-check",
+  examples: ["--mutant reported_early"],
+  about:
+    "Generates scripts with fast-check until one fails, then shrinks that script and prints it to standard output.",
   options: {
-    "--runs": usually("100", asWhole(1, DRAWN_MAX), "so many scripts at most"),
-    "--first": usually("1", asSeed, "the seed of fast-check"),
+    "--runs": usually("100", asWhole(1, DRAWN_MAX), "maximum number of scripts"),
+    "--first": usually("1", asSeed, "the seed for fast-check"),
     ...MACHINES,
   },
   async run(asked) {
     const finding = await findingOf(asked, { of: { runs: asked.runs, drawnFrom: asked.first } });
     const { trouble, script } = finding;
     const detail = trouble?.kind === "violation" ? trouble.failure.detail : "";
-    if (trouble === null) say(`// ${asked.runs} scripts, all well`);
+    if (trouble === null) say(`// ${asked.runs} scripts passed`);
     else process.stdout.write(`${detail.replace(/^/gm, "// ")}\n// fails: ${codeOf(finding)}\n${script}`);
     return exitOf(finding);
   },
 });
 
 export const replay = command({
-  about: `A script again, on the code as it is. Says what \`// fails:\` in it says and whether that is still so, and which lines
-do not apply any more because they meet nothing that they could change.
-FILE may also be a recording of a real server, from the folder \`recordings\` of its database: says what the server ended
-with, whether this code does the same, and the story of it. Exit: 1 this code fails, 2 it decides otherwise.`,
+  summary: "Run a saved script, or a recording from a real server",
+  examples: ["test/sim/scripts/client-dies.sim"],
+  about: `Runs a saved script on the current code, and reports whether it still fails as its \`// fails:\` line says.
+FILE may also be a recording from the \`recordings\` directory of a real server's database. In that case the exit
+status is 1 if the current code fails, and 2 if it behaves differently from the recorded server.`,
   words: FILE,
   options: { ...SCRIPT, ...MACHINES, ...HTML },
   derive: (values) => ({ what: whatOf(values) }),
@@ -52,12 +54,11 @@ with, whether this code does the same, and the story of it. Exit: 1 this code fa
     const finding = await findingOf(asked, { of, twice: true });
     const code = codeOf(finding);
     say(describeTrouble(name, finding, { ...asked, what: work.wordsOf(0) }));
-    if (code === null) for (const line of finding.idle) say(`does not apply any more: ${line}`);
+    if (code === null) for (const line of finding.idle) say(`had no effect: ${line}`);
     const [, expected] = /^\/\/ fails: (\w+)/m.exec("script" in of ? of.script : "") ?? [];
     if (expected !== undefined) {
-      const now =
-        code === expected ? "still does" : `now ${code === null ? "does not" : `fails with ${code}`}`;
-      say(`it failed with ${expected} when it was written, and ${now}`);
+      const now = code === expected ? "still does" : `now ${code === null ? "passes" : `fails with ${code}`}`;
+      say(`this script failed with ${expected} when it was saved, and ${now}`);
     }
     say(`digest ${finding.digest}`);
     await showViews(asked, of, name);
@@ -66,14 +67,17 @@ with, whether this code does the same, and the story of it. Exit: 1 this code fa
 });
 
 export const shrink = command({
-  about: "The smallest script that fails with the same code: without any one of its lines it would not.",
+  summary: "Reduce a failure to a minimal script",
+  examples: ["--seed 1 --mutant reported_early"],
+  about: `Reduces a failing seed or script until every remaining line is needed to violate the same invariant.
+Prints the reduced script to standard output.`,
   words: FILE,
   options: { ...ONE_RUN, ...MACHINES, ...HTML },
   derive: (values) => ({ what: whatOf(values) }),
   async run(asked) {
     const work = await workOf(asked.what);
     const finding = await findingOf(asked, { of: work.of(0), shrinkRunsMax: SHRINK_RUNS_MAX });
-    if (finding.trouble === null) say("all well: there is nothing to shrink");
+    if (finding.trouble === null) say("the run passed, so there is nothing to shrink");
     else {
       const script = smallestIn(finding);
       const cast = asked.cast === null ? "" : `// cast: ${shellWord(asked.cast)}\n`;
@@ -85,15 +89,17 @@ export const shrink = command({
 });
 
 export const why = command({
-  about: `What led to a failure, in sentences: which host sent what to which, which fault hit it, which promise was broken.
-Lines with * are of the script, lines with ! are messages that a fault met.`,
+  summary: "Explain the events that led to a failure",
+  examples: ["--seed 1 --mutant reported_early"],
+  about: `Explains a failure by listing the events that led to it. The last line is the violated invariant.
+Lines with * come from the script, and lines with ! are messages that a fault affected.`,
   words: FILE,
   options: { ...ONE_RUN, ...MACHINES, ...HTML },
   derive: (values) => ({ what: whatOf(values) }),
   async run(asked) {
     const work = await workOf(asked.what);
     const finding = await findingOf(asked, { of: work.of(0), story: true });
-    if (finding.trouble === null) say(`${work.nameOf(0)}: all well, nothing to explain`);
+    if (finding.trouble === null) say(`${work.nameOf(0)}: passed, so there is nothing to explain`);
     else {
       say((finding.story ?? []).join("\n"));
       await showViews(asked, work.of(0), work.nameOf(0));
@@ -103,15 +109,17 @@ Lines with * are of the script, lines with ! are messages that a fault met.`,
 });
 
 const asName: Read<string> = (option, text) =>
-  /^[a-z0-9]+(-[a-z0-9]+)*$/.test(text) ? text : refuse(option, text, "no name like late-join");
+  /^[a-z0-9]+(-[a-z0-9]+)*$/.test(text) ? text : refuse(option, text, "not a name like late-join");
 
 export const keep = command({
-  about: `Shrinks a failure and files it as test/sim/scripts/WORDS.sim, where npm test runs it from then on. FILE may also be a
-recording of a server that ended on a bug: it goes to test/recording/kept/WORDS.recording.`,
+  summary: "Save a failure as a regression test",
+  examples: ["found.sim --name late-join"],
+  about: `Reduces a failure and saves it as test/sim/scripts/WORDS.sim, which \`npm test\` then runs. If FILE is a recording
+of a real server that crashed, it is saved as test/recording/kept/WORDS.recording.`,
   words: FILE,
   options: {
     ...ONE_RUN,
-    "--name": needed("WORDS", asName, "the name of the test, like late-join"),
+    "--name": needed("WORDS", asName, "the name of the test, such as late-join"),
     ...MUTANT,
   },
   derive: (values) => ({ what: whatOf(values) }),
@@ -121,10 +129,10 @@ recording of a server that ended on a bug: it goes to test/recording/kept/WORDS.
       recording === null ? new URL(`${name}.sim`, KEPT) : new URL(`${name}.recording`, RECORDINGS),
     );
     if (recording !== null && seed !== null) throw new Usage(`${recording} is a recording, and has no seed`);
-    if (existsSync(file)) throw new Usage(`${file} is there already`);
+    if (existsSync(file)) throw new Usage(`${file} already exists`);
     if (recording !== null) {
       const now = (await keepRecorded(recording, file, mutant)) ? "still fails" : "does not fail";
-      say(`kept as ${file}; npm test replays it from now on, and this code ${now} in it`);
+      say(`saved as ${file}, which npm test now replays; the current code ${now} on it`);
       return EXIT.ok;
     }
     const work = await workOf(what);
@@ -137,7 +145,7 @@ recording of a server that ended on a bug: it goes to test/recording/kept/WORDS.
       file,
       `// Found by ${found}: ${detail.split("\n")[0]}\n// fails: ${code}\n${smallestIn(finding)}`,
     );
-    say(`kept as ${file}; npm test runs it from now on`);
+    say(`saved as ${file}, which npm test now runs`);
     return EXIT.ok;
   },
 });

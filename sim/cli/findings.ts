@@ -94,7 +94,7 @@ export async function findingsOf(
     return findings.slice(0, wanted);
   } catch (error) {
     if (hunters.cast == null || !(error instanceof WorkerEnded)) throw error;
-    throw new Usage(`${hunters.cast} could not be run, since ${error.message}: its own message is above`);
+    throw new Usage(`${hunters.cast} could not be run (${error.message}); see the error above`);
   } finally {
     wanted = 0;
     progress?.end();

@@ -27,24 +27,30 @@ const FUTURES: Seeds = { kind: "seeds", from: 1, to: 32 };
 type Future = { readonly name: string; readonly script: Script };
 
 export const fork = command({
-  about: `The run up to a moment, and then something else. Prints the digest of what the futures have in common, how many fail and
-how, and the script of the first of each kind.
-  fork --seed 7 --at 2s --lines 'crash n1 disk=weak; at 4s start n1'`,
+  summary: "Continue a run from a given time with different faults",
+  examples: ["--seed 7 --at 2s --lines 'crash n1 disk=weak; at 4s start n1'"],
+  about: `Replays a run up to a given time, then continues it with different faults. Prints the digest of the shared
+prefix, the number of continuations that fail, and one script for each kind of failure.`,
   words: FILE,
   options: {
     ...ONE_RUN,
-    "--at": needed("TIME", asTime, "the moment, as 2s or 1500ms"),
-    "--lines": optional("'LINE; LINE'", asText, "these lines, at that moment where they name no other"),
+    "--at": needed("TIME", asTime, "the time of the fork, such as 2s or 1500ms"),
+    "--lines": optional(
+      "'LINE; LINE'",
+      asText,
+      "continue with these script lines; a line without a time runs at the fork",
+    ),
     "--futures": optional(
       "A..B",
       asSeeds,
-      "or the faults of these seeds, with the uploads of the run itself; without both: 1..32",
+      "continue with the faults of these seeds and the original uploads (default: 1..32)",
     ),
     ...MUTANT,
     ...JOBS,
   },
   derive(values) {
-    if (values.lines !== null && values.futures !== null) throw new Usage("one of --lines and --futures");
+    if (values.lines !== null && values.futures !== null)
+      throw new Usage("give either --lines or --futures, not both");
     return { what: whatOf(values) };
   },
   async run({ what, at, lines, futures: seeds, ...hunters }) {
@@ -98,8 +104,8 @@ export function describeFork(futures: readonly Future[], findings: readonly Find
     return [`\n${code}: ${places.length}: ${names}`, `${future.name}: ${detail}`, finding.script.trimEnd()];
   });
   return [
-    `${findings.length} futures from ${printTime(at)} on; what is before it has the digest ${[...pasts].join(" and ")}`,
-    `${findings.length - failing} all well, ${failing} failed`,
+    `${findings.length} futures from ${printTime(at)}; the shared prefix has the digest ${[...pasts].join(" and ")}`,
+    `${findings.length - failing} passed, ${failing} failed`,
     ...told,
   ].join("\n");
 }

@@ -40,18 +40,20 @@ const COLUMNS: readonly Column<Row>[] = [
 ];
 
 export const gossip = command({
-  about: `Rounds of gossip, of one second, from the first server that accepts a small image until the others know of it and until
-they have it: quantiles over all servers, and over images until the last server.`,
+  summary: "Measure how fast a small image spreads",
+  examples: ["--nodes 3,10,30 --loss 0,5"],
+  about: `Measures how many one-second gossip rounds pass between the first server accepting a small image and the other
+servers learning of it and storing it. Prints quantiles per server, and per image for the last server.`,
   options: {
-    "--nodes": usually("3,10,30,100,300,1000", asList(asWhole(2, SERVERS_MAX))),
+    "--nodes": usually("3,10,30,100,300,1000", asList(asWhole(2, SERVERS_MAX)), "cluster sizes"),
     "--loss": usually(
       "0,1,5,20",
       asList(asWhole(0, 99)),
-      "of a hundred datagrams; connections lose nothing and take longer",
+      "percentage of datagrams lost; connections retransmit instead",
     ),
-    "--images": usually("10", asWhole(1, IMAGES_MAX), "each cluster gets so many, one after the other"),
-    "--seeds": usually("3", asWhole(1, IMAGES_MAX), "so many clusters of each size and loss"),
-    "--seed": usually("1", asSeed, "of the first cluster"),
+    "--images": usually("10", asWhole(1, IMAGES_MAX), "images uploaded to each cluster, one after another"),
+    "--seeds": usually("3", asWhole(1, IMAGES_MAX), "clusters for each size and loss rate"),
+    "--seed": usually("1", asSeed, "seed of the first cluster"),
   },
   async run({ nodes, loss: losses, images, seeds, seed }) {
     const crypto = createCrypto(await createFastCrypto());
@@ -68,7 +70,7 @@ they have it: quantiles over all servers, and over images until the last server.
           print({ servers, loss, until, rounds: histogramOf(spreads.flatMap((spread) => spread[name])) });
         const missing = spreads.reduce((sum, each) => sum + each.missing, 0);
         complete &&= missing === 0;
-        const note = missing === 0 ? "" : `; ${missing} servers never had it in two minutes`;
+        const note = missing === 0 ? "" : `; ${missing} servers did not get the image within two minutes`;
         process.stderr.write(`${servers} servers, ${loss} %: ${(user / SECOND).toFixed(1)} s CPU${note}\n`);
       }
     }

@@ -70,7 +70,7 @@ export function describeHunt(
     seenIn(results, "faults"),
     seenIn(results, "cells"),
   ];
-  const hit = `faults that hit: ${totalOf(Object.values(faults), Number)}: ${printCounts(faults)}`;
+  const hit = `faults injected: ${totalOf(Object.values(faults), Number)}: ${printCounts(faults)}`;
   const own = results[0]?.own;
   // Marks, phases and kinds of faults that have to be seen are those of ciruela.
   if (own !== undefined)
@@ -90,7 +90,7 @@ export function describeHunt(
     }),
     ...(idle.length === 0
       ? []
-      : [`  script lines that never changed anything, ${idle.length}: ${idle.join(", ")}`]),
+      : [`  script lines that never had an effect, ${idle.length}: ${idle.join(", ")}`]),
     ...kernel.lacking,
   ];
   const impossible = Object.keys(cells).filter((cell) => !CELLS.includes(cell));
@@ -102,11 +102,11 @@ export function describeHunt(
     `fault x phase: ${CELLS.length - neverSeen(results, "cells").length} of ${CELLS.length} cells seen, ${describeRarest(cells)}`,
     ...(impossible.length === 0
       ? []
-      : [`cells that sim/script/kinds.ts calls impossible: ${impossible.join(", ")}`]),
+      : [`cells seen although sim/script/kinds.ts lists them as impossible: ${impossible.join(", ")}`]),
     ...kernel.counts,
     ...(lacking.length === 0
-      ? ["everything that can be seen was seen"]
-      : ["NOT EVERYTHING WAS SEEN: hunt longer, or find out why it does not happen", ...lacking]),
+      ? ["coverage is complete"]
+      : ["COVERAGE IS INCOMPLETE: hunt for longer, or find out why these never occur", ...lacking]),
   ].join("\n");
 }
 
@@ -150,22 +150,24 @@ function describeRuns(results: readonly Result[], seconds: number | null): reado
   const speed =
     seconds === null
       ? ""
-      : `, ${Math.round(events / seconds)} events and ${Math.round(simulated / seconds)} simulated seconds a second`;
+      : `, ${Math.round(events / seconds)} events and ${Math.round(simulated / seconds)} simulated seconds per second`;
   const share = ((100 * excused.length) / Math.max(1, results.length)).toFixed(1);
   const valid = seeds.length - invalid.length;
   return [
-    `${seeds.length} seeds${kept === 0 ? "" : `, ${kept} runs of kept scripts`}${seconds === null ? "" : ` in ${seconds.toFixed(0)} s`}, ${failures.length} failed${speed}`,
-    `simulated: ${(days / 365.25).toFixed(4)} years of servers (${days.toFixed(2)} days), ${events} events`,
+    `${seeds.length} seeds${kept === 0 ? "" : `, ${kept} runs of regression scripts`}${seconds === null ? "" : ` in ${seconds.toFixed(0)} s`}, ${failures.length} failed${speed}`,
+    `simulated: ${(days / 365.25).toFixed(4)} server-years (${days.toFixed(2)} server-days), ${events} events`,
     failures.length === 0
       ? valid < RULE_OF_THREE
-        ? "too few seeds for a bound on the rate of failures"
-        : `failing seeds are fewer than 1 in ${Math.floor(valid / RULE_OF_THREE)}, at 95 %`
+        ? "too few seeds to estimate the failure rate"
+        : `failure rate: below 1 in ${Math.floor(valid / RULE_OF_THREE)} seeds, with 95 % confidence`
       : failures.map(({ name, trouble }) => `${name}: ${trouble}`).join("\n"),
-    `invalid, since hardly anything was said before the first fault: ${invalid.length}${named(invalid)}`,
+    `seeds not counted (too little traffic before the first fault): ${invalid.length}${named(invalid)}`,
     ...(results[0]?.own?.hasUploads === false
       ? []
-      : [`excused paths: ${sum((each) => each.excused)}, in ${share} % of the runs${named(excused)}`]),
-    ...(excused.length === 0 ? [] : [`  why: ${printCounts(seenIn(excused, "excuses"))}`]),
+      : [
+          `paths exempt from the convergence check: ${sum((each) => each.excused)}, in ${share} % of the runs${named(excused)}`,
+        ]),
+    ...(excused.length === 0 ? [] : [`  reasons: ${printCounts(seenIn(excused, "excuses"))}`]),
   ];
 }
 
@@ -174,7 +176,7 @@ function describeShares(shares: Shares | null): readonly string[] {
   const { seeds, kept } = shares;
   const part = (seconds: number): string =>
     `${seconds.toFixed(1)} s (${Math.round((100 * seconds) / (seeds + kept))} %)`;
-  return [`processor time: ${part(seeds)} for new seeds, ${part(kept)} for kept scripts`];
+  return [`CPU time: ${part(seeds)} for new seeds, ${part(kept)} for regression scripts`];
 }
 
 function named(results: readonly Result[]): string {
@@ -196,5 +198,5 @@ function idleKinds(results: readonly Result[]): readonly string[] {
 function describeRarest(cells: Counts): string {
   const seen = CELLS.filter((cell) => cells[cell] !== undefined);
   const rarest = seen.toSorted((a, b) => (cells[a] ?? 0) - (cells[b] ?? 0)).slice(0, RAREST_SHOWN);
-  return `the rarest: ${rarest.map((cell) => `${cell} ${cells[cell]}`).join(", ")}`;
+  return `rarest: ${rarest.map((cell) => `${cell} ${cells[cell]}`).join(", ")}`;
 }

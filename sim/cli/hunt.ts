@@ -32,28 +32,27 @@ const SEEDS_MAX = 1_000_000;
 const SHRINK_RUNS_MAX = 150;
 
 const asMinutes: Read<number> = (option, text) =>
-  /^\d{1,5}(\.\d+)?$/.test(text) ? Number(text) : refuse(option, text, "no number");
+  /^\d{1,5}(\.\d+)?$/.test(text) ? Number(text) : refuse(option, text, "not a number");
 
 export const hunt = command({
-  about: `Runs new seeds and the regression scripts of \`test/sim/scripts\` in turn, until the time is over or a run fails. The seeds
-get at least half of the CPU time. The summary counts runs, simulated time and faults, and gives an upper bound on the
-failure rate at 95 % confidence. It also names every mark, fault and phase that did not occur, every kernel function that
-was never entered, and every kind of script line that had no effect.`,
+  summary: "Search for failures for a given time, and report coverage",
+  examples: ["--minutes 5", "--seeds 1000..1999 --keep-going"],
+  about: `Searches for failures: alternates new seeds with the regression scripts in test/sim/scripts/ until the time is
+up or a run fails. New seeds get at least half of the CPU time. The summary gives an upper bound on the failure
+rate, and lists the marks, faults, phases and kernel functions that the search did not cover.`,
   options: {
-    "--minutes": optional("N", asMinutes),
-    "--first": optional("SEED", asSeed),
-    "--seeds": optional("A..B", asSeeds, "these seeds alone, however long they take"),
+    "--minutes": optional("N", asMinutes, "how long to search (default: 1)"),
+    "--first": optional("SEED", asSeed, "the first seed (default: 1)"),
+    "--seeds": optional("A..B", asSeeds, "run exactly these seeds, with no time limit"),
     "--keep-going": flag(
       "continue after a failure, and group the failures by invariant; scripts are not reduced",
     ),
-    "--json": flag(
-      "all of it as one JSON object, with the branches of the kernel that were never taken; seeds take longer",
-    ),
+    "--json": flag("print the summary as JSON, including kernel branch coverage (slower)"),
     ...CAMPAIGN,
   },
   derive({ minutes, first, seeds, "keep-going": keepGoing }) {
     if (seeds !== null && (minutes !== null || first !== null))
-      throw new Usage("--seeds names all seeds: --minutes and --first do not go with it");
+      throw new Usage("--seeds cannot be combined with --minutes or --first");
     const from = first ?? 1;
     const range: Seeds = seeds ?? { kind: "seeds", from, to: from + SEEDS_MAX - 1 };
     return { range, lengthMs: seeds === null ? (minutes ?? 1) * 60_000 : Infinity, keepGoing };
@@ -108,8 +107,10 @@ was never entered, and every kind of script line that had no effect.`,
 });
 
 export const merge = command({
-  about: `The results of shards as one: in any order, of any number, also more than once. Files of \`hunt\` also have the functions of
-the kernel that it has entered: a function counts as entered when one of them has.`,
+  summary: "Combine the results of several shards",
+  examples: ["part-1 part-2 --out all"],
+  about: `Combines the result files of several shards. Order and duplicates do not matter. Files from \`hunt\` also carry
+kernel coverage: a function is covered if any shard entered it.`,
   words: ["FILE...", 1, WORDS_MAX],
   options: { "--out": optional("FILE", asText) },
   async run({ words: files, out }) {
@@ -122,12 +123,18 @@ the kernel that it has entered: a function counts as entered when one of them ha
 });
 
 export const map = command({
-  about: `How often each kind of fault has met each phase of a server, in seeds that are run or in files that --out of \`run\`
-and \`hunt\` has written, and by name the cells that never were. A dot is a cell that cannot be.`,
+  summary: "Show which faults hit which server phases",
+  examples: ["--seeds 1..100"],
+  about: `Prints how often each kind of fault hit each server phase, and lists the combinations that never occurred.
+Reads --out files of \`run\` and \`hunt\`, or runs the given seeds. A dot marks an impossible combination.`,
   words: ["[FILE...]", 0, WORDS_MAX],
-  options: { "--seeds": optional("A..B", asSeeds), ...MACHINES, ...JOBS },
+  options: {
+    "--seeds": optional("A..B", asSeeds, "run these seeds instead of reading files"),
+    ...MACHINES,
+    ...JOBS,
+  },
   derive({ seeds, words: files }) {
-    if ((seeds === null) === (files.length === 0)) throw new Usage("one of --seeds and files is needed");
+    if ((seeds === null) === (files.length === 0)) throw new Usage("give either --seeds or result files");
     return { files };
   },
   async run({ seeds, files, ...hunters }) {

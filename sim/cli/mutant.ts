@@ -45,7 +45,7 @@ export function allMutants(): readonly Mutant[] {
 /** @throws Usage */
 export function readMutant(name: string): Mutant {
   const names = mutantNames();
-  if (!names.includes(name)) throw new Usage(`${name} is none of the mutants ${names.join(", ")}`);
+  if (!names.includes(name)) throw new Usage(`unknown mutant ${name}; the mutants are ${names.join(", ")}`);
   return fitting(fileOf(name));
 }
 
@@ -55,7 +55,7 @@ export function fitting(mutant: Mutant): Mutant {
     mutate(sourceOf(mutant.file), mutant);
     return mutant;
   } catch (error) {
-    throw new Usage(`test/mutants/${mutant.name}${SUFFIX} does not fit: ${(error as Error).message}`);
+    throw new Usage(`test/mutants/${mutant.name}${SUFFIX} does not apply: ${(error as Error).message}`);
   }
 }
 
@@ -68,7 +68,7 @@ export function parseMutant(name: string, saved: string): Mutant {
   const text = saved.replaceAll("\r\n", "\n");
   const wrong = (what: string): Usage => new Usage(`test/mutants/${name}${SUFFIX} ${what}`);
   const strange = text.split("\n").find((line) => !LINE.test(line));
-  if (strange !== undefined) throw wrong(`has a line of no known kind: ${strange}`);
+  if (strange !== undefined) throw wrong(`has an unrecognised line: ${strange}`);
   const one = (mark: string): string | null => {
     const [first = null, more] = linesOf(text, mark);
     if (more !== undefined) throw wrong(`has two \`${mark}\` lines`);
@@ -79,7 +79,7 @@ export function parseMutant(name: string, saved: string): Mutant {
   if (file === null || before === "") throw wrong("needs a `file` line, and `-` lines that it changes");
   const [from, fix = null] = (one("origin") ?? "simulator").split(": ");
   const origin = ORIGINS.find((each) => each === from);
-  if (origin === undefined) throw wrong(`has an origin that is none of ${ORIGINS.join(", ")}`);
+  if (origin === undefined) throw wrong(`has an origin that is not one of ${ORIGINS.join(", ")}`);
   const [needs, named] = [one("needs"), one("test")];
   const test = named === null ? null : parseNamedTest(named);
   if (test === null && (named !== null || origin === "0.6.12"))
@@ -92,7 +92,7 @@ export function parseMutant(name: string, saved: string): Mutant {
     }),
   );
   if (scripts.length !== linesOf(text, "script").length)
-    throw wrong("needs `>` lines behind each `script` line");
+    throw wrong("needs `>` lines after each `script` line");
   const after = linesOf(text, "+").join("\n");
   return {
     name,
@@ -128,6 +128,7 @@ export function sourceOf(file: string): string {
 /** The text with the bug in it. The lines that it changes must be there exactly once. */
 export function mutate(text: string, { file, before, after }: Change): string {
   const parts = text.split(before);
-  if (parts.length !== 2) throw new Error(`${file} has ${parts.length - 1} times: ${before}`);
+  if (parts.length !== 2)
+    throw new Error(`${file} contains this text ${parts.length - 1} times instead of once: ${before}`);
   return parts.join(after);
 }

@@ -27,7 +27,7 @@ export const asText: Read<string> = (_, text) => text;
 
 export function asWhole(least: number, most: number): Read<number> {
   return (option, text) =>
-    whole(text, least, most) ?? refuse(option, text, `no whole number from ${least} to ${most}`);
+    whole(text, least, most) ?? refuse(option, text, `not a whole number from ${least} to ${most}`);
 }
 
 export const asSeed = asWhole(0, SEED_MAX);
@@ -39,7 +39,7 @@ export function asList<Value>(read: Read<Value>): Read<readonly Value[]> {
 
 export function asOneOf<const Word extends string>(words: readonly Word[]): Read<Word> {
   return (option, text) =>
-    words.find((word) => word === text) ?? refuse(option, text, `none of ${words.join(", ")}`);
+    words.find((word) => word === text) ?? refuse(option, text, `not one of ${words.join(", ")}`);
 }
 
 /** `1..300`. */
@@ -47,20 +47,21 @@ export const asSeeds: Read<Seeds> = (option, text) => {
   const [first = "", last = "", more] = text.split("..");
   const [from, to] = [whole(first, 0, SEED_MAX), whole(last, 0, SEED_MAX)];
   if (from === null || to === null || more !== undefined || to < from)
-    return refuse(option, text, "no range like 1..300");
+    return refuse(option, text, "not a range like 1..300");
   return { kind: "seeds", from, to };
 };
 
 /** `2s`, `1500ms`, `7us`, in virtual microseconds. */
 export const asTime: Read<number> = (option, text) =>
-  parseTime(text) ?? refuse(option, text, "no time like 2s or 1500ms");
+  parseTime(text) ?? refuse(option, text, "not a time like 2s or 1500ms");
 
 /** `2/3`: the second of three. */
 const asShard: Read<Shard> = (option, text) => {
   const [at = "", of = "", more] = text.split("/");
   const count = whole(of, 1, SHARDS_MAX);
   const nth = count === null ? null : whole(at, 1, count);
-  if (nth === null || count === null || more !== undefined) return refuse(option, text, "no part like 2/3");
+  if (nth === null || count === null || more !== undefined)
+    return refuse(option, text, "not a shard like 2/3");
   return { at: nth - 1, of: count };
 };
 
@@ -73,20 +74,32 @@ function whole(text: string, least: number, most: number): number | null {
   return /^\d{1,16}$/.test(text) && value >= least && value <= most ? value : null;
 }
 
-export const JOBS = { "--jobs": optional("N", asWhole(1, JOBS_MAX)) };
-export const MUTANT = { "--mutant": optional("NAME", asText) };
-export const MACHINES = { ...MUTANT, "--cast": optional("FILE", asText) };
+export const JOBS = {
+  "--jobs": optional("N", asWhole(1, JOBS_MAX), "number of worker processes; does not affect results"),
+};
+export const MUTANT = {
+  "--mutant": optional("NAME", asText, "plant the bug test/mutants/NAME.mutant in a copy of the kernel"),
+};
+export const MACHINES = {
+  ...MUTANT,
+  "--cast": optional("FILE", asText, "simulate another protocol (see docs/dev/own-protocol.md)"),
+};
 export const CAMPAIGN = {
   ...MACHINES,
-  "--shard": optional("I/N", asShard, "2/3 is the second of three parts, for --out and `merge`"),
-  "--out": optional("FILE", asText, "a line for each seed"),
+  "--shard": optional("I/N", asShard, "run one part of the seeds: 2/3 is the second of three"),
+  "--out": optional("FILE", asText, "write one result line per seed, for `merge` and `map`"),
   ...JOBS,
 };
 
 /** A script may be the one word, or follow `--script`; `-` is standard input. */
 export const FILE = ["[FILE]", 0, 1] as const;
-export const SCRIPT = { "--script": optional("FILE", asText) };
-export const ONE_RUN = { "--seed": optional("N", asSeed), ...SCRIPT };
+export const SCRIPT = {
+  "--script": optional("FILE", asText, "the script to run; the same as the FILE argument"),
+};
+export const ONE_RUN = {
+  "--seed": optional("N", asSeed, "the seed to run; with a script, replaces the script's seed"),
+  ...SCRIPT,
+};
 
 type Named = Values<typeof SCRIPT> & {
   readonly seed?: number | null;
@@ -96,12 +109,12 @@ type Named = Values<typeof SCRIPT> & {
 
 /** A seed, seeds or a script, as far as the command has these options. */
 export function whatOf({ words: [word], script, seed = null, seeds: many = null, cast = null }: Named): What {
-  if (seed !== null && many !== null) throw new Usage("--seed and --seeds do not go together");
+  if (seed !== null && many !== null) throw new Usage("--seed cannot be combined with --seeds");
   const seeds: Seeds | null = seed === null ? many : { kind: "seeds", from: seed, to: seed };
   const file = script ?? word;
   if (file === undefined && seeds !== null) return seeds;
   if (file === undefined || (script !== null && word !== undefined))
-    throw new Usage("a seed or one script is needed");
+    throw new Usage("give a seed or one script");
   return {
     kind: "script",
     file,

@@ -123,7 +123,7 @@ async function built(mutant: Planted, own: Own, options: BuildOptions): Promise<
   }).catch((error: unknown) => {
     // With sources of others it is they that do not fit.
     if (own.cast == null && own.kernel == null) throw error;
-    throw new Usage(`${own.cast ?? own.kernel} does not fit the simulator: ${firstOf(error)}`);
+    throw new Usage(`${own.cast ?? own.kernel} is not compatible with the simulator: ${firstOf(error)}`);
   });
   return outputFiles.map(({ text }) => text);
 }
@@ -189,6 +189,7 @@ export const suited = (script) => (castOf(), played.suited(script));`;
 /** @throws Usage */
 function kernelIn(folder: string): string {
   const found = [join(folder, "kernel"), folder].find((each) => existsSync(join(each, "node.ts")));
-  if (found === undefined) throw new Usage(`${folder} has no kernel/node.ts: name a checkout of ciruela`);
+  if (found === undefined)
+    throw new Usage(`${folder} has no kernel/node.ts: give the path of a Ciruela checkout`);
   return resolve(found);
 }

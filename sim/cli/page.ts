@@ -33,7 +33,7 @@ export async function writePage(file: string, page: PageOf): Promise<void> {
     throw new Usage(`${file} cannot be written: ${error instanceof Error ? error.message : String(error)}`);
   }
   process.stderr.write(
-    `${file}: ${Math.ceil(Buffer.byteLength(text) / 1000)} kB, opens in a browser without a server\n`,
+    `wrote ${file} (${Math.ceil(Buffer.byteLength(text) / 1000)} kB); open it in a browser\n`,
   );
 }
 
@@ -52,7 +52,7 @@ async function pageOf({ name, recording, digest, mutant, cast = null }: PageOf):
   const smaller = printPage(thin, { simulator, script, style });
   if (smaller.length < PAGE_BYTES_MAX) return smaller;
   throw new Error(
-    `the page of ${recording.steps} events would have ${smaller.length} bytes: shrink the script first`,
+    `the report for ${recording.steps} events would be ${smaller.length} bytes: shrink the script first`,
   );
 }
 

@@ -33,7 +33,7 @@ export function createPool(
       const answer = (await ask(child, task)) as Answer;
       free.push(child);
       if (answer.ok) return answer;
-      if (answer.isMistake === true) throw new Usage(`the file of --cast is wrong: ${answer.error}`);
+      if (answer.isMistake === true) throw new Usage(`invalid --cast file: ${answer.error}`);
       throw new Error(`the simulator failed: ${answer.error}`);
     },
     covered: () => Promise.all(free.map(async (child) => (await ask(child, COVERAGE)) as Covered)),
@@ -50,7 +50,7 @@ export function createPool(
 function ask(child: ChildProcess, task: Task | typeof COVERAGE): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const gone = (code: number | null): void =>
-      reject(new WorkerEnded(`a worker ended with ${code ?? "a signal"}`));
+      reject(new WorkerEnded(`a worker exited with ${code ?? "a signal"}`));
     child.once("exit", gone);
     child.once("message", (answer) => {
       child.off("exit", gone);

@@ -10,15 +10,15 @@ export function describeReach(reach: Reach): ReachText {
   const wrong = entered.filter(isImpossible);
   return {
     counts: [
-      `functions of kernel/ entered: ${entered.length} of ${functions}; ${neverEntered.length - lacking.length} of the others cannot be, with the reasons in sim/cli/out-of-reach.txt`,
+      `kernel functions entered: ${entered.length} of ${functions}; ${neverEntered.length - lacking.length} of the others are unreachable (see sim/cli/out-of-reach.txt)`,
       ...(wrong.length === 0
         ? []
-        : [`entered, although sim/cli/out-of-reach.txt calls them out of reach: ${printPlaces(wrong)}`]),
+        : [`entered, although sim/cli/out-of-reach.txt lists them as unreachable: ${printPlaces(wrong)}`]),
     ],
     lacking:
       lacking.length === 0
         ? []
-        : [`  functions of kernel/ never entered, ${lacking.length}:`, ...byFile(lacking)],
+        : [`  kernel functions never entered, ${lacking.length}:`, ...byFile(lacking)],
   };
 }
 

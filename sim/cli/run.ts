@@ -15,21 +15,23 @@ const TWICE_EACH = 10; // of many seeds, one in so many is run a second time
 const SHRINK_RUNS_MAX = 150;
 
 export const run = command({
-  about: `Runs seeds, or a script; - reads standard input. One in ten seeds is run twice, the second time with its servers
-made and listed in another order. Before an option the word \`run\` may be left out; --script FILE is FILE.`,
+  summary: "Run seeds or a script and check the invariants",
+  examples: ["--seed 1", "--seeds 1..300", "found.sim --diagram"],
+  about: `Runs seeds or a script and checks every invariant. Use - to read the script from standard input. One seed in ten
+runs twice to check determinism. You can omit the word \`run\` before an option.`,
   words: FILE,
   options: {
     ...ONE_RUN,
-    "--seeds": optional("A..B", asSeeds),
-    "--check": flag("every one twice, and the first event and field that differ"),
+    "--seeds": optional("A..B", asSeeds, "a range of seeds, such as 1..300"),
+    "--check": flag("run every seed twice, and report the first event and field that differ"),
     "--trace": optional(
       "ndjson",
       asOneOf(["ndjson"]),
-      "everything of one run, one JSON object a line: `sim/view/lines.ts` says which",
+      "print every event of a single run as a JSON line (fields: sim/view/lines.ts)",
     ),
-    "--diagram": flag("one run as a sequence diagram of plain text: of a failure, what led to it"),
+    "--diagram": flag("print a single run as a text sequence diagram; for a failure, only its causes"),
     ...HTML,
-    "--no-shrink": flag("a failing script as it is"),
+    "--no-shrink": flag("do not reduce a failing script"),
     ...CAMPAIGN,
   },
   derive(values) {
@@ -37,9 +39,9 @@ made and listed in another order. Before an option the word \`run\` may be left 
     const view = diagram ? "--diagram" : html === null ? null : "--html";
     const ofOne = trace === null ? view : "--trace";
     if (ofOne !== null && seeds !== null && seeds.from !== seeds.to)
-      throw new Usage(`${ofOne} is of one run`);
+      throw new Usage(`${ofOne} needs a single run`);
     if (trace !== null && view !== null)
-      throw new Usage("--trace is all that is printed: --diagram and --html do not go with it");
+      throw new Usage("--trace cannot be combined with --diagram or --html");
     return { what: whatOf(values), shrink: !values["no-shrink"] };
   },
   async run(asked) {

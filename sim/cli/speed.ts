@@ -34,23 +34,24 @@ const COLUMNS: readonly Column<Measured & { readonly size: number; readonly runs
 ];
 
 export const speed = command({
-  about: `Simulated seconds a second of processor time, of one process, everything included: planning, disks, digests,
-signatures, the oracle, garbage collection. Each run is a plan of faults in a cluster of that many servers. Each plan is run
-several times, and the fastest counts: the first ones compile the code, and any may be disturbed by other programs. The last
-line is how long the memory of this machine takes just now: the larger the cluster, the more its speed is that.`,
+  summary: "Measure the speed of the simulator",
+  examples: ["--nodes 5,100"],
+  about: `Measures simulated seconds per CPU second in one process, including planning, disks, signatures and checks.
+Each fault plan runs several times and the fastest run is reported. The last line gives the current memory
+latency of this machine, which dominates the speed of large clusters.`,
   options: {
-    "--nodes": usually("5,100,1000", asList(asWhole(1, SERVERS_MAX))),
+    "--nodes": usually("5,100,1000", asList(asWhole(1, SERVERS_MAX)), "cluster sizes"),
     "--length": usually(
       "600",
       asWhole(1, LENGTH_MAX),
-      "the times of a plan are stretched to so many seconds; 25 is what a campaign runs",
+      "stretch each plan to this many seconds; `hunt` uses 25",
     ),
-    "--runs": optional("N", asWhole(1, RUNS_MAX), "plans of each size; without it small clusters have more"),
-    "--times": optional(
+    "--runs": optional(
       "N",
-      asWhole(1, TIMES_MAX),
-      "runs of each plan; without it three, and one from 500 servers on",
+      asWhole(1, RUNS_MAX),
+      "plans per cluster size (default: more for small clusters)",
     ),
+    "--times": optional("N", asWhole(1, TIMES_MAX), "runs per plan (default: 3, or 1 from 500 servers)"),
     "--first": usually("1", asWhole(1, Number.MAX_SAFE_INTEGER - RUNS_MAX), "the first seed"),
   },
   async run({ nodes, length, runs, times, first }) {
@@ -69,7 +70,7 @@ line is how long the memory of this machine takes just now: the larger the clust
         if (failure === null) fastest.set(seed, { time, steps, cpu });
         else if (turn < count)
           process.stderr.write(
-            `seed ${seed} with ${size} servers fails and is left out: ${failure.detail}\n`,
+            `seed ${seed} with ${size} servers failed and is excluded: ${failure.detail}\n`,
           );
       }
       if (fastest.size === 0) throw new Usage(`every run with ${size} servers fails`);
@@ -78,7 +79,7 @@ line is how long the memory of this machine takes just now: the larger the clust
       print({ size, runs: fastest.size, time: sum("time"), cpu: sum("cpu"), steps: sum("steps") });
     }
     const [near, far] = [NEAR_BYTES, FAR_BYTES].map((bytes) => loadNanos(bytes).toFixed(0));
-    say(`memory just now: ${near} ns a load of 4 MiB, ${far} ns of 256 MiB`);
+    say(`memory latency: ${near} ns per load within 4 MiB, ${far} ns within 256 MiB`);
     return EXIT.ok;
   },
 });

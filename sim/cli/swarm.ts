@@ -19,7 +19,9 @@ const KERNEL_BLOCKS_MAX = 200_000;
 
 const asPrice: Read<number> = (option, text) => {
   const micros = parseTime(text);
-  return micros === null || micros > PRICE_MAX ? refuse(option, text, "no time from 0us to 100ms") : micros;
+  return micros === null || micros > PRICE_MAX
+    ? refuse(option, text, "not a time from 0us to 100ms")
+    : micros;
 };
 
 /** `100MB`, `1gbit`: a whole number and a thousand, a million or a billion of the unit. */
@@ -68,36 +70,33 @@ const OF_SLOW: readonly Column<Row>[] = [
 ];
 
 export const swarm = command({
-  about: `A client gives an image to eight servers of a healthy cluster, and all get it. For each size: the least time in which
-lines of this rate allow it, the time from the signature to the last commit, their ratio, and traffic with all headers.
-Large swarms are computed by a model: the start of the servers by the whole kernel, the blocks by its scheduler alone.
-Each server has one processor; "ms / MB" is its time for the image. With 0us for both prices, only lines and disks take time.`,
+  summary: "Measure how fast a large image replicates",
+  examples: ["--nodes 8,150 --size 10MB"],
+  about: `Measures how fast an image spreads through a healthy cluster when the client uploads it to eight servers. Prints
+the theoretical minimum for the link rate, the time from signature to last commit, their ratio and the traffic.
+Large clusters use a model that runs only the block scheduler. Each server has one CPU; "ms / MB" is its CPU time.`,
   options: {
-    "--nodes": usually("8,150,1000", asList(asWhole(3, SERVERS_MAX))),
-    "--size": usually("10MB,100MB", asList(asQuantity("b", 1e9))),
-    "--rate": usually("1gbit", asQuantity("bit", 1e12)),
-    "--seed": usually("1", asSeed),
+    "--nodes": usually("8,150,1000", asList(asWhole(3, SERVERS_MAX)), "cluster sizes"),
+    "--size": usually("10MB,100MB", asList(asQuantity("b", 1e9)), "image sizes"),
+    "--rate": usually("1gbit", asQuantity("bit", 1e12), "link rate of each server"),
+    "--seed": usually("1", asSeed, "the seed"),
     "--by": optional(
       "kernel|model|both",
       asOneOf(["kernel", "model", "both"]),
-      "`both` also shows how much the times differ",
+      "`both` also prints the difference between kernel and model",
     ),
     "--zones": optional(
       "N",
       asWhole(2, SERVERS_MAX),
-      'servers belong to them in turn; "crossings": how often each block has entered one',
+      'assign servers to zones round-robin; "crossings" counts how often a block enters a zone',
     ),
     "--slow": usually(
       "0%",
       (option, text) => asWhole(0, 99)(option, text.replace(/%$/, "")),
-      "this share, with the first server, has a tenth of the rate; the last two columns are of the others",
+      "this share of servers, including the first, gets a tenth of the rate; the last two columns cover the rest",
     ),
-    "--message": usually(
-      `${MESSAGE_MICROS}us`,
-      asPrice,
-      "the processor time for a message or an answer of the disk",
-    ),
-    "--megabyte": usually(`${MEGABYTE_MICROS}us`, asPrice, "the processor time for a megabyte that arrives"),
+    "--message": usually(`${MESSAGE_MICROS}us`, asPrice, "CPU time per message or disk response"),
+    "--megabyte": usually(`${MEGABYTE_MICROS}us`, asPrice, "CPU time per megabyte received"),
   },
   derive: ({ message, megabyte }) => ({ prices: { message, megabyte } }),
   async run({ nodes, size, rate, seed, zones, slow, prices, ...asked }) {

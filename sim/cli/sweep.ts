@@ -15,15 +15,20 @@ const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 const MODELS: readonly CrashModel[] = ["weak", "ordered"];
 
 export const sweep = command({
-  about: `Cuts the power before and after every call of an upload, an append, a replace, a removal, a collection of indexes,
-starts and what else makes something last, under both models of directories: all subsets of up to 12 changes that are not
-synced are judged, and cut again in the start.`,
+  summary: "Cut the power at every disk call",
+  examples: ["--story upload"],
+  about: `Cuts the power before and after every disk call of each storage scenario, under both crash models. Checks every
+subset of up to 12 unsynced changes, and cuts the power again during recovery.`,
   options: {
-    "--story": optional("NAME", asOneOf(STORIES.map(({ name }) => name))),
-    "--model": optional(MODELS.join("|"), asOneOf(MODELS)),
-    "--full": flag("larger images too"),
-    "--faults": flag("instead, each sync left out and each two steps swapped"),
-    "--json": flag(),
+    "--story": optional(
+      "NAME",
+      asOneOf(STORIES.map(({ name }) => name)),
+      "only this scenario of sim/sweep/stories.ts",
+    ),
+    "--model": optional(MODELS.join("|"), asOneOf(MODELS), "only this crash model"),
+    "--full": flag("include larger images"),
+    "--faults": flag("instead, omit each sync and swap each pair of steps, to show that all are needed"),
+    "--json": flag("print one JSON object per line"),
     ...JOBS,
   },
   async run({ story: named, model, full, faults, json, jobs }) {
@@ -39,7 +44,7 @@ synced are judged, and cut again in the start.`,
       const one = jobs === 1 || tasks.length === 1 ? sweepStory(story, how) : await elsewhere(story, how);
       swept.push(one);
       say(json ? JSON.stringify(one) : printed(one));
-      if (!json) process.stderr.write(`${swept.length} of ${tasks.length} stories\n`);
+      if (!json) process.stderr.write(`${swept.length} of ${tasks.length} scenarios\n`);
     });
     if (!json) say(summary(swept));
     return swept.every(isWell) ? EXIT.ok : EXIT.violation;
@@ -64,8 +69,8 @@ function isWell({ wrong, points, covered }: Swept): boolean {
 }
 
 function printed({ story, how, points, covered, subsets, states, again, wrong }: Swept): string {
-  const first = `${story}, ${how}: ${covered} of ${points} points, ${subsets} subsets, ${states} states that differ`;
-  const second = `cut again: ${again.points} points, ${again.subsets} subsets, ${again.states} more states`;
+  const first = `${story}, ${how}: ${covered} of ${points} crash points, ${subsets} subsets, ${states} distinct states`;
+  const second = `during recovery: ${again.points} crash points, ${again.subsets} subsets, ${again.states} more states`;
   return [`${first}; ${second}`, ...wrong.map((each) => `  WRONG ${each}`)].join("\n");
 }
 
@@ -77,7 +82,7 @@ function summary(swept: readonly Swept[]): string {
   const first = sum((each) => each.points);
   const share = (100 * sum((each) => each.covered)) / Math.max(1, first);
   const wrong = sum((each) => each.wrong.length);
-  return `${share.toFixed(0)} % of the points covered, ${points} with those of starts; ${subsets} subsets, ${states} states that differ; ${wrong === 0 ? "none is wrong" : `${wrong} WRONG`}`;
+  return `${share.toFixed(0)} % of the crash points covered, ${points} including recovery; ${subsets} subsets, ${states} distinct states; ${wrong === 0 ? "no violations" : `${wrong} WRONG`}`;
 }
 
 function sweepFaults(stories: readonly Story[], json: boolean): number {
@@ -89,7 +94,7 @@ function sweepFaults(stories: readonly Story[], json: boolean): number {
   const missed = [...found].filter(([, by]) => by === null).length;
   if (!json) {
     for (const [bug, by] of found) say(`${bug}\n    ${by ?? "NOT FOUND"}`);
-    say(`${found.size - missed} of ${found.size} are found`);
+    say(`${found.size - missed} of ${found.size} found`);
   }
   return missed === 0 ? EXIT.ok : EXIT.violation;
 }

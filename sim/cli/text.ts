@@ -5,6 +5,7 @@ import { countOf, printCounts, sumOf, totalOf } from "../check/counts.ts";
 import type { Counts } from "../run/tally.ts";
 import { linesIn } from "./code.ts";
 import { histogramOf } from "../measure/histogram.ts";
+import { PROMISES } from "../oracle/violation.ts";
 import { ALWAYS_DUE } from "../run/own-promises.ts";
 import { printTime } from "../script/print-time.ts";
 import { SECOND } from "../world/timeline.ts";
@@ -22,21 +23,29 @@ export function describeGreen(name: string, findings: readonly Finding[], second
     printCounts(sumOf(findings.map(of))) || "nothing";
   const virtual = sum(({ time }) => time) / SECOND;
   const slowest = Math.max(...findings.map(({ convergedAfter }) => convergedAfter ?? 0)) / SECOND;
-  const agreed = `slowest to agree after the last fault: ${slowest.toFixed(2)} s; excused paths: ${sum(({ excused }) => excused)}`;
+  const exempt = sum(({ excused }) => excused);
+  const agreed = [
+    `longest convergence after the last fault: ${slowest.toFixed(2)} s`,
+    ...(exempt === 0
+      ? []
+      : [
+          `paths exempt from the convergence check: ${exempt} (the faults made the newest version unavailable)`,
+        ]),
+  ];
   const own = findings[0]?.own;
   return [
-    `${name}: all well in ${seconds.toFixed(1)} s`,
-    `virtual time ${hours(virtual)}, ${sum(({ steps }) => steps)} events`,
-    `speed: ${Math.round(sum(({ steps }) => steps) / seconds)} events and ${Math.round(virtual / seconds)} simulated seconds a second`,
+    `${name}: passed in ${seconds.toFixed(1)} s`,
+    `simulated time: ${formatDuration(virtual)}, ${sum(({ steps }) => steps)} events`,
+    `speed: ${Math.round(sum(({ steps }) => steps) / seconds)} events and ${Math.round(virtual / seconds)} simulated seconds per second`,
     ...(own === undefined ? [] : [describeJudged(own)]),
     ...(own?.hasUploads === false
       ? [`sent: ${megabytes(sum(({ traffic }) => traffic.total))}`]
-      : [describeTraffic(findings), agreed]),
-    `seen: ${counts(({ marks }) => marks)}`,
-    `done: ${counts(({ script }) => verbsOf(script))}`,
+      : [describeTraffic(findings), ...agreed]),
+    `trace marks: ${counts(({ marks }) => marks)}`,
+    `script lines: ${counts(({ script }) => verbsOf(script))}`,
     ...(findings.some(({ marks }) => ALWAYS_DUE in marks)
       ? [
-          `${ALWAYS_DUE}: a server wakes without a pause. Let \`wakeAt\` return a later time than now.mono, or Infinity`,
+          `${ALWAYS_DUE}: a server wakes up in a busy loop. Make \`wakeAt\` return a time later than now.mono, or Infinity`,
         ]
       : []),
   ].join("\n");
@@ -50,7 +59,7 @@ export function describeIdle(findings: readonly Finding[]): readonly string[] {
 }
 
 export function describeJudged({ promises, hasUploads }: Own): string {
-  return `judged: ${[...promises, ...(hasUploads ? ["the promises of uploads"] : [])].join(", ")}`;
+  return `checked: ${[...promises, ...(hasUploads ? ["the upload invariants"] : [])].join(", ")}`;
 }
 
 function describeTraffic(findings: readonly Finding[]): string {
@@ -61,10 +70,10 @@ function describeTraffic(findings: readonly Finding[]): string {
   const reached = histogramOf(findings.flatMap(({ efficiencies }) => efficiencies));
   const [least, middle, most] = [0, 0.5, 1].map((share) => reached.quantile(share)?.toFixed(3));
   return [
-    `sent: ${megabytes(total)}, of it by clients ${megabytes(clients)}; most of one server ${megabytes(up)} up, ${megabytes(down)} down`,
+    `sent: ${megabytes(total)} (${megabytes(clients)} by clients); busiest server: ${megabytes(up)} up, ${megabytes(down)} down`,
     reached.count === 0
-      ? "efficiency of uploads: no line had a bound"
-      : `efficiency of ${reached.count} uploads (least time / time): ${least} to ${most}, median ${middle}`,
+      ? "upload efficiency: not measured (no link had a bandwidth limit)"
+      : `efficiency of ${reached.count} uploads (minimum time / actual time): ${least} to ${most}, median ${middle}`,
   ].join("\n");
 }
 
@@ -72,7 +81,9 @@ function megabytes(bytes: number): string {
   return `${(bytes / 1e6).toFixed(2)} MB`;
 }
 
-function hours(seconds: number): string {
+export function formatDuration(seconds: number): string {
+  if (seconds < 60) return `${seconds.toFixed(1)} s`;
+  if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${Math.floor(seconds % 60)} s`;
   return `${Math.floor(seconds / 3600)} h ${Math.floor((seconds % 3600) / 60)} min`;
 }
 
@@ -83,34 +94,35 @@ function verbsOf(script: string): Counts {
 
 export function describeTrouble(name: string, finding: Finding, repeat: Repeat): string {
   const { trouble, script, steps, time } = finding;
-  if (trouble === null) return `${name}: all well`;
+  if (trouble === null) return `${name}: passed`;
   const command = `npm run sim -- ${repeat.what}${suffix(repeat)}`;
   if (trouble.kind === "nondeterminism") {
     return [
-      `${name}: two runs differed after ${steps} steps, ${printTime(time)} of virtual time`,
+      `${name}: two runs differed after ${steps} steps, ${printTime(time)} of simulated time`,
       trouble.again === finding.digest
-        ? `  both with the digest ${finding.digest}, but not in what a server or client knew meanwhile`
+        ? `  both have the digest ${finding.digest}, but the internal state of a server or client differed`
         : `  ${finding.digest} and ${trouble.again}`,
       ...(trouble.where === null ? [] : [trouble.where]),
       `script:\n${indented(script)}`,
-      `repeat: ${command}`,
+      `to replay: ${command}`,
     ].join("\n");
   }
   const { failure, events, shrunk } = trouble;
   return [
     `${name}: ${failure.detail}`,
-    `at step ${failure.step}, ${printTime(failure.time)} of virtual time`,
+    `Invariant violated: ${PROMISES[failure.code]}`,
+    `at step ${failure.step}, ${printTime(failure.time)} of simulated time`,
     ...(shrunk === null ? [`script:\n${indented(script)}`] : smaller(shrunk, repeat)),
     `last events:\n${indented(events.join("\n"))}`,
-    `repeat: ${command}`,
-    `what led to it: npm run sim -- why ${repeat.what}${suffix(repeat)}`,
+    `to replay: ${command}`,
+    `to explain: npm run sim -- why ${repeat.what}${suffix(repeat)}`,
   ].join("\n");
 }
 
 function smaller(shrunk: string, repeat: Repeat): readonly string[] {
   const lines = linesIn(shrunk);
   return [
-    `the same happens with a script of ${lines} ${lines === 1 ? "line" : "lines"}; this runs it:`,
+    `reduced to ${lines} ${lines === 1 ? "line" : "lines"}; to run the reduced script:`,
     `npm run sim -- --script -${suffix(repeat)} <<'END'\n${shrunk}END`,
   ];
 }

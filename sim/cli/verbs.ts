@@ -6,24 +6,27 @@ import { command, EXIT, say, Usage } from "./command.ts";
 const FORMS: ReadonlyMap<string, Form<object>> = new Map(Object.entries({ cluster: CLUSTER, ...VERBS }));
 
 export const verbs = command({
-  about: "Prints how the lines of a script are written, with all their options.",
+  summary: "Print the script syntax",
+  examples: ["upload"],
+  about: "Prints the syntax and options of every script verb, or of one verb.",
   words: ["[VERB]", 0, 1],
   options: {},
   run({ words: [asked] }) {
     const texts = [...FORMS].filter(([name]) => (asked ?? name) === name).map(helpOf);
-    if (texts.length === 0) throw new Usage(`${asked} is none of the verbs ${[...FORMS.keys()].join(", ")}`);
+    if (texts.length === 0)
+      throw new Usage(`unknown verb ${asked}; the verbs are ${[...FORMS.keys()].join(", ")}`);
     say([...texts, ...(asked === undefined ? [NOTES] : [])].join("\n\n"));
     return EXIT.ok;
   },
 });
 
 const NOTES = `seed N
-  decides all that happens by chance
+  determines every random choice
 
 run until TIME
-  the faults end no sooner
+  faults continue at least until this time
 
-"at TIME" before a verb says when; a line without it happens at the beginning. A TIME is written like 2s, 5ms or 100us.
+Put "at TIME" before a verb to schedule it; a line without a time runs at the start. Write a TIME as 2s, 5ms or 100us.
 A CALL is one of ${FAILING_CALLS.join(", ")}.`;
 
 function helpOf([name, { shown, about, pieces }]: readonly [string, Form<object>]): string {

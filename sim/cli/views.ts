@@ -9,11 +9,7 @@ import { writePage } from "./page.ts";
 import type { Of } from "./work.ts";
 
 export const HTML = {
-  "--html": optional(
-    "FILE",
-    asText,
-    "one run as a page for a browser: every moment of it, and the script to be changed and run there",
-  ),
+  "--html": optional("FILE", asText, "write a single run as an interactive HTML report"),
 };
 
 type Views = {
@@ -36,7 +32,7 @@ export async function showViews(
   const finding = await findingOf({ mutant, cast }, { of, record: html === null ? "events" : "all" });
   const { recording, digest } = finding;
   if (recording?.digest !== digest)
-    throw new Error(`recording a run has changed it: ${recording?.digest} is not ${digest}`);
+    throw new Error(`recording the run changed its digest from ${digest} to ${recording?.digest}`);
   if (diagram) say(diagramOf(recording, Math.max(COLUMNS_MIN, process.stdout.columns ?? COLUMNS)).join("\n"));
   // The folder of a file means nothing to a reader of the page.
   if (html !== null) await writePage(html, { name: basename(name), recording, digest, mutant, cast });

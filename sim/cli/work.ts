@@ -45,8 +45,7 @@ async function scriptWork(what: ScriptFile, shard: Shard): Promise<Work> {
   const { file, seeds } = what;
   const script = await readScript(what);
   const parsed = parseScript(script);
-  if (!parsed.ok)
-    throw new Usage(`${file}:${parsed.line}: does not apply any more, or never did: ${parsed.what}`);
+  if (!parsed.ok) throw new Usage(`${file}:${parsed.line}: invalid script: ${parsed.what}`);
   if (seeds !== undefined) {
     const { name, count, nameOf, wordsOf, seedAt } = seedsWork(seeds, shard);
     return {
@@ -72,7 +71,7 @@ export async function readScript({ file, hasCast }: ScriptFile): Promise<string>
   const found = /^\/\/ cast: (.+)/m.exec(script) ?? /^\/\/ fails: own_\w+/m.exec(script);
   if (found === null || hasCast === true) return script;
   throw new Usage(
-    `${file} is a script of another protocol, as its line \`${found[0]}\` says: give --cast ${found[1] ?? "FILE"} to run, replay, shrink or why`,
+    `${file} is a script for another protocol (\`${found[0]}\`): pass --cast ${found[1] ?? "FILE"} to run, replay, shrink or why`,
   );
 }
 

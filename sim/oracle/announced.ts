@@ -72,7 +72,7 @@ function diskDone(host: string, { stages, newest }: Known, request: DiskRequest,
   if (stage === undefined) return;
   for (const place of placesIn(request)) {
     if (stage.written.has(place))
-      throw new Violation("fetched_again", `${host} has written ${place} of ${request.stage} before`);
+      throw new Violation("fetched_again", `${host} wrote ${place} of ${request.stage} a second time`);
     stage.written.add(place);
   }
   if (request.kind === "write_block") stage.count += 1;
@@ -113,7 +113,10 @@ function announces(host: string, { followed, newest }: Known, conn: number, byte
   for (const [each, { count: own }] of newest)
     if (each.slice(IMAGE_AT) === name.slice(IMAGE_AT)) count += own;
   if (told.size > count)
-    throw new Violation("told_too_much", `${host} announces ${told.size} blocks of ${name} and has ${count}`);
+    throw new Violation(
+      "told_too_much",
+      `${host} announced ${told.size} blocks of ${name}, but has stored ${count}`,
+    );
 }
 
 function numbersIn(blocks: Plain): readonly number[] {

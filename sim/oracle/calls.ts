@@ -33,7 +33,7 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
     if (!isUploaded(piece, offset))
       throw new Violation(
         "wrong_bytes",
-        `${host} wrote ${bytes.length} bytes at ${offset} of no uploaded file`,
+        `${host} wrote ${bytes.length} bytes at offset ${offset} that belong to no uploaded file`,
       );
     found.set(piece, offset);
   }
@@ -53,7 +53,8 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
     damaged: (host) => void damagedHosts.add(host),
     performed(site, call) {
       const outside = site.disk.volumeWrite();
-      if (outside !== null) throw new Violation("outside_modified", `${site.host} calls ${outside}`);
+      if (outside !== null)
+        throw new Violation("outside_modified", `${site.host} modified a mounted volume: ${outside}`);
       switch (call.call) {
         case "write":
           judgeChange(trees, site, call, damagedHosts.has(site.host));
@@ -90,5 +91,5 @@ function judgeChange(
   if (isAlone && isDamaged && !trees.isShownNow(site, inode)) return;
   // An image that comes back has later times; no reader finds the trees that have its files as well.
   if (call === "set_times" && !trees.isShownNow(site, inode)) return;
-  throw new Violation("image_changed", `${host} calls ${call} on a file of an image that is or was visible`);
+  throw new Violation("image_changed", `${host} called ${call} on a file of a published image`);
 }

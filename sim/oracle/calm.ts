@@ -42,7 +42,7 @@ export function createCalm(ledger: Ledger, questions: Questions): Calm {
       if (late === undefined || ledger.uploadsAt(first.path).length === 0) return;
       throw new Violation(
         "told_late",
-        `${late} begins to fetch ${first.path} later than a change takes to be told`,
+        `${late} started downloading ${first.path} later than a notification takes to arrive`,
       );
     },
   };

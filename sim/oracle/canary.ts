@@ -55,7 +55,7 @@ export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): C
           if (!has(other, path, image))
             throw new Violation(
               "taken_early",
-              `${host} has #${id} at ${path}, and ${other} has not tried it`,
+              `${host} serves #${id} at ${path} before the canary ${other} has tested it`,
             );
       }
     },

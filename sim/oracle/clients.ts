@@ -44,12 +44,12 @@ export function createClients(
       ends.set(id, { ok: report.ok, servers: report.servers });
       if (!report.ok) return;
       if (report.servers.length === 0)
-        throw new Violation("false_success", `#${id} at ${path} ends well, and no server has it`);
+        throw new Violation("false_success", `#${id} to ${path} succeeded, but no server has it`);
       for (const host of report.servers) {
         const site = siteOf(host);
         if (site === undefined || holds(site, path, id)) continue;
         const has = printIds(trees.shownAt(host, path).ids);
-        throw new Violation("false_success", `#${id} ends well with ${host}, which has ${has} at ${path}`);
+        throw new Violation("false_success", `#${id} was confirmed for ${host}, which has ${has} at ${path}`);
       }
       const holding = hosts.filter((host) => {
         const site = siteOf(host);
@@ -58,12 +58,15 @@ export function createClients(
       if (holding.length < count)
         throw new Violation(
           "false_success",
-          `#${id} ends well, and ${holding.length} of ${count} servers hold it`,
+          `#${id} succeeded, but only ${holding.length} of ${count} servers have it`,
         );
     },
     ended(id, ok) {
       if ((ends.get(id)?.ok ?? false) === ok) return;
-      throw new Violation("wrong_status", `#${id} ends ${ok ? "well" : "badly"} by its exit status alone`);
+      throw new Violation(
+        "wrong_status",
+        `the exit status for #${id} wrongly indicates ${ok ? "success" : "failure"}`,
+      );
     },
     calmEnds(servers) {
       for (const id of ledger.uploads.keys()) {
@@ -71,8 +74,13 @@ export function createClients(
         const end = ends.get(id);
         const unknown = servers.find((host) => end?.servers.includes(host) !== true);
         if (end?.ok === true && unknown === undefined) continue;
-        const what = end === undefined ? "does not end" : end.ok ? `ends without ${unknown}` : "ends badly";
-        throw new Violation("client_forgotten", `#${id} wins, and its client ${what}`);
+        const what =
+          end === undefined
+            ? "did not exit"
+            : end.ok
+              ? `exited without a confirmation from ${unknown}`
+              : "reported a failure";
+        throw new Violation("client_forgotten", `#${id} is the winning version, but its client ${what}`);
       }
     },
   };

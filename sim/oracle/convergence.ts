@@ -169,7 +169,7 @@ export function judgeConvergence(
     // What is in the way of the next one stays where it is, too.
     const stuck = abandoned && here.some(({ id }) => lost(id));
     if (apart !== undefined && !stuck)
-      missing ??= `${path} is ${printIds(held[0] ?? [])} here and ${printIds(apart)} there`;
+      missing ??= `${path} is ${printIds(held[0] ?? [])} on one server and ${printIds(apart)} on another`;
   }
 
   /**
@@ -205,8 +205,8 @@ export function judgeConvergence(
     if (append || isChanged) return ids.length > 0 ? null : `${host} has nothing at ${path}`;
     const present = ledger.versionOf(ids);
     if (winner === null || (present !== null && !isLess(present, winner))) return null;
-    const best = `${winner.image.slice(0, 8)} of ${winner.timestamp}`;
-    return `${host} has ${printIds(ids)} at ${path} and the winner is ${best}`;
+    const best = `${winner.image.slice(0, 8)} signed at ${winner.timestamp}`;
+    return `${host} has ${printIds(ids)} at ${path}, but the winning version is ${best}`;
   }
 }
 

@@ -92,7 +92,7 @@ export function createDamage(
       const signed = ledger.signed.get(id);
       return signed !== undefined && byteString(fromHex(signed.image)) === image;
     });
-    if (isShown) throw new Violation("damage_unfound", `${host} reports ${path}, which is damaged there`);
+    if (isShown) throw new Violation("damage_unfound", `${host} confirmed ${path}, but its copy is damaged`);
   }
 
   return {

@@ -88,7 +88,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
     for (const { name, entry } of filesOf(files)) {
       const bytes = whole.get(`${host} ${entry.inode}`);
       if (bytes === undefined || equalBytes(bytes, entry.bytes)) continue;
-      throw new Violation("torn_file", `${host} has ${name} in its database, not as it was written`);
+      throw new Violation("torn_file", `${host} has a torn file in its database: ${name}`);
     }
   }
 
@@ -103,7 +103,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
         const has = printIds(there);
         throw new Violation(
           "promise_lost",
-          `${host} accepted #${id} at ${path}, and its disk promises ${has}`,
+          `${host} accepted #${id} at ${path}, but its upload record on disk holds ${has}`,
         );
       }
     }
@@ -118,7 +118,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
     const now = floorAt(site, path);
     if (before === undefined || (now !== null && !isLess(now, before))) return;
     const [was, is] = [before, now].map((each) => each?.image.slice(0, 8) ?? "nothing");
-    throw new Violation("floor_lost", `${site.host} has a floor of ${is} at ${path}, which was ${was}`);
+    throw new Violation("floor_lost", `${site.host} lowered the floor of ${path} from ${was} to ${is}`);
   }
 
   return {
@@ -150,7 +150,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
         if (hidden.has(`${host} ${inode}`)) return;
         for (const { name, entry } of filesOf(disk.tree(db))) {
           if (entry.inode !== inode) continue;
-          throw new Violation("torn_file", `${host} writes ${name} of its database in place`);
+          throw new Violation("torn_file", `${host} overwrote the database file ${name} in place`);
         }
       }
       if (call.call === "create_file" && !isNamed(call.name) && disk.rootOf(call.dir) === db) {
@@ -195,7 +195,10 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
         const needed = isGone ? [] : named.length > 0 ? named : shown;
         const isNeeded = needed.some((id) => ledger.signed.get(id)?.image === image);
         if (!isNeeded && !isFetched(path, image)) continue;
-        throw new Violation("index_lost", `${site.host} drops the index of ${path}, ${image.slice(0, 8)}`);
+        throw new Violation(
+          "index_lost",
+          `${site.host} deleted the index ${image.slice(0, 8)}, which ${path} still needs`,
+        );
       }
     },
     forget(host, path) {
@@ -227,7 +230,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
         if (isFetched(path, wanted.image)) continue;
         throw new Violation(
           "promise_lost",
-          `${site.host} has started and does not fetch what it promised at ${path}`,
+          `${site.host} did not resume its pending upload at ${path} after a restart`,
         );
       }
     },

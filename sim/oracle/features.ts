@@ -37,11 +37,11 @@ const LONG_BYTES_MAX = 1024 * 1024;
 /** Of a request for blocks: the other side would leave out the rest, which then counts as missing there. */
 export function judgeBlocksAsked(host: string, bytes: number, theirs: readonly string[]): void {
   if (bytes > LONG_BYTES_MAX)
-    throw new Violation("too_many", `${host} requests ${bytes} bytes of blocks at once`);
+    throw new Violation("too_many", `${host} requested ${bytes} bytes of blocks at once`);
   if (bytes > BLOCKS_BYTES_MAX && !theirs.includes("long-answers"))
     throw new Violation(
       "not_offered",
-      `${host} requests ${bytes} bytes at once, and has not been offered long-answers`,
+      `${host} requested ${bytes} bytes at once, but the peer did not offer long-answers`,
     );
 }
 
@@ -52,7 +52,7 @@ export function judgeIndexMembers(host: string, { type, body }: Frame, theirs: r
   if (member !== undefined)
     throw new Violation(
       "not_offered",
-      `${host} sends ${type} with ${member}, and has not been offered index-differences`,
+      `${host} sent ${type} with ${member}, but the peer did not offer index-differences`,
     );
 }
 
@@ -61,6 +61,7 @@ export function judgeMessage(host: string, type: string, theirs: readonly string
   if (OF_0_6_12.has(type)) return;
   const feature = FEATURE_OF.get(type);
   if (feature !== undefined && theirs.includes(feature)) return;
-  const what = feature === undefined ? "which is of no feature" : `and has not been offered ${feature}`;
-  throw new Violation("not_offered", `${host} sends ${type}, ${what}`);
+  const what =
+    feature === undefined ? "which belongs to no feature" : `but the peer did not offer ${feature}`;
+  throw new Violation("not_offered", `${host} sent ${type}, ${what}`);
 }

@@ -24,7 +24,10 @@ export function createGone(): Gone {
       if (mark === "download_aborted" && isForGood) gone.set(version, fetched.get(version) ?? 0);
       const before = gone.get(version);
       if (mark === "download_done" && before !== undefined && Number(fields["timestamp"]) <= before)
-        throw new Violation("shown_again", `${version} was given up, and is shown under the same signature`);
+        throw new Violation(
+          "shown_again",
+          `${version} was rejected, but is served again under the same signature`,
+        );
     },
     forget,
   };

@@ -76,7 +76,10 @@ export function createHistories(
     recovered(host, kept) {
       const [before, now] = [ended.get(host), textOf(kept)];
       if (before !== undefined && before !== now && !isDisturbed(host))
-        throw new Violation("wrong_history", `${host} has kept ${before}, and after its start ${now}`);
+        throw new Violation(
+          "wrong_history",
+          `${host} retained ${before} before its restart, and ${now} after it`,
+        );
     },
     rests({ host }, kept) {
       if (isDisturbed(host)) return;
@@ -88,11 +91,11 @@ export function createHistories(
         const isBad = failed.has(`${place} ${before.image}`);
         // What was taken back makes room for others.
         if (row === undefined && !before.isTakenBack && !isBad)
-          throw new Violation("wrong_history", `${host} does not keep ${name}, the version before`);
+          throw new Violation("wrong_history", `${host} did not retain the previous version, ${name}`);
         if (row !== undefined && row.isTakenBack !== before.isTakenBack && !(row.isTakenBack && isBad))
           throw new Violation(
             "wrong_history",
-            `${host} says that ${name} was ${row.isTakenBack ? "" : "not "}taken back`,
+            `${host} reports that ${name} was ${row.isTakenBack ? "" : "not "}rolled back`,
           );
       }
     },
@@ -105,7 +108,7 @@ export function createHistories(
 
 function textOf(kept: readonly KeptRow[]): string {
   const rows = kept.map(
-    ({ path, image, isTakenBack }) => `${image.slice(0, 8)} of ${path}${isTakenBack ? ", taken back" : ""}`,
+    ({ path, image, isTakenBack }) => `${image.slice(0, 8)} of ${path}${isTakenBack ? ", rolled back" : ""}`,
   );
   return rows.length === 0 ? "nothing" : rows.join("; ");
 }

@@ -75,7 +75,10 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
     const before = refused.get(placeOf(site.host, path));
     // Signed again it is another version, which the server may not have known then.
     if (before?.image === run.image && before.signings === 1 && signingsOf(path, run.image) === 1)
-      throw new Violation("hook_again", `${site.host} checks ${path} again, which its check has refused`);
+      throw new Violation(
+        "hook_again",
+        `${site.host} ran the check hook again for ${path}, which it had already rejected`,
+      );
   }
 
   function signingsOf(path: string, image: string): number {
@@ -87,7 +90,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
     // A command that has failed may run again when its version is signed again.
     const mayRun = failed.has(`${placeOf(host, path)} ${image}`) && signingsOf(path, image) > 1;
     if (now?.image === image && now.after === "over" && !mayRun)
-      throw new Violation("hook_again", `${host} runs the command after the swap again for ${path}`);
+      throw new Violation("hook_again", `${host} ran the after hook again for ${path}`);
   }
 
   /** What a command sees has to be the version that it is run for. After the swap a newer one may have come. */
@@ -103,7 +106,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       if (difference !== null)
         throw new Violation(
           "hook_blind",
-          `the check of ${site.host} sees ${place.path}, where ${difference}`,
+          `the check hook of ${site.host} saw an incomplete tree at ${place.path}: ${difference}`,
         );
     }
     const entries = site.disk.subtree(site.root, seen)?.entries ?? [];
@@ -119,10 +122,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       ledger.versionOf(each),
     );
     if (shown != null && own != null && !isLess(shown, own)) return;
-    throw new Violation(
-      "hook_blind",
-      `the command after the swap of ${host} sees ${printIds(ids)} at ${path}`,
-    );
+    throw new Violation("hook_blind", `the after hook of ${host} saw ${printIds(ids)} at ${path}`);
   }
 
   function written(host: string, { place: { path }, mark }: Mark): void {
@@ -131,7 +131,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
     if (now === undefined || mark.owed.some(({ image }) => image === now.image)) return;
     if (now.after === "ended") present.set(at, { ...now, after: "over" });
     if (now.after === "due" && !again.has(at))
-      throw new Violation("hook_forgotten", `${host} writes down that it owes no command for ${path}`);
+      throw new Violation("hook_forgotten", `${host} recorded that no hook is pending for ${path}`);
   }
 
   return {
@@ -173,7 +173,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       if (isUnwanted && !doubted.has(`${at} ${image}`))
         throw new Violation(
           "refused_shown",
-          `${host} shows ${printIds(ids)} at ${path}, which its check refuses`,
+          `${host} serves ${printIds(ids)} at ${path}, which its check hook rejects`,
         );
       const isCertain = hooks.after !== null && !isCut && !hasLost;
       present.set(at, { image, after: isCertain ? "due" : "unknown" });
@@ -242,7 +242,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       )
         present.set(at, { image, after: "over" });
       if (ended.has(`${at} ${image}`) || isBetween(host, path, image)) return;
-      throw new Violation("received_early", `${host} has received #${upload}, and its command has not ended`);
+      throw new Violation("received_early", `${host} confirmed #${upload} before its after hook finished`);
     },
     refused(host, path, image) {
       if (isDisturbed(host)) return;
@@ -272,7 +272,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       for (const { host, key, levels } of sites.flatMap((site) => inUse(site, ledger)))
         for (const path of ledger.pathsBelow(key))
           if (levelOf(path) === levels && present.get(placeOf(host, path))?.after === "due")
-            return `${host} has ${path}, and its command has not ended`;
+            return `${host} has ${path}, but its after hook never finished`;
       return null;
     },
   };

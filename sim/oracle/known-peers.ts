@@ -54,7 +54,7 @@ export function judgeLevels(cluster: Cluster, sites: readonly Site[]): void {
   if (site !== undefined)
     throw new Violation(
       "problem_untold",
-      `${site.host} gets no image for its num-levels, and does not say so`,
+      `${site.host} receives no images because its num-levels differs, but reports no problem`,
     );
 }
 

@@ -350,7 +350,10 @@ export function createOracle(options: OracleOptions): Oracle {
       const timestamp = ledger.signed.get(id)?.timestamp ?? 0;
       if (timestamp <= latest) return;
       const ahead = Math.round((timestamp - latest) / 1000);
-      throw new Violation("future_taken", `${host} accepted #${id}, signed ${ahead} s later than it may be`);
+      throw new Violation(
+        "future_taken",
+        `${host} accepted #${id}, whose timestamp is ${ahead} s beyond the limit`,
+      );
     },
     doubt() {
       doubt = true;
@@ -383,7 +386,10 @@ export function createOracle(options: OracleOptions): Oracle {
         if (site.clean === null || retention.isHeld(site, time)) continue;
         const path = retention.overdue(site, time);
         if (path !== null)
-          throw new Violation("kept_too_long", `${site.host} has ${path}, which nothing keeps`);
+          throw new Violation(
+            "kept_too_long",
+            `${site.host} still has ${path}, although no retention rule keeps it`,
+          );
       }
     },
     stepped(host, site, event, effects) {
@@ -445,7 +451,7 @@ export function createOracle(options: OracleOptions): Oracle {
     unfoundDamage(sites, isRegular) {
       for (const site of sites) {
         const path = damage.unfound(site, isRegular);
-        if (path !== null) return `${site.host} has read all its images, and has not found ${path} damaged`;
+        if (path !== null) return `${site.host} finished a scrub without detecting the damage in ${path}`;
       }
       return null;
     },
@@ -491,7 +497,7 @@ export function createOracle(options: OracleOptions): Oracle {
       const path = ledger.uploads.get(forgotten)?.path ?? "";
       throw new Violation(
         "client_forgotten",
-        `#${forgotten} at ${path} is everywhere, and its client still waits`,
+        `every server has #${forgotten} at ${path}, but its client is still waiting`,
       );
     },
     calmEnds(servers) {

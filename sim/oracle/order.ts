@@ -65,7 +65,10 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
     for (const other of told.values()) {
       if (other.listing !== each.listing || !other.isBegun || other.timestamp >= each.timestamp) continue;
       if ([other, each].some((one) => known.has(placeOf(host, one.path)))) continue;
-      throw new Violation("newest_late", `${host} fetches ${other.path} before ${each.path}, which is newer`);
+      throw new Violation(
+        "newest_late",
+        `${host} downloads ${other.path} before ${each.path}, which is newer`,
+      );
     }
   }
 

@@ -41,7 +41,7 @@ export function createPaces(ratesOf: (host: string) => Rates | undefined): Paces
     const sum = moved.reduce((bytes, each) => bytes + each.bytes, 0);
     const longest = Math.max(...moved.map(({ bytes }) => bytes));
     if (sum - longest <= rate * (1 + BURST)) return;
-    throw new Violation("too_fast", `${host} ${way} ${sum} bytes in a second, and may ${rate}`);
+    throw new Violation("too_fast", `${host} ${way} ${sum} bytes in one second, but its limit is ${rate}`);
   }
 
   return {

@@ -61,7 +61,7 @@ export function createPlaces({ ofBaseMax, idleMs }: PlaceLimits): Places {
         ([each, at]) => each.startsWith(base) && !each.slice(base.length).includes("/") && at > since,
       );
       if (alike.length > ofBaseMax)
-        throw new Violation("too_many", `${host} fetches ${alike.length} images of ${base} at once`);
+        throw new Violation("too_many", `${host} downloads ${alike.length} images of ${base} at once`);
     },
   };
 }

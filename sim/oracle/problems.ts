@@ -25,9 +25,12 @@ export function createProblems(): Problems {
       const texts = problems.get(about);
       if (mark === "problem_over") {
         if (!problems.delete(about))
-          throw new Violation("problem_untold", `${host} ends ${about}, which had not begun`);
+          throw new Violation(
+            "problem_untold",
+            `${host} logged the problem ${about} as resolved, but never logged its start`,
+          );
       } else if (texts?.has(what) === true)
-        throw new Violation("problem_untold", `${host} tells again of ${about}: ${what}`);
+        throw new Violation("problem_untold", `${host} logged the problem ${about} twice: ${what}`);
       else problems.set(about, new Set([...(texts ?? []), what]));
       open.set(host, problems);
     },
@@ -35,7 +38,7 @@ export function createProblems(): Problems {
       const told = [...ofHost(host).keys()];
       const silent = page.find((about) => !told.includes(about));
       if (silent !== undefined)
-        throw new Violation("problem_untold", `${host} has a problem that its log lacks: ${silent}`);
+        throw new Violation("problem_untold", `${host} has a problem that it did not log: ${silent}`);
       return told.filter((about) => !page.includes(about)).map((about) => `${host}: ${about}`);
     },
   };

@@ -43,7 +43,7 @@ export function createQuestions(): Questions {
       const base = String(effect.fields["base"]);
       const own = lastSaid(host, base);
       if (own !== null && digestIn(heard, base) === own.digest)
-        needless ??= `${host} asks ${String(effect.fields["address"])} for ${base}, where both have the same`;
+        needless ??= `${host} requested the listing of ${base} from ${String(effect.fields["address"])}, although both have the same contents`;
     }
   }
 

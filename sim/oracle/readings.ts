@@ -132,7 +132,7 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       if (there !== null && there.timestamp >= timestamp && counts(there.timestamp))
         throw new Violation(
           "signed_early",
-          `${client} signs for ${path} what is older than that of ${site.host}`,
+          `${client} signed ${path} with a timestamp older than the version on ${site.host}`,
         );
     },
     isKnown: (path, image) => ledger.uploadsOf(path, image).length > 0,
@@ -147,34 +147,31 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       const known = new Set<string>();
       for (const { address, machine, answered, features, holdings, versions, relayedBy } of machines) {
         const host = hostOf(address) ?? address;
-        const about = `${client} is told of ${host}`;
+        const about = `the survey of ${client} reports ${host}`;
         // An old server with two addresses does not say that they are of one machine.
         const isKnown = machine !== null || features.length > 0 || !answered;
         if (known.has(host) && isKnown) throw new Violation("wrong_survey", `${about} twice`);
         named.add(host);
         if (isKnown) known.add(host);
         if (!steady.has(host) && !behindRelay.includes(host)) continue;
-        if (!answered) throw new Violation("wrong_survey", `${about} that it does not answer`);
+        if (!answered) throw new Violation("wrong_survey", `${about} as unreachable`);
         if (steady.has(host) !== (relayedBy === undefined))
-          throw new Violation(
-            "wrong_survey",
-            `${about} that its response was ${steady.has(host) ? "" : "not "}relayed`,
-          );
+          throw new Violation("wrong_survey", `${about} as ${steady.has(host) ? "" : "not "}relayed`);
         if (!isSettled(host, path, since)) continue;
         const complete = holdings.find((each) => each.path === path && each.state === "complete");
         const { ids } = trees.shownAt(host, path);
         const present = versions?.find(({ isPresent }) => isPresent);
         if (versions !== null && !ids.some((id) => ledger.signed.get(id)?.image === present?.image))
-          throw new Violation("wrong_survey", `${about} that another version is the present one`);
+          throw new Violation("wrong_survey", `${about} with the wrong current version`);
         if (ids.some((id) => ledger.signed.get(id)?.image === complete?.image)) continue;
         const has = complete === undefined ? "nothing" : complete.image.slice(0, 8);
         throw new Violation(
           "wrong_survey",
-          `${about} that it has ${has} at ${path}, and it has ${printIds(ids)}`,
+          `${about} with ${has} at ${path}, but that server has ${printIds(ids)}`,
         );
       }
       for (const host of [...steady, ...behindRelay])
-        if (!named.has(host)) throw new Violation("wrong_survey", `${client} is not told of ${host}`);
+        if (!named.has(host)) throw new Violation("wrong_survey", `the survey of ${client} omits ${host}`);
     },
     read({ client, verb, since, copy, isLiedTo }, reading) {
       const { path, wanted } = verb;
@@ -184,24 +181,27 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
         const { code } = reading;
         if (typeof wanted !== "object" || isLiedTo || !OF_THE_IMAGE.includes(code)) return;
         if (versions.some(({ content }) => codeOf(content, wanted.file) === code)) return;
-        throw new Violation("wrong_reading", `${client} is told ${code} of ${wanted.file} at ${path}`);
+        throw new Violation(
+          "wrong_reading",
+          `${client} wrongly received ${code} for ${wanted.file} at ${path}`,
+        );
       }
       const { image } = reading.index;
       const uploads = ledger.uploadsOf(path, image);
       const [upload] = uploads;
-      const about = `${client} has read ${image.slice(0, 8)} at ${path}`;
+      const about = `${client} read ${image.slice(0, 8)} at ${path}`;
       if (upload === undefined) {
         if (isLiedTo && !verb.isSigned) return;
-        throw new Violation("wrong_reading", `${about}, which no client has uploaded there`);
+        throw new Violation("wrong_reading", `${about}, which no client uploaded there`);
       }
       if (!isLiedTo && !uploads.some((each) => versions.includes(each)))
         throw new Violation(
           "wrong_reading",
-          `${about}, and servers had ${printIds(versions.map(({ id }) => id))}`,
+          `${about}, but the servers had ${printIds(versions.map(({ id }) => id))}`,
         );
       const wrong = wrongIn(reading, wanted, upload.content, copy);
       if (wrong !== null)
-        throw new Violation("wrong_reading", `${client} has read #${upload.id}, and ${wrong}`);
+        throw new Violation("wrong_reading", `${client} read #${upload.id} incorrectly: ${wrong}`);
     },
   };
 }
@@ -213,26 +213,26 @@ function wrongIn(
   copy: Subtree | null,
 ): string | null {
   if (wanted === "tree")
-    return copy === null ? "has no copy of it" : differenceOf(copy, content, () => false);
+    return copy === null ? "no local copy exists" : differenceOf(copy, content, () => false);
   if (wanted === "names" || wanted === "blocks") {
     const names = new Set(content.keys());
     for (let at = 0; at < index.entryCount; at++) {
       const entry = entryOf(index, at);
       const name = entry.path.slice(1);
       const own = content.get(name);
-      if (name !== "" && own?.kind !== entry.kind) return `lists ${name} as a ${entry.kind}`;
+      if (name !== "" && own?.kind !== entry.kind) return `${name} is listed as a ${entry.kind}`;
       if (entry.kind === "file" && own?.kind === "file" && entry.size !== own.bytes.length)
-        return `lists ${name} with ${entry.size} bytes`;
+        return `${name} is listed with ${entry.size} bytes`;
       names.delete(name);
     }
     const [missing] = names;
-    return missing === undefined ? null : `does not list ${missing}`;
+    return missing === undefined ? null : `${missing} is not listed`;
   }
   const own = content.get(byteStringOfText(wanted.file));
-  if (own?.kind !== "file" || file === null) return `${wanted.file} is no file of it`;
-  if (file.executable !== own.executable) return `${wanted.file} has another mode`;
+  if (own?.kind !== "file" || file === null) return `${wanted.file} is not a file of that image`;
+  if (file.executable !== own.executable) return `${wanted.file} has the wrong mode`;
   const isSame = file.bytes.length === own.bytes.length && equalWords(file.bytes, own.bytes);
-  return isSame ? null : `${wanted.file} has other bytes`;
+  return isSame ? null : `${wanted.file} has the wrong content`;
 }
 
 /** Why nothing can be read there; null when it can. */

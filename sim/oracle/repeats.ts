@@ -31,7 +31,7 @@ export function judgeRepeats(
     for (const { content, place } of blocks) {
       const requests = before.get(content) ?? { place, conns: new Set() };
       if (requests.place !== place || requests.conns.has(conn))
-        throw new Violation("sent_twice", `${host} requests one block of ${path} twice`);
+        throw new Violation("sent_twice", `${host} requested the same block of ${path} twice`);
       requests.conns.add(conn);
       before.set(content, requests);
     }

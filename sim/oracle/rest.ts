@@ -86,7 +86,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
           own.startsWith(".tmp.foreign.") &&
           (hasLost || everFailed.has(host) || holdsForeign(tree.keys(), name));
         if (own.startsWith(".tmp.") && !isKept && !kept.has(own) && !spared.has(name))
-          throw new Violation("not_at_rest", `${host} keeps ${name} in ${each}`);
+          throw new Violation("not_at_rest", `${host} left the temporary entry ${name} in ${each}`);
       }
     }
   }
@@ -108,7 +108,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
       }
       const [one, other] = said.values();
       if (other !== undefined && now - since >= SPREAD_WITHIN)
-        throw new Violation("not_at_rest", `${one} and ${other} list other things in ${base}`);
+        throw new Violation("not_at_rest", `${one} and ${other} have different listings of ${base}`);
     }
   }
 
@@ -122,7 +122,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
         return !there.spoilt && trees.isReadable(site.host) && there.ids.some((id) => ids.includes(id));
       });
       if (isWhole)
-        throw new Violation("not_converged", `${host} has found ${path} damaged, and has not mended it`);
+        throw new Violation("not_converged", `${host} detected damage in ${path}, but did not repair it`);
     }
   }
 
@@ -165,9 +165,9 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
         const { host } = site;
         const questions = asked.get(host) ?? 0;
         if (questions > QUESTIONS_MAX)
-          throw new Violation("not_at_rest", `${host} asks for ${questions} listings in ${rounds} rounds`);
+          throw new Violation("not_at_rest", `${host} requested ${questions} listings in ${rounds} rounds`);
         if ((fetched.get(host) ?? 0) > (damaged.get(host) ?? 0))
-          throw new Violation("not_at_rest", `${host} fetches what all have`);
+          throw new Violation("not_at_rest", `${host} is still downloading although all servers agree`);
         const packets = traffic.datagrams(host) - (sentBefore.get(host) ?? 0);
         // In a large cluster it takes more rounds until all servers have heard that no client waits any more.
         const toTellAll = servers * Math.ceil(Math.log2(servers));
@@ -177,12 +177,12 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
           (fanout + 2 * unheard(host) + servers - sites.length + questions) * rounds +
           ANSWERS_MAX * Math.max(1, paths);
         if (packets > most)
-          throw new Violation("not_at_rest", `${host} sends ${packets} datagrams in ${rounds} rounds`);
+          throw new Violation("not_at_rest", `${host} sent ${packets} datagrams in ${rounds} rounds`);
         const waiting = traffic.unanswered(host);
         if (waiting !== null && time - waiting.since > ANSWERED_WITHIN)
           throw new Violation(
             "wrong_answer",
-            `${host} has not answered ${waiting.type} for ${time - waiting.since} us`,
+            `${host} has not responded to ${waiting.type} for ${time - waiting.since} us`,
           );
         checkNames(site);
       }

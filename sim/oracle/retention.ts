@@ -241,26 +241,30 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
   function judge(site: Site, path: string, image: string, time: number): void {
     const { host, clean } = site;
     const fail = (why: string): never => {
-      throw new Violation("removed_wrongly", `${host} removes ${path} (${image.slice(0, 8)}): ${why}`);
+      throw new Violation(
+        "removed_wrongly",
+        `${host} removed ${path} (${image.slice(0, 8)}) although ${why}`,
+      );
     };
-    if (clean === null) return fail("it keeps everything");
+    if (clean === null) return fail("auto-clean is off");
     const life = lives.get(host);
     if (clean.list && isListOpen(host, time, true)) return fail("its keep list cannot be read");
-    if (clean.list && isNamed(host, path, time)) return fail("its keep list names it");
-    if (isDoubtful(host, time)) return fail("its clock was set");
+    if (clean.list && isNamed(host, path, time)) return fail("its keep list includes it");
+    if (isDoubtful(host, time)) return fail("its clock was stepped");
     if (isBehind(site, time)) return fail("its clock is behind its last run");
     if (isLongAway(host, time)) return fail("its last run was more than a month ago");
     if (life === undefined || time - life.since < LOOKS) return fail("it has just started");
     // What a server removes one after the other it has chosen at one look at its clock.
     const justSet = (steps.get(host) ?? []).filter((step) => time - step.time < SECOND);
     const wall = justSet.reduce((before, { ms }) => before - ms, site.wall());
-    if (stays(site, path, image, time, wall)) return fail("it stays");
+    if (stays(site, path, image, time, wall)) return fail("the retention rules keep it");
     const steady = (steps.get(host) ?? []).every((step) => time - step.time > LOOKS);
     const before = shownAt(host, time - LOOK).get(path) ?? [];
-    if (!imagesOf(before).includes(image)) return fail("it was not there at the look before");
-    if (clean.list && isNamed(host, path, time - LOOK)) return fail("it was named at the look before");
+    if (!imagesOf(before).includes(image)) return fail("it was absent in the previous retention pass");
+    if (clean.list && isNamed(host, path, time - LOOK))
+      return fail("the keep list included it in the previous retention pass");
     if (steady && stays(site, path, image, time - LOOK, wall - LOOK / 1000))
-      return fail("it stayed at the look before");
+      return fail("the rules kept it in the previous retention pass");
   }
 
   function isWritten({ disk }: Site, path: string, image: string): boolean {
@@ -373,10 +377,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       const version = asked.get(placeOf(site.host, path));
       if (version === undefined || !imagesOf(ids).includes(version.image)) return false;
       if (!isWritten(site, path, version.image))
-        throw new Violation(
-          "came_back",
-          `${site.host} removes ${path}, and has not written down that it does`,
-        );
+        throw new Violation("came_back", `${site.host} removed ${path} without first writing a tombstone`);
       note(site.host, path, version);
       return true;
     },
@@ -394,7 +395,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
         covers(floor, offer) && !(isListed && sameVersion(floor, offer));
       if (!offers.every(isOld)) return;
       const ids = ledger.uploadsOf(path, image).map(({ id }) => id);
-      throw new Violation("came_back", `${host} has removed ${path} and takes ${printIds(ids)} of before`);
+      throw new Violation("came_back", `${host} removed ${path}, then accepted the older ${printIds(ids)}`);
     },
     hasRemoved: (host, path, version) => covers(floors.get(placeOf(host, path)), version),
     wantsBack: (host, path, version, time) =>

@@ -73,19 +73,19 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
   function judgeSealed(host: string, known: Known, from: string, seal: Seal, isNamed: boolean): void {
     const origin = originOf(seal);
     const wrong = (what: string): never => {
-      throw new Violation("deceived", `${host} believes a datagram ${what}`);
+      throw new Violation("deceived", `${host} trusted a datagram ${what}`);
     };
-    if (origin === undefined) return wrong("that no server has sealed");
+    if (origin === undefined) return wrong("that no server encrypted");
     if (machineAt(origin.address) !== machineAt(from))
-      return wrong(`of ${origin.host} that came from ${from}`);
-    if (origin.at < known.startedAt) return wrong(`that ${origin.host} has sent before ${host} started`);
+      return wrong(`of ${origin.host} that arrived from ${from}`);
+    if (origin.at < known.startedAt) return wrong(`that ${origin.host} sent before ${host} started`);
     // What is for any server that listens there may go to another one: the sender knows none yet.
     if (isNamed && !isHostile(origin.host) && !isAt(host, origin.to))
-      return wrong(`that ${origin.host} has sent to ${origin.to}`);
+      return wrong(`that ${origin.host} sent to ${origin.to}`);
     if (known.security.follows === true && origin.mode === "closed" && !isHostile(origin.host))
       throw new Violation(
         "cluster_opened",
-        `${host} speaks in plain, and listens to the closed ${origin.host}`,
+        `${host} is unencrypted, but trusted the closed server ${origin.host}`,
       );
     const name = `${seal.run} ${seal.count}`;
     if (known.believed.has(name)) return wrong(`of ${origin.host} a second time`);
@@ -102,7 +102,7 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
     const { from, seal, bytes } = event;
     if (seal === undefined) {
       if (mode === "closed" || known.proved.has(from))
-        throw new Violation("deceived", `${host} believes a datagram in plain from ${from}`);
+        throw new Violation("deceived", `${host} trusted an unencrypted datagram from ${from}`);
       return event;
     }
     const packet = packetIn(bytes);
@@ -160,7 +160,7 @@ function judgeProofs(host: string, { proofs, security }: Known, { event, effects
     if (!counts)
       throw new Violation(
         "removed_key_opens",
-        `${host} keeps connection ${conn} of a removed ${proof.by} key`,
+        `${host} kept connection ${conn} open after its ${proof.by} key was removed`,
       );
   }
 }
@@ -174,13 +174,16 @@ function judgeModes(host: string, known: Known, { event, effects }: Said): void 
     const isBlame =
       effect.kind === "trace" && effect.mark === "problem" && effect.fields["about"] === "modes";
     if (isBlame && !known.hasMetOther)
-      throw new Violation("falsely_blamed", `${host} says that modes differ, and has met only its own`);
+      throw new Violation(
+        "falsely_blamed",
+        `${host} reports a mode mismatch, but has only seen its own mode`,
+      );
     known.hasAsked ||= effect.kind === "http_get" && effect.tls === true;
     const isPlain = effect.kind === "ready" || (effect.kind === "send_datagram" && effect.sealed !== true);
     if (follows === true && isPlain && known.listed.size > 0 && !known.hasAsked)
       throw new Violation(
         "cluster_opened",
-        `${host} is new, and speaks in plain before it has asked the others`,
+        `${host} is new, and sent unencrypted traffic before it queried its peers' mode`,
       );
   }
 }
@@ -196,7 +199,7 @@ function inPlain(host: string, known: Known, { mode }: Security, effect: Effect)
   const to = effect.kind === "send_datagram" ? effect.to : effect.address;
   const isSafe = effect.kind === "send_datagram" ? effect.sealed === true : effect.tls === true;
   if (!isSafe && (mode === "closed" || known.proved.has(to)))
-    throw new Violation("spoke_plainly", `${host} wants ${effect.kind} to ${to} in plain`);
+    throw new Violation("spoke_plainly", `${host} attempted an unencrypted ${effect.kind} to ${to}`);
   if (effect.kind !== "send_datagram" || !isSafe) return [effect];
   const packet = packetIn(effect.bytes);
   return packet === null ? [] : [{ kind: "send_datagram", to: effect.to, bytes: packet }];

@@ -63,7 +63,10 @@ function judgeFolders(place: string, folders: Past, subtree: Subtree, content: C
     folders.set(inode, { content, prefix });
     if (before === undefined || before.content === content) continue;
     if (before.prefix !== prefix || !isEqualBelow(before.content, content, prefix))
-      throw new Violation("folder_changed", `${place} has ${JSON.stringify(prefix)} of another version`);
+      throw new Violation(
+        "folder_changed",
+        `${place} contains ${JSON.stringify(prefix)} from another version`,
+      );
   }
 }
 

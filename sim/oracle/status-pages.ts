@@ -29,7 +29,7 @@ export function judgePages(
 ): void {
   const read = (path: string): Json => {
     const body = host.station.ear.page(path);
-    if (body === null) throw new Violation("wrong_page", `${host.name} has no page ${path}`);
+    if (body === null) throw new Violation("wrong_page", `${host.name} does not serve the endpoint ${path}`);
     return JSON.parse(utf8Decode(body) ?? "") as Json;
   };
   const check = (page: string, claims: readonly Claim[]): void => {
@@ -37,7 +37,7 @@ export function judgePages(
     if (wrong !== undefined)
       throw new Violation(
         "wrong_page",
-        `${page} of ${host.name} has ${wrong.join(" ")}, which nobody has uploaded`,
+        `${page} of ${host.name} lists ${wrong.join(" ")}, which no client uploaded`,
       );
   };
   const names = membersOf(read("/")).flatMap(([, pages]) => pages as readonly string[]);
@@ -76,7 +76,7 @@ function judgeUsers(host: Host, pages: readonly string[]): void {
       if (name !== undefined)
         throw new Violation(
           "read_by_stranger",
-          `${page} of ${host.name} shows ${name} to a user that may not read it`,
+          `${page} of ${host.name} reveals ${name} to a user without read access`,
         );
     }
   }

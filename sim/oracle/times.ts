@@ -38,11 +38,11 @@ export function createTimes(): Times {
     if (before !== undefined && modified <= before.latest)
       throw new Violation(
         "time_not_later",
-        `${host} ${path} is new and dated ${modified}, after ${before.latest}`,
+        `${host} ${path} has new content, but its mtime ${modified} is not later than ${before.latest}`,
       );
     const ahead = modified - Math.floor(wall() / 1_000);
     if (ahead > AHEAD_SECONDS_MAX && step <= AHEAD_STEP_MS_MAX)
-      throw new Violation("time_not_later", `${host} ${path} is dated ${ahead} s ahead of the clock`);
+      throw new Violation("time_not_later", `${host} ${path} has an mtime ${ahead} s in the future`);
   }
 
   return {

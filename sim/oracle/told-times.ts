@@ -27,13 +27,13 @@ export function judgeTimes(
     if (told === modified || (told === 0 && isCovered(name))) continue;
     throw new Violation(
       "wrong_reading",
-      `${client} is told by ${host} that ${name} is of ${told}, and it is of ${modified}`,
+      `${host} sent ${client} the mtime ${told} for ${name}, but the real mtime is ${modified}`,
     );
   }
   const [root = 0] = times;
   if (root < latest && !isClockSet)
     throw new Violation(
       "wrong_reading",
-      `${client} is told by ${host} of a folder that is older than its files`,
+      `${host} sent ${client} a directory mtime that is older than the directory's files`,
     );
 }

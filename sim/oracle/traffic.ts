@@ -145,15 +145,18 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
   function dialled(host: string, talk: Talk, conn: number, address: string, time: number): void {
     const list = lists.get(host);
     if (list !== undefined && !list.has(address))
-      throw new Violation("wrong_address", `${host} connects to ${address}, which nobody has listed`);
+      throw new Violation("wrong_address", `${host} connected to the unlisted address ${address}`);
     const failed = talk.failedAt.get(address);
     if (failed !== undefined && time - failed < RETRY - DRIFT)
-      throw new Violation("too_many", `${host} dials ${address} ${time - failed} us after it failed`);
+      throw new Violation(
+        "too_many",
+        `${host} redialled ${address} only ${time - failed} us after a failure`,
+      );
     talk.dials.push(time);
     while (time - (talk.dials[0] ?? time) >= SECOND) talk.dials.shift();
     // Counted by the second, so that the ends of two may come together.
     if (talk.dials.length > 2 * DIALS_MAX)
-      throw new Violation("too_many", `${host} dials ${talk.dials.length} times in a second`);
+      throw new Violation("too_many", `${host} dialled ${talk.dials.length} times in one second`);
     talk.lines.set(conn, newLine(address, false));
   }
 
@@ -169,7 +172,10 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       if (line.asking.size <= QUESTIONS_MAX) return;
       for (const [id, at] of line.asking) if (time - at > PATIENCE) line.asking.delete(id);
       if (line.asking.size > QUESTIONS_MAX)
-        throw new Violation("too_many", `${host} waits for ${line.asking.size} answers of one connection`);
+        throw new Violation(
+          "too_many",
+          `${host} has ${line.asking.size} requests in flight on one connection`,
+        );
       return;
     }
     if (frame.kind !== "response") return;
@@ -178,10 +184,13 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     if (waiting?.length === 0) line.asked.delete(frame.id);
     if (doubt) return;
     if (question === undefined)
-      throw new Violation("wrong_answer", `${host} answers ${frame.type} to nobody, or twice`);
+      throw new Violation("wrong_answer", `${host} sent an unsolicited or duplicate ${frame.type} response`);
     if (frame.type === "Error") return;
     if (frame.type !== question.type)
-      throw new Violation("wrong_answer", `${host} answers ${frame.type} to ${question.type}`);
+      throw new Violation(
+        "wrong_answer",
+        `${host} sent a ${frame.type} response to a ${question.type} request`,
+      );
     if (isDamaged(host)) return;
     if (frame.type === "GetBlock") checkBlock(host, question.body, frame.body);
     if (frame.type === "GetBlocks") checkBlocks(host, question.body, frame.body);
@@ -216,8 +225,10 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     const present = blockIn(replacedBy(host, path));
     if (present !== null && isSame(present.subarray(0, data.length), data))
       return void replacements.add(path);
-    const what = known ? "another block than was asked for" : `${data.length} bytes of no uploaded file`;
-    throw new Violation("wrong_answer", `${host} serves ${what}, for ${file} of ${path}`);
+    const what = known
+      ? "a different block than was requested"
+      : `${data.length} bytes that belong to no uploaded file`;
+    throw new Violation("wrong_answer", `${host} served ${what}, for ${file} of ${path}`);
   }
 
   /** Each is the block of that number of the image that was asked for. */
@@ -235,7 +246,10 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       if (present !== null && areBlocks(blocksReadIn(present, content), list, given, data))
         return void replacements.add(path);
     }
-    throw new Violation("wrong_answer", `${host} serves other blocks of ${path} than ${list.join()}`);
+    throw new Violation(
+      "wrong_answer",
+      `${host} served blocks of ${path} other than the requested ${list.join()}`,
+    );
   }
 
   /** 0 of an image that no client has uploaded. */
@@ -291,10 +305,16 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
           case "send_datagram":
             talk.datagrams += 1;
             if (list?.has(effect.to) === false)
-              throw new Violation("wrong_address", `${host} sends to ${effect.to}, which nobody has listed`);
+              throw new Violation(
+                "wrong_address",
+                `${host} sent a datagram to the unlisted address ${effect.to}`,
+              );
             // A long list of directories goes whole only to a server that has left its digest without an answer.
             if (effect.bytes.length > PACKET_BYTES_MAX && !talk.met.has(effect.to))
-              throw new Violation("too_many", `${host} sends a datagram of ${effect.bytes.length} bytes`);
+              throw new Violation(
+                "too_many",
+                `${host} sent an oversized datagram of ${effect.bytes.length} bytes`,
+              );
             talk.met.add(effect.to);
             break;
           default:

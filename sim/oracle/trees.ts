@@ -212,11 +212,14 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     if (ids.length > 0) return { ids, spoilt };
     if (same.length > 0) {
       const strangers = same.map(({ id }) => id);
-      throw new Violation("unauthorised", `${site.host} ${path} is ${printIds(strangers)}`);
+      throw new Violation(
+        "unauthorised",
+        `${site.host} serves ${printIds(strangers)} at ${path}, which no authorised key signed`,
+      );
     }
     if (isGroup(site, path, subtree)) return EMPTY;
     const why = here.map((upload) => `not #${upload.id}: ${differenceOf(subtree, upload.content, damage)}`);
-    throw new Violation("mixed_tree", `${site.host} ${path} is no uploaded image; ${why.join("; ")}`);
+    throw new Violation("mixed_tree", `${site.host} ${path} matches no uploaded image; ${why.join("; ")}`);
   }
 
   /**
@@ -254,7 +257,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
         if (name.startsWith(".")) continue; // stages, trash: not visible as images
         const path = dir === "" ? name : `${dir}/${name}`;
         if (!inner.has(path) && !leading.has(path) && !leadsToPut(site, path))
-          throw new Violation("stray_entry", `${site.host} has ${path} in ${site.root}`);
+          throw new Violation("stray_entry", `${site.host} has the stray entry ${path} in ${site.root}`);
       }
     }
   }
@@ -262,7 +265,10 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
   function checkForeign({ host, disk, root }: Site): void {
     for (const { host: first, path, mayGo = false } of foreignAt(host))
       if (!mayGo && !hasForeign(disk, root, first, path))
-        throw new Violation("foreign_deleted", `what others have put at ${path} of ${host} is nowhere`);
+        throw new Violation(
+          "foreign_deleted",
+          `${host} deleted the directory that another program created at ${path}`,
+        );
   }
 
   /** The ledger does not record what a lying server accepts, so such a server may hold an image under any of its signatures. */
@@ -288,7 +294,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
       if (!kept) {
         throw new Violation(
           "acked_lost",
-          `${site.host} reported #${id} at ${path} and has ${printIds(now.ids)}`,
+          `${site.host} confirmed #${id} at ${path}, but has ${printIds(now.ids)}`,
         );
       }
     }
@@ -298,10 +304,10 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     if (before.ids.length === 0) return;
     if (now.ids.length === 0) {
       if (vanished(site, path, before.ids)) return;
-      throw new Violation("went_back", `${site.host} ${path} was there and is not`);
+      throw new Violation("went_back", `${site.host} ${path} has disappeared`);
     }
     if (now.ids.some((id) => before.ids.includes(id))) return;
-    const change = `${site.host} ${path} showed ${printIds(before.ids)} and now ${printIds(now.ids)}`;
+    const change = `${site.host} ${path} went back from ${printIds(before.ids)} to ${printIds(now.ids)}`;
     if (site.append && !site.isChanged) throw new Violation("append_replaced", change);
     // Another may have taken a later signing of what was shown here.
     const taken = before.ids.filter((id) => ledger.accepted.get(id)?.has(site.host));
@@ -372,7 +378,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     shownAt,
     differenceAt(site, inside, content) {
       const subtree = site.disk.subtree(site.root, inside);
-      if (subtree === null) return "nothing is there";
+      if (subtree === null) return "the path does not exist";
       return differenceOf(subtree, content, (name, inode) =>
         damages.has(`${site.host} ${inode} ${inside}/${name}`),
       );
@@ -490,22 +496,22 @@ export function differenceOf(
   content: Content,
   damage: (name: string, inode: number) => boolean,
 ): string | null {
-  if (kind !== "directory") return "no directory";
+  if (kind !== "directory") return "not a directory";
   for (const [name, wanted] of content) {
     const found = entries.get(name);
     if (found === undefined) return `${JSON.stringify(name)} is missing`;
     if (found.kind !== wanted.kind) return `${JSON.stringify(name)} is a ${found.kind}`;
     if (found.kind === "file" && wanted.kind === "file") {
       if (!holds(found.content, wanted.bytes) && !damage(name, found.inode))
-        return `${JSON.stringify(name)} has other bytes`;
+        return `${JSON.stringify(name)} has the wrong content`;
       if (((found.mode & 0o111) !== 0) !== wanted.executable)
         return `${JSON.stringify(name)} has mode ${found.mode.toString(8)}`;
     }
     if (found.kind === "link" && wanted.kind === "link" && found.target !== wanted.target)
-      return `${JSON.stringify(name)} points elsewhere`;
+      return `${JSON.stringify(name)} has the wrong link target`;
   }
   for (const name of entries.keys()) {
-    if (!content.has(name)) return `${JSON.stringify(name)} is not part of it`;
+    if (!content.has(name)) return `${JSON.stringify(name)} is not part of the image`;
   }
   return null;
 }

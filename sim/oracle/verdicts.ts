@@ -94,7 +94,7 @@ export function createVerdicts(
     const verb = { older_taken: "took", condition_ignored: "accepted", wrongly_refused: "refused" }[code];
     throw new Violation(
       code,
-      `${host} ${verb} ${printIds(offers.map(({ id }) => id))} at ${path}${why}, where ${printIds(there)} stood`,
+      `${host} ${verb} ${printIds(offers.map(({ id }) => id))} at ${path}${why}, while it had ${printIds(there)}`,
     );
   }
 

@@ -52,7 +52,7 @@ export function keptTrees(
     const stage = record?.stage ?? "";
     const path = ledger.pathsBelow(key).find((each) => file.endsWith(`/${recordFile(each as VPath, stage)}`));
     if (record === null || path === undefined)
-      throw new Violation("version_lost", `${host} has ${file}, which is no record of a version`);
+      throw new Violation("version_lost", `${host} has ${file}, which is not a valid version record`);
     const { image } = record.state;
     const name = path.slice(path.lastIndexOf("/") + 1);
     const tree = stageName(name, stage);
@@ -66,7 +66,7 @@ export function keptTrees(
           ? "it was never uploaded"
           : differenceOf(subtree, upload.content, () => isDamaged(host));
     if (why !== null)
-      throw new Violation("version_lost", `${host} keeps ${image.slice(0, 8)} of ${path}: ${why}`);
+      throw new Violation("version_lost", `${host} retains ${image.slice(0, 8)} of ${path}, but ${why}`);
     names.add(tree);
     images.set(path, [...(images.get(path) ?? []), image]);
     if (byteString(entry.bytes).includes("taken_back")) takenBack.add(path);
@@ -74,11 +74,14 @@ export function keptTrees(
   for (const [path, all] of images) {
     // The one that was taken back last may stay beside them.
     if (all.length > most + (takenBack.has(path) ? 1 : 0))
-      throw new Violation("version_lost", `${host} keeps ${all.length} versions of ${path}, at most ${most}`);
+      throw new Violation(
+        "version_lost",
+        `${host} retains ${all.length} versions of ${path}, but the limit is ${most}`,
+      );
     if (presentAt(host, path).some((image) => all.includes(image)))
-      throw new Violation("version_lost", `${host} keeps the version of ${path} that is there`);
+      throw new Violation("version_lost", `${host} retains the current version of ${path} as an old one`);
     if (new Set(all).size < all.length)
-      throw new Violation("version_lost", `${host} keeps a version of ${path} twice`);
+      throw new Violation("version_lost", `${host} retains a version of ${path} twice`);
   }
   return names;
 }

@@ -22,12 +22,12 @@ export function wrongIn(own: Member, known: readonly KnownPeer[], members: reado
   for (const { machine, address } of known) {
     const id = machine.slice(0, 8);
     if (!own.peers.includes(address))
-      return `${own.host} knows ${id} at ${address}, which its peer file does not name`;
+      return `${own.host} knows ${id} at ${address}, which is not in its peer file`;
     if (known.filter((each) => each.address === address).length > 1)
       return `${own.host} knows several servers at ${address}`;
     const there = members.find((each) => each.address === address);
     if (there !== undefined && there.machine !== machine)
-      return `${own.host} knows ${there.host} as ${id}, and it is ${there.machine.slice(0, 8)}`;
+      return `${own.host} knows ${there.host} as ${id}, but its machine ID is ${there.machine.slice(0, 8)}`;
   }
   // A server that does not list this one may have nothing to say to it.
   const missing = members.find(
@@ -70,7 +70,7 @@ export function createIdentities(): Identities {
       if (former.has(change))
         throw new Violation(
           "wrong_view",
-          `${host} notices again that ${String(address)} has another id, and has not heard the former one`,
+          `${host} reported a new machine ID at ${String(address)} again, without having seen the previous ID in between`,
         );
       former.add(change);
     },

@@ -11,7 +11,7 @@ export function createBlocks(store: Store): HTMLElement {
   const element = h(
     "div",
     { class: "panel" },
-    h("p", { class: "quiet" }, "Until the chosen moment, the most bytes first."),
+    h("p", { class: "quiet" }, "Transfers up to the selected event, largest first."),
     images,
   );
   store.onChange(({ recording, chosen, tab }) => {

@@ -9,7 +9,7 @@ type Item = { readonly entry: number; readonly line: HTMLElement; readonly butto
 export function createCause(store: Store): HTMLElement {
   const list = h("ol", { class: "story" });
   const hint =
-    "Only what led to it. A diamond is a line of the script or a fault; a cross is a message that a fault met.";
+    "Only the causes of the failure are shown. A diamond is a script line or a fault, and a cross is a message that a fault affected.";
   const element = h("div", { class: "panel" }, h("p", { class: "quiet" }, hint), list);
   let items: readonly Item[] = [];
   let drawn: Recording | null = null;
@@ -23,7 +23,7 @@ export function createCause(store: Store): HTMLElement {
       drawn = recording;
       current = null;
       items = itemsOf(recording);
-      const nothing = h("li", {}, "Nothing failed: all promises were kept.");
+      const nothing = h("li", {}, "The run passed: no invariant was violated.");
       fill(list, ...(items.length === 0 ? [nothing] : items.map(({ line }) => line)));
     }
     // Of several sentences of one moment, or of moments between two sentences, the last one is where we are.

@@ -54,7 +54,7 @@ export function createDiagram(store: Store): HTMLElement {
       class: "scroll",
       tabindex: 0,
       role: "group",
-      "aria-label": "Sequence diagram; arrow keys choose a row",
+      "aria-label": "Sequence diagram; use the arrow keys to select a row",
       onkeydown,
     },
     head,

@@ -11,7 +11,7 @@ export function createHead(store: Store): HTMLElement {
   const facts = h("p", { class: "facts" });
   const digest = h("p", { class: "digest" });
   const mutant = h("details", { class: "mutant" });
-  const element = h("header", {}, h("h1", {}, "Ciruela, simulated"), facts, digest, mutant);
+  const element = h("header", {}, h("h1", {}, "Ciruela simulation"), facts, digest, mutant);
   store.onChange((shown) => {
     const { recording, embedded, running, ranHere } = shown;
     const edited = recording.script !== embedded.recording.script;
@@ -24,8 +24,9 @@ export function createHead(store: Store): HTMLElement {
     ].join(" \u00b7 ");
     digest.hidden = recording.digest === ""; // of a real server
     const equal = recording.digest === embedded.digest;
-    const compared = equal ? "the same here and on Node" : "NOT the same as on Node";
-    const state = running.kind === "running" ? "running here" : !ranHere || edited ? null : compared;
+    const compared = equal ? "matches Node" : "does NOT match Node";
+    const state =
+      running.kind === "running" ? "running in the browser" : !ranHere || edited ? null : compared;
     fill(
       digest,
       h("span", {}, "digest "),
@@ -36,13 +37,15 @@ export function createHead(store: Store): HTMLElement {
     mutant.hidden = planted === null;
     if (planted === null) return;
     const [file, before, after] = [planted.file, planted.before.trim(), planted.after.trim() || "nothing"];
-    const title = h(
-      "summary",
-      {},
-      "A bug is planted in the kernel of this page: ",
-      h("code", {}, planted.name),
+    const title = h("summary", {}, "This run has a planted bug. ", h("code", {}, planted.name));
+    fill(
+      mutant,
+      title,
+      `In ${file}, the code `,
+      h("code", {}, before),
+      " was replaced with ",
+      h("code", {}, after),
     );
-    fill(mutant, title, `In ${file}, instead of `, h("code", {}, before), " there is ", h("code", {}, after));
   });
   return element;
 }
@@ -51,7 +54,7 @@ export function createVerdict(store: Store): HTMLElement {
   const element = h("section", { class: "verdict", "aria-label": "Verdict" });
   store.onChange(({ recording: { failure, verdict, promise, failing, entries } }) => {
     element.className = `verdict ${failure === null ? "good" : "bad"}`;
-    if (failure === null) return fill(element, h("h2", {}, "All well"), h("p", {}, verdict));
+    if (failure === null) return fill(element, h("h2", {}, "Passed"), h("p", {}, verdict));
     const event = failing === null ? undefined : entries[failing];
     fill(
       element,
@@ -67,7 +70,7 @@ export function createVerdict(store: Store): HTMLElement {
         ),
       ),
       h("p", { id: "detail" }, `${failure.detail.split("\n")[0]?.replace(/^\w+: /, "")}.`),
-      h("p", {}, `The promise that was broken: ${promise}.`),
+      h("p", {}, `Invariant violated: ${promise}.`),
     );
   });
   return element;
@@ -82,7 +85,7 @@ function nameOf(entry: Entry | undefined): string {
 export function createMoment(store: Store): HTMLElement {
   const element = h("section", {
     class: "card moment",
-    "aria-label": "The chosen moment",
+    "aria-label": "Selected event",
     "aria-live": "polite",
   });
   store.onChange(({ recording, chosen }: Shown) => {
@@ -91,12 +94,12 @@ export function createMoment(store: Store): HTMLElement {
     const sent = "sent" in entry && entry.kind === "message" ? recording.entries[entry.sent] : undefined;
     fill(
       element,
-      h("h2", {}, `Moment ${momentText(recording, chosen)}`),
+      h("h2", {}, `Event ${momentText(recording, chosen)}`),
       h("p", {}, sentenceOf(entry)),
       sent === undefined
         ? null
         : h("p", { class: "quiet" }, `Sent at ${printClock(sent.time)}, when ${sentenceOf(sent)}`),
-      "marks" in entry ? list("Makes known", entry.marks) : null,
+      "marks" in entry ? list("Trace marks", entry.marks) : null,
       "effects" in entry ? list("Then", entry.effects) : null,
       chosen === recording.failing ? h("p", { class: "failing-note" }, "This is the failing event.") : null,
     );

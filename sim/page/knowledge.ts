@@ -19,7 +19,7 @@ export function createState(store: Store): HTMLElement {
   const filter = h("input", {
     id: "filter",
     type: "search",
-    placeholder: "part of a name or value",
+    placeholder: "filter by name or value",
     oninput: () => draw(store.get()),
   });
   const changed = h("div", {});
@@ -31,13 +31,7 @@ export function createState(store: Store): HTMLElement {
     hostPicker(store, "state-host"),
     title,
     changed,
-    h(
-      "div",
-      { class: "tools" },
-      h("h3", {}, "All that it knows"),
-      h("label", { for: "filter" }, "Filter"),
-      filter,
-    ),
+    h("div", { class: "tools" }, h("h3", {}, "Full state"), h("label", { for: "filter" }, "Filter"), filter),
     all,
   );
   store.onChange(draw);
@@ -64,7 +58,7 @@ export function createState(store: Store): HTMLElement {
           .slice(0, ROWS_MAX)
           .map(({ key, value }) => h("tr", {}, h("th", { scope: "row" }, key), h("td", {}, value))),
       ),
-      more > 0 ? h("p", { class: "quiet" }, `and ${more} more: filter them`) : null,
+      more > 0 ? h("p", { class: "quiet" }, `and ${more} more; use the filter to see them`) : null,
     );
   }
 }
@@ -87,7 +81,7 @@ export function createDisk(store: Store): HTMLElement {
     h(
       "p",
       { class: "quiet" },
-      "A power cut keeps what is durable; the rest it may keep, tear, lose or bring back.",
+      "Durable data survives a power cut. Anything else may be kept, torn, lost or restored.",
     ),
     legend,
     title,
@@ -97,7 +91,7 @@ export function createDisk(store: Store): HTMLElement {
   store.onChange((shown) => {
     if (shown.tab !== "disk") return;
     const pair = tablesOf(shown, shown.recording.disks);
-    title.textContent = `On the disk of ${shown.host}. ${sinceText(shown)}`;
+    title.textContent = `Disk of ${shown.host}. ${sinceText(shown)}`;
     if (pair === null) return fill(tree, unknown());
     const lines = treeOf(pair.before, pair.now);
     const [ghosts, visible] = [lines.filter(isGhost), lines.filter((line) => !isGhost(line))];
@@ -107,7 +101,7 @@ export function createDisk(store: Store): HTMLElement {
     );
     fill(gone, ...ghosts.slice(0, ROWS_MAX).map(treeLine));
     more.hidden = ghosts.length === 0;
-    count.textContent = `${ghosts.length} that no reader sees, and that a power cut may bring back`;
+    count.textContent = `${ghosts.length} deleted entries that a power cut may restore`;
   });
   return element;
 }
@@ -140,14 +134,14 @@ function tablesOf(
 }
 
 function sinceText({ before, host }: Shown): string {
-  return `Different at ${host} since moment ${before + 1}, which was chosen before`;
+  return `Changes on ${host} since the previously selected event, ${before + 1}`;
 }
 
 function unknown(): HTMLElement {
   return h(
     "p",
     { class: "quiet" },
-    "This run is too long to carry that along: it is computed here, and shown when that is done.",
+    "This run is too long to embed its state. The browser is recomputing it and will show it when done.",
   );
 }
 

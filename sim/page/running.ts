@@ -36,7 +36,7 @@ export function createRunner(source: string): Runner {
       await new Promise((done, fail) => {
         const script = document.createElement("script");
         script.addEventListener("load", done);
-        script.addEventListener("error", () => fail(new Error("the simulator does not load")));
+        script.addEventListener("error", () => fail(new Error("the simulator failed to load")));
         script.src = url;
         document.head.append(script);
       });

@@ -9,12 +9,16 @@ import type { States } from "../view/record.ts";
 export function createScript(store: Store, runner: Runner): HTMLElement {
   const { embedded } = store.get();
   if (embedded.recording.script === "")
-    return h("div", { class: "panel" }, h("p", {}, "A real server was recorded: there is no script to run."));
+    return h(
+      "div",
+      { class: "panel" },
+      h("p", {}, "This is a recording of a real server, so there is no script to run."),
+    );
   const text = h("textarea", { id: "script", spellcheck: "false", rows: 14, autocapitalize: "off" });
   text.value = embedded.recording.script;
   const status = h("p", { id: "status", role: "status" });
-  const go = button("Run it here", () => start(text.value, statesFor(store.get())));
-  const back = button("Back to the first script", () => {
+  const go = button("Run in the browser", () => start(text.value, statesFor(store.get())));
+  const back = button("Restore the original script", () => {
     text.value = embedded.recording.script;
     store.show(embedded.recording, false);
     verify();
@@ -26,7 +30,7 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
     h(
       "label",
       { for: "script" },
-      "Script: change a line, then run it. The kernel and the simulator are in this page.",
+      "Edit the script, then run it. This page contains the kernel and the simulator.",
     ),
     text,
     h("div", { class: "tools" }, go, back),
@@ -84,13 +88,13 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
     status.className = running.kind === "trouble" ? "trouble" : "quiet";
     status.textContent = statusText(shown);
     const first = recording.script === embedded.recording.script;
-    const here = ranHere ? recording.digest : "not run here yet";
+    const here = ranHere ? recording.digest : "not run yet";
     fill(
       digests,
-      h("dt", {}, "Digest here"),
+      h("dt", {}, "Digest in the browser"),
       h("dd", { id: "digest-here" }, here),
       h("dt", {}, "Digest on Node"),
-      h("dd", { id: "digest-node" }, first ? embedded.digest : "of the first script only"),
+      h("dd", { id: "digest-node" }, first ? embedded.digest : "only for the original script"),
       h("dt", {}, "Equal"),
       h("dd", { id: "digest-equal" }, equalText(shown)),
     );
@@ -110,9 +114,9 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
 
 /** Is what was computed here what Node computed? */
 function equalText({ recording, ranHere, embedded: { recording: first, digest, mutant } }: Shown): string {
-  if (!ranHere) return "not run here yet";
+  if (!ranHere) return "not run yet";
   if (recording.script === first.script)
-    return recording.digest === digest ? "yes, the same run" : "NO: the runs differ";
+    return recording.digest === digest ? "yes, identical" : "NO: the runs differ";
   const planted = mutant === null ? "" : ` --mutant ${mutant.name}`;
-  return `another script: compare with the digest of npm run sim -- run FILE${planted}`;
+  return `the script was edited: compare with the digest of npm run sim -- run FILE${planted}`;
 }

@@ -20,12 +20,12 @@ export function createTimeline(store: Store): HTMLElement {
     id: "scrubber",
     min: 0,
     step: 1,
-    "aria-label": "Moment, by the order of events",
+    "aria-label": "Position in the sequence of events",
     oninput: () => store.choose(Number(slider.value)),
   });
   const back = button("Earlier", () => store.choose(store.get().chosen - 1));
   const forth = button("Later", () => store.choose(store.get().chosen + 1));
-  const failure = button("To the failure", () => {
+  const failure = button("Go to the failure", () => {
     const { recording } = store.get();
     store.choose(recording.failing ?? recording.entries.length - 1);
   });

@@ -92,7 +92,7 @@ export function look(parts: Parts, shown: boolean): Looked {
       ? null
       : { code: "machine_failed", detail: `${name}: ${failed.error}`, host: name, step: failed.step, time };
   const { ended } = replayed;
-  const calm = `${ended === null ? "the server went on" : `the server ended with: ${ended.error}`}, and this code does not fail`;
+  const calm = `${ended === null ? "the server did not crash" : `the server crashed with: ${ended.error}`}, and the current code does not fail`;
   const run = { script: "", digest: "", steps, time, failure };
   return {
     replayed,

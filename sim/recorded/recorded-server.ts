@@ -49,11 +49,11 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
       failed !== null
         ? `step ${failed.step} fails: ${failed.error}`
         : first !== undefined
-          ? `step ${first} wants something else`
+          ? `step ${first} produces different effects`
           : steps !== STEPS || ended?.error !== ENDED.error
             ? `it has ${steps} of ${STEPS} steps`
             : known !== knownBy(state, bags)
-              ? "the server knows something else at its end"
+              ? "the server's final state differs"
               : null;
     if (why !== null) throw new Violation("recording_differs", `the recording of ${name}: ${why}`);
   }

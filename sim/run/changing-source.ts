@@ -87,7 +87,10 @@ export function startChanging(source: ChangingSource): (process: Process, crypto
         if (tree === undefined || isTreeOf(tree, final, crypto)) return effects;
         if (isTreeOf(tree, other, crypto))
           return [...effects, ...process.machine.step({ kind: "stop" }, now)];
-        throw new Violation("source_mixed", `${client} seals a tree that its source never had`);
+        throw new Violation(
+          "source_mixed",
+          `${client} signed a tree that its source directory never contained`,
+        );
       },
     },
   });

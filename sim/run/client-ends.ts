@@ -58,7 +58,7 @@ export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: Tr
       if (!isWell() || !isQuiet(client) || !isQuiet(server)) return;
       throw new Violation(
         "end_untold",
-        `#${spec.id} has given way at ${server.name}, and its client still waits`,
+        `#${spec.id} was superseded on ${server.name}, but its client is still waiting`,
       );
     });
   }
@@ -87,7 +87,10 @@ export function gaveUp(cluster: Cluster, { name, upload, known, oldImage }: Clie
         world.network.reaches(station, client.station, "large"),
     );
   if (missed !== undefined)
-    throw new Violation("gave_up_early", `${name} ends, and ${missed.name} has what it takes the place of`);
+    throw new Violation(
+      "gave_up_early",
+      `${name} gave up, although ${missed.name} has the version that it wants to replace`,
+    );
 }
 
 function hasGivenWay(

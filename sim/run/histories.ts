@@ -61,7 +61,7 @@ export function judgeHistories(cluster: Cluster, sites: readonly Site[]): void {
     if (untold !== undefined)
       throw new Violation(
         "refusal_untold",
-        `${site.host} keeps a version of ${untold} out, and has no problem`,
+        `${site.host} rejected a version of ${untold}, but reports no problem`,
       );
   }
 }

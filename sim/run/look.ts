@@ -29,7 +29,8 @@ export function lookAt(cluster: Cluster, host: Host): boolean {
 function readAllPages(host: Host): void {
   const { pages } = pageAt(host, "/") as { readonly pages: readonly string[] };
   const missing = pages.find((path) => !/^\/(list-dir|history)\//.test(path) && pageAt(host, path) === null);
-  if (missing !== undefined) throw new Violation("wrong_page", `${host.name} names ${missing}, and has none`);
+  if (missing !== undefined)
+    throw new Violation("wrong_page", `${host.name} lists the endpoint ${missing}, but does not serve it`);
 }
 
 function wrongAt({ oracle, sites, nodes, spoilt, hostile, faults }: Cluster, host: Host): string | null {
@@ -50,5 +51,5 @@ function wrongHealth(host: Host): string | null {
   const { ok, reason } = pageAt(host, "/readyz") as Health;
   const isOpen = host.station.state === "up";
   if (ok === isOpen || (isOpen && reason === "the server is stopping")) return null;
-  return `${host.name} ${isOpen ? "accepts" : "refuses"} connections, and tells probes: ${reason}`;
+  return `${host.name} ${isOpen ? "accepts" : "refuses"} connections, but its readiness probe reports: ${reason}`;
 }

@@ -34,7 +34,7 @@ export function mistakeIn(error: unknown, cast: Cast | null): string | null {
   if (error instanceof Mistake) return error.message;
   // The driver has met an effect that it does not know.
   const [, effect] = /outside its union: (.*)/.exec(cast?.own === undefined ? "" : String(error)) ?? [];
-  return effect === undefined ? null : `${effect} is none of the effects of kernel/effect.ts`;
+  return effect === undefined ? null : `${effect} is not an effect in kernel/effect.ts`;
 }
 
 /** @throws Mistake */
@@ -44,14 +44,14 @@ export function playedOf(file: Exports): Played {
   const { suited = (script) => script, ...promises } = functionsOf(file, given);
   const { client, observe = () => [], speaks = false } = given;
   if (client === undefined && promises.check === undefined && promises.atEnd === undefined)
-    throw new Mistake("nothing would be judged: export `check` or `atEnd`, or give `cast` a `client`");
+    throw new Mistake("there is nothing to check: export `check` or `atEnd`, or give `cast` a `client`");
   const returned = new WeakMap<Machine, unknown>();
   let hasDisk: boolean | null = null;
   const plain: Cast = {
     ...given,
     speaks,
     observe,
-    client: client ?? (() => refuse("the script has an upload, and `cast` has no `client`")),
+    client: client ?? (() => refuse("the script has an upload, but `cast` has no `client`")),
     node(spec, start) {
       const server = called("`node`", () => given.node(spec, start));
       const process = processOf(server, speaks);
@@ -89,18 +89,17 @@ function functionsOf(
   cast: object,
 ): Pick<OwnPromises, "check" | "atEnd"> & Partial<Pick<Played, "suited">> {
   for (const name of FUNCTIONS) {
-    if (name in cast) refuse(`\`${name}\` is a member of \`cast\`: export it beside \`cast\``);
+    if (name in cast) refuse(`\`${name}\` is a field of \`cast\`: export it separately`);
     if (name in file && typeof file[name] !== "function")
-      refuse(`\`${name}\` is ${shown(file[name])}, and no function`);
+      refuse(`\`${name}\` is ${shown(file[name])}, not a function`);
     if (name in file) continue;
     const isAlike = (each: string): boolean =>
       isNear(each.replaceAll("_", "").toLowerCase(), name.toLowerCase()) ||
       new RegExp(`^${name}[A-Z_]`).test(each);
     const alike = Object.keys(file).find(isAlike);
-    if (alike !== undefined) refuse(`it exports \`${alike}\`: the name is \`${name}\``);
+    if (alike !== undefined) refuse(`it exports \`${alike}\`: rename it to \`${name}\``);
     const member = Object.keys(cast).find(isAlike);
-    if (member !== undefined)
-      refuse(`\`${member}\` is a member of \`cast\`: export \`${name}\` beside \`cast\``);
+    if (member !== undefined) refuse(`\`${member}\` is a field of \`cast\`: export \`${name}\` separately`);
   }
   return Object.fromEntries(FUNCTIONS.flatMap((name) => (name in file ? [[name, file[name]]] : [])));
 }
@@ -119,7 +118,7 @@ function processOf(server: OwnProcess, speaks: boolean): Process {
     hasOwnDisk: !speaks,
     programOf(request) {
       if (programOf === undefined)
-        refuse("a server has the effect `disk`, and `node` returns no `programOf`");
+        refuse("a server emits the effect `disk`, but `node` returns no `programOf`");
       return speaks ? programOf(request) : checkedProgram(programOf, request);
     },
     machine: {

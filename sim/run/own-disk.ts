@@ -8,7 +8,7 @@ import { called, placed, refuse, shown } from "./own-promises.ts";
 const MEMBERS: readonly (readonly [what: string, names: RegExp, is: (value: unknown) => boolean])[] = [
   ["a Uint8Array", /^bytes$/, (value) => value instanceof Uint8Array],
   ["a string", /^(root|name|from|to|target)$/, (value) => typeof value === "string"],
-  ["a handle, as `yield* calls.root(spec.db)` gives one", /^(handle|dir|\w+Dir)$/, Number.isInteger],
+  ["a handle, such as the result of `yield* calls.root(spec.db)`", /^(handle|dir|\w+Dir)$/, Number.isInteger],
   ["a whole number", /^(offset|length|size)$/, (value) => Number.isInteger(value) && Number(value) >= 0],
 ];
 
@@ -27,7 +27,7 @@ export function* checkedProgram(programOf: ProgramOf, request: DiskRequest): Sto
       answer = () => program.next(value);
     } catch (failure) {
       if (!(failure instanceof FsFailure))
-        refuse(`${name} makes a wrong call ${call.call}: ${shown(failure)}`);
+        refuse(`${name} makes an invalid ${call.call} call: ${shown(failure)}`);
       answer = () => program.throw(failure);
     }
     step = placed(answer);

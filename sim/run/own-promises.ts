@@ -71,13 +71,13 @@ export function createOwnJudge(
       if (!SLIPS.some((slip) => error instanceof slip))
         throw new Violation(code, error instanceof Error ? error.message : shown(error));
       const down = Object.keys(servers).filter((each) => servers[each] === null);
-      const hint = down.length === 0 ? "" : `. A server that is down is null, as ${down.join(", ")} just now`;
+      const hint = down.length === 0 ? "" : `. A server that is down is null (currently ${down.join(", ")})`;
       throw new Mistake(`at ${printAt(time)}, \`${name}\` throws ${shown(error)}${hint}`);
     }
     if (verdict === undefined || verdict === null) return;
     if (typeof verdict === "string" && verdict.trim() !== "") throw new Violation(code, verdict);
     throw new Mistake(
-      `\`${name}\` returns ${shown(verdict)}: return a sentence when the promise is broken, and else nothing`,
+      `\`${name}\` returns ${shown(verdict)}: return a message if the invariant is violated, otherwise nothing`,
     );
   }
 

@@ -146,7 +146,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     idle.push(...triggers.disarm());
     for (const [host, faults] of cluster.faults) {
       for (const { call, code, count, left } of faults) {
-        if (left === count) idle.push(`fail ${host} ${call} ${code}: no such call came`);
+        if (left === count) idle.push(`fail ${host} ${call} ${code}: no such call was made`);
       }
     }
     heal(cluster);
@@ -238,7 +238,8 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     if (end.excused.length > 0 && cluster.hostile.size === 0) {
       world.runUntil(world.timeline.now() + ABANDON + span);
       const { missing } = judge(true);
-      if (missing !== null) throw new Violation("not_converged", `what nobody has is in the way: ${missing}`);
+      if (missing !== null)
+        throw new Violation("not_converged", `an unavailable version blocks convergence: ${missing}`);
       const late = judge();
       if (late.missing === null) end = late; // what came late needs no excuse
     }
@@ -263,7 +264,8 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     if (before.length === 0) return;
     world.runUntil(world.timeline.now() + TOLD);
     const silent = unended().find((each) => before.includes(each));
-    if (silent !== undefined) throw new Violation("problem_untold", `no word of its end: ${silent}`);
+    if (silent !== undefined)
+      throw new Violation("problem_untold", `a problem was never logged as resolved: ${silent}`);
   }
 
   /** Until everything is old, has been looked at twice, and is gone where nothing keeps it. False: that takes too long. */

@@ -93,7 +93,7 @@ export function watchStandstill(cluster: Cluster): Standstill {
     if (isNamed && !isFetching) return;
     throw new Violation(
       "standstill_untold",
-      `${host.name} lacks ${path} for long, and has the problems ${page}`,
+      `${host.name} has been missing ${path} for too long, and reports only these problems: ${page}`,
     );
   }
 
@@ -142,7 +142,7 @@ export function watchStandstill(cluster: Cluster): Standstill {
       if (mark !== "problem") return;
       own.add(about);
       if (/^(frozen disk|connections of) /.test(about) && !isTrue(host, about, what))
-        throw new Violation("standstill_untold", `${host.name} says without a reason: ${what}`);
+        throw new Violation("standstill_untold", `${host.name} reports a problem that has no cause: ${what}`);
     },
     started(host) {
       told.delete(host);

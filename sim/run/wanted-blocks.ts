@@ -69,8 +69,9 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
     },
     given(block, given) {
       const wish = wishes.get(block);
-      const about = `${client} wants block ${block}`;
-      if (wish === undefined) throw new Violation("reading_hangs", `${about} once, and is answered twice`);
+      const about = `${client} requested block ${block}`;
+      if (wish === undefined)
+        throw new Violation("reading_hangs", `${about} once, but received two responses`);
       wishes.delete(block);
       const { want, steady, well } = wish;
       if (given.ok) {
@@ -79,13 +80,13 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
           (want.bytes.length === given.value.length && equalWords(want.bytes, given.value))
         )
           return;
-        throw new Violation("wrong_reading", `${about} of ${want.name}, and gets other bytes`);
+        throw new Violation("wrong_reading", `${about} of ${want.name}, but received the wrong content`);
       }
       if (want === null || given.code === "stopped" || (given.code === "deadline" && isShort)) return;
       review(wish); // an upload may have replaced the version meanwhile
       const [server = [...well].find(keeps)] = steady;
       if (server === undefined) return;
-      throw new Violation("reading_failed", `${about}, which is ${given.code}, and ${server} has it`);
+      throw new Violation("reading_failed", `${about} and got ${given.code}, although ${server} has it`);
     },
     disturbed(server) {
       for (const { steady, well } of wishes.values()) {
@@ -98,7 +99,8 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
     },
     overdue(time) {
       for (const [block, { since }] of wishes)
-        if (since < time) throw new Violation("reading_hangs", `${client} still waits for block ${block}`);
+        if (since < time)
+          throw new Violation("reading_hangs", `${client} is still waiting for block ${block}`);
     },
   };
 }

@@ -105,7 +105,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     );
     if (spec?.id === seen.upload) signed.set(spec.name, seen);
     if (cast.speaks && isRefused(spec))
-      throw new Violation("empty_signed", `${spec?.name} signs an image without files`);
+      throw new Violation("empty_signed", `${spec?.name} signed an image without files`);
     // A client trusts its own key alone.
     const own = `${spec?.upload.path} ${spec?.upload.key}`;
     const before = timesBy.get(own) ?? [];
@@ -114,7 +114,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     if (seen.timestamp > wall + FUTURE_MS + AFTER_MS && !isAfterOwn)
       throw new Violation(
         "signed_ahead",
-        `${spec?.name} signs ${seen.timestamp - wall} ms ahead of its clock`,
+        `${spec?.name} signed ${seen.timestamp - wall} ms ahead of its clock`,
       );
     const counts = (time: number): boolean =>
       time <= seen.timestamp + FUTURE_MS - AFTER_MS || before.includes(time);

@@ -26,14 +26,14 @@ const CONTENTS: Word<readonly number[] | null> = or(
 );
 
 const RULES = form(
-  "commands of the operator: `check` refuses these contents, `after` fails for them, `yes` for none; some take longer than a time limit",
+  "hooks: `check` rejects these contents and `after` fails for them; `yes` always succeeds. With a timeout, some runs exceed it",
   ...HOOK_EVENTS.map((event) => usual(event, CONTENTS, null)),
   usual(
     "hook-timeout as timeout",
     { ...TIME, parse: (word: string) => Math.max(MILLISECOND, TIME.parse(word)) },
     null,
   ),
-  optional("hook-takes as takes", TIME, "so long a command may take"),
+  optional("hook-takes as takes", TIME, "maximum duration of a hook"),
 ) as Form<HookRules>;
 
 export const HOOKS: Piece<{ hooks?: HookRules }> = {
@@ -41,8 +41,8 @@ export const HOOKS: Piece<{ hooks?: HookRules }> = {
   parse(words) {
     const hooks = RULES.parse(words);
     if (HOOK_EVENTS.some((event) => words.option(event) !== undefined)) return { hooks };
-    if (hooks.takes !== undefined) return fail("hook-takes is the time of a check or after");
-    return hooks.timeout === null ? {} : fail("hook-timeout is the time limit of a check or after");
+    if (hooks.takes !== undefined) return fail("hook-takes requires check or after");
+    return hooks.timeout === null ? {} : fail("hook-timeout requires check or after");
   },
   print: ({ hooks }) => (hooks === undefined ? [] : RULES.print(hooks)),
 };

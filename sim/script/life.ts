@@ -45,7 +45,7 @@ export type Leads = (typeof LEADS)[number];
 
 export const host = word("host", HOST, "a host");
 export const hostOrAll = word("host", PATTERN, "a host");
-export const place = word("place", oneOf(PLACES), "a place");
+export const place = word("place", oneOf(PLACES), "a location");
 export const lasting = needed("for as lasting", TIME);
 /** Of a directory; null: as it is, or as at all other servers. */
 export const append = usual("append", YES_NO, null);
@@ -56,7 +56,7 @@ const keyTerm: Piece<{ key: SigningKey; term: KeyTerm }> = {
   shown: "KEY=yes|no|retired|TIME",
   parse(words) {
     const [key = "", term = "", more] = words.take("a key like second=no").split("=");
-    if (more !== undefined) return fail("a key has one end");
+    if (more !== undefined) return fail("a key can have only one expiry");
     return {
       key: oneOf(SIGNING_KEYS).parse(key),
       term: parseTime(term) ?? oneOf(["yes", "no", "retired"]).parse(term),
@@ -76,31 +76,31 @@ const nameLeads: Piece<{ name: string; leads: Leads }> = {
 
 export const LIFE = {
   reload: form(
-    "its configuration says so from now on, and the rest as before",
+    "reloads the server's configuration with these changes",
     host,
-    usual("directory", YES_NO, null, "whether it has the directory"),
+    usual("directory", YES_NO, null, "whether the base directory is configured"),
     append,
     levels,
     clean,
-    optional("hooks", YES_NO, "whether it has the commands of the cluster"),
-    optional("versions", whole(0, 100), "replaced versions of each path that it keeps"),
+    optional("hooks", YES_NO, "whether the server runs the cluster's hooks"),
+    optional("versions", whole(0, 100), "number of previous versions retained per path"),
     optional(
       "readers",
       YES_NO,
-      "whether users may read the directory, in a closed cluster; they may still upload",
+      "whether users of a closed cluster may read the directory; they can still upload",
     ),
-    flag("moved as isMoved", "the directory has another place, with the same images in it"),
-    flag("broken as isBroken", "its files cannot be read: it goes on with what they said"),
+    flag("moved as isMoved", "the base directory moves to another location, with its images"),
+    flag("broken as isBroken", "the configuration is unreadable, so the server keeps the previous one"),
   ),
   keys: form(
-    "a signing key comes, goes, is retired, or ends at a time of the run; `*` includes servers that join later",
+    "adds, removes, retires or sets the expiry of a deploy key; `*` includes servers that join later",
     hostOrAll,
     keyTerm,
   ),
   put: form(
-    "another program creates a directory where an image may come",
+    "another program creates a directory at an image's path",
     host,
-    literal("images", "only images have paths"),
+    literal("images", "a path is valid only with `images`"),
     word("path", PATH, "a path"),
   ),
   mount: form(
@@ -108,51 +108,48 @@ export const LIFE = {
     host,
     word("tree", oneOf(["visible", "hidden"]), "a kind of tree"),
     needed("nth", whole(0, 1e6)),
-    flag("bind as isBind", "it has the device number of the disk"),
-    flag("readonly as isReadOnly", "it is read-only"),
+    flag("bind as isBind", "a bind mount, with the same device number as the disk"),
+    flag("readonly as isReadOnly", "the volume is read-only"),
   ),
-  unmount: form("all its volumes are unmounted", host),
+  unmount: form("unmounts all of the server's volumes", host),
   space: form(
-    "free MiB on a disk of 100 GiB; `indexes` is the disk of the database",
+    "sets the free MiB on a 100 GiB disk; `indexes` is the database disk",
     host,
     place,
     needed("free", whole(0, 100_000)),
   ),
-  look: form("an operator reads its status pages", host),
-  record: form("its next steps are recorded, and the recording has to repeat them", host),
+  look: form("an operator reads the server's status endpoints", host),
+  record: form("records the server's next steps and checks that a replay reproduces them", host),
   speak: form(
-    "its datagrams come from another one of its addresses; 0 is the listed one",
+    "the server sends datagrams from another of its addresses; 0 is the listed address",
     host,
     needed("from as address", whole(0, 9)),
   ),
   names: form(
-    "in its peer file a name leads to the server, to an address of IPv6 as well, or to none",
+    "a name in the peer file resolves to the server, to an IPv6 address as well, or to nothing",
     host,
     nameLeads,
   ),
   secure: checked(
     form(
-      "the mode and the cluster keys; a line of the beginning counts before any server starts",
+      "sets the security mode and cluster keys; a line without a time applies before any server starts",
       hostOrAll,
       word("mode", oneOf(SECURITY_MODES), "a mode"),
       usual(
         "keys",
         listOf(shaped("KEY", /^K\d$/, "key like K1")),
         [],
-        "all are accepted, and the first one seals",
+        "all keys are accepted, and the first one encrypts",
       ),
-      flag("follows", "a new server without a mode of its operator"),
+      flag("follows", "a new server with no configured mode, which adopts the mode of its peers"),
     ),
     ({ mode, keys, follows }) => {
-      if ((mode === "open") !== (keys.length === 0)) return "mixed and closed have keys, and open has none";
-      return follows === true && mode !== "mixed" ? "only a mixed server follows" : null;
+      if ((mode === "open") !== (keys.length === 0))
+        return "mixed and closed require keys, and open takes none";
+      return follows === true && mode !== "mixed" ? "follows= requires the mode mixed" : null;
     },
   ),
-  deceive: form(
-    "another computer records datagrams of the server, and sends them again, changed",
-    host,
-    lasting,
-  ),
+  deceive: form("another host records the server's datagrams and replays them with changes", host, lasting),
 };
 
 export type LifeVerb = VerbsOf<typeof LIFE>;

@@ -51,7 +51,7 @@ export class Words {
 
   end(): void {
     const [left] = this.words;
-    if (left !== undefined) fail(`${left} is not understood here`);
+    if (left !== undefined) fail(`unexpected ${left}`);
   }
 }
 
@@ -67,14 +67,18 @@ export type Word<T> = {
 };
 
 export function shaped(shown: string, shape: RegExp, what: string): Word<string> {
-  return { shown, parse: (word) => (shape.test(word) ? word : fail(`${word} is no ${what}`)), print: String };
+  return {
+    shown,
+    parse: (word) => (shape.test(word) ? word : fail(`${word} is not a ${what}`)),
+    print: String,
+  };
 }
 
 export function whole(least: number, most: number): Word<number> {
   const parse = (word: string): number => {
     const value = Number(word);
     if (!/^-?\d+$/.test(word) || value < least || value > most)
-      fail(`${word} is no whole number from ${least} to ${most}`);
+      fail(`${word} is not a whole number from ${least} to ${most}`);
     return value === 0 ? 0 : value; // never -0
   };
   return { shown: "N", parse, print: String };
@@ -82,7 +86,7 @@ export function whole(least: number, most: number): Word<number> {
 
 export function oneOf<const T extends string>(known: readonly T[], shown = known.join("|")): Word<T> {
   const parse = (word: string): T =>
-    known.find((each) => each === word) ?? fail(`${word} is none of ${known.join(", ")}`);
+    known.find((each) => each === word) ?? fail(`${word} is not one of ${known.join(", ")}`);
   return { shown, parse, print: String };
 }
 
@@ -137,7 +141,7 @@ export const PATH = shaped("PATH", /^(\/[\wäöü.-]+)+$/, "path like /site/curr
 /** Microseconds. */
 export const TIME: Word<number> = {
   shown: "TIME",
-  parse: (word) => parseTime(word) ?? fail(`${word} is no time like 5ms or 2s`),
+  parse: (word) => parseTime(word) ?? fail(`${word} is not a time like 5ms or 2s`),
   print: printTime,
 };
 
@@ -154,7 +158,7 @@ export const SHARE: Word<Share> = {
   shown: "N/N",
   parse(word) {
     const [hits = "", outOf = "", more] = word.split("/");
-    if (more !== undefined) fail(`${word} is no share like 1/100`);
+    if (more !== undefined) fail(`${word} is not a fraction like 1/100`);
     const bound = whole(1, 1e9).parse(outOf);
     return { hits: whole(0, bound).parse(hits), outOf: bound };
   },
@@ -165,7 +169,7 @@ export const RANGE: Word<{ readonly min: number; readonly max: number }> = {
   shown: "TIME..TIME",
   parse(word) {
     const [least = "", most = "", more] = word.split("..");
-    if (more !== undefined) fail(`${word} is no range like 5ms..40ms`);
+    if (more !== undefined) fail(`${word} is not a range like 5ms..40ms`);
     const [min, max] = [TIME.parse(least), TIME.parse(most)];
     return max >= min ? { min, max } : fail(`${word} ends before it begins`);
   },

@@ -37,5 +37,7 @@ function parseLine(words: Words): Line {
   }
   const at = words.ifNext(/^at$/) ? TIME.parse(words.take("a time")) : 0;
   const verb = parseVerb(words, VERBS);
-  return verb.kind === "config" && at > 0 ? fail("config is of the beginning") : { at, verb };
+  return verb.kind === "config" && at > 0
+    ? fail("config cannot have a time: it applies from the start")
+    : { at, verb };
 }

@@ -16,7 +16,7 @@ export const CLEAN_RULES: Word<CleanRules> = {
   parse(word) {
     const [min = "", max = "", recent = "", list, more] = word.split(",");
     if (more !== undefined || (list !== undefined && list !== "list"))
-      fail(`${word} is no rule like 1,100,20s or 1,100,20s,list`);
+      fail(`${word} is not a rule like 1,100,20s or 1,100,20s,list`);
     return {
       min: whole(1, 1e6).parse(min),
       max: whole(0, 1e6).parse(max),

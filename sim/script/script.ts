@@ -139,7 +139,9 @@ const IN_ORDER: Word<Features> = {
 const CONTENT: Word<number> = {
   shown: "#N",
   parse: (text) =>
-    text.startsWith("#") ? whole(0, 1e9).parse(text.slice(1)) : fail(`${text} is no content like #7`),
+    text.startsWith("#")
+      ? whole(0, 1e9).parse(text.slice(1))
+      : fail(`${text} is not a content number like #7`),
   print: (content) => `#${content}`,
 };
 const FILE: Word<string> = {
@@ -148,7 +150,7 @@ const FILE: Word<string> = {
     try {
       return decodeURIComponent(text);
     } catch {
-      return fail(`${text} is no path of a file like sub1/two%20words1`);
+      return fail(`${text} is not a file path like sub1/two%20words1`);
     }
   },
   print: (file) => encodeURIComponent(file).replaceAll("%2F", "/"),
@@ -160,7 +162,7 @@ const call = word("call", CALL, "a call");
 const from = word("from", PATTERN, "a host");
 const to = word("to", PATTERN, "a second host");
 const peers = needed("peers", HOSTS);
-const machine = usual("machine", HOST, null, "with the machine id that this name has or would have");
+const machine = usual("machine", HOST, null, "start with the machine ID of this host name");
 const nthFile = always("nth", whole(0, 1e6), 0);
 
 const arrow: Piece<{ from: string; to: string }> = {
@@ -193,26 +195,26 @@ const pairOrAll: Piece<MembersOf<typeof pair> & { only?: undefined }> = {
 const diskLeft: Piece<{ disk: string; only?: Place }> = {
   shown: "[disk|images|indexes=weak|ordered|kept|empty|old|HOST]",
   about:
-    "`empty`: a new disk; `old`: the copy of `save`; HOST: a copy of that server's. With `images` or `indexes` the process is killed, and only this disk is replaced",
+    "`empty`: a new disk; `old`: the copy made by `save`; HOST: a copy of that server's disk. With `images` or `indexes`, the process is killed and only that disk is replaced",
   names: ["disk", ...PLACES],
   parse(words) {
     const only = PLACES.find((name) => words.option(name) !== undefined);
     if (["disk", ...PLACES].filter((name) => words.option(name) !== undefined).length > 1)
-      fail("a crash has only one of disk=, images= and indexes=");
+      fail("crash takes only one of disk=, images= and indexes=");
     const text = words.option(only ?? "disk") ?? "weak";
     const disk = /^[a-z]+\d+$/.test(text)
       ? text
       : oneOf(["weak", "ordered", "kept", "empty", "old"]).parse(text);
     if (only === undefined) return { disk };
     return ["weak", "ordered", "kept"].includes(disk)
-      ? fail(`${disk} is what is left of all disks`)
+      ? fail(`${disk} applies to all disks, so use it with disk=`)
       : { disk, only };
   },
   print: ({ disk, only }) => [`${only ?? "disk"}=${disk}`],
 };
 
 const READS = form(
-  "without these all of the image. `list`: its index; `blocks`: drawn blocks for so long, as a mount; `servers`: which servers have it; `file`: one file",
+  "the default is the whole image. `list`: the index; `blocks`: random blocks for this long, like a mount; `servers`: which servers have it; `file`: one file",
   flag("list", ""),
   optional("blocks as lasts", TIME),
   flag("servers", ""),
@@ -260,48 +262,48 @@ function serversAfter<const Key extends string>(
 
 const DEEDS = {
   upload: form(
-    "a client uploads a directory; equal numbers are equal contents (`disk/content.ts`)",
+    "a client uploads a directory; the same number always gives the same content (sim/disk/content.ts)",
     client,
     path,
-    word("content", CONTENT, "a content like #7"),
+    word("content", CONTENT, "a content number like #7"),
     always("files", whole(0, 1e6), 3),
-    usual("bytes", whole(0, 1e9), DEFAULT_BYTES, "the upper bound of a file's size"),
+    usual("bytes", whole(0, 1e9), DEFAULT_BYTES, "maximum file size"),
     usual("mode", oneOf(["append", "replace"]), "replace"),
     usual("skew", SIGNED, 0, "how far the client's clock is ahead"),
     usual(
       "clock as frozen",
       either("frozen", "running"),
       false,
-      "frozen clients that begin at the same moment sign the same timestamp",
+      "frozen clients that start at the same time sign the same timestamp",
     ),
     usual("key", oneOf(SIGNING_KEYS), "known"),
-    usual("old", HOST, null, "it may replace the upload of this client, and nothing else"),
+    usual("old", HOST, null, "conditional replace: succeeds only if the path holds this client's upload"),
     optional(
       "confirm",
       or(whole(1, NODES_MAX), "all", "all"),
-      "so many servers have to say themselves that they hold it",
+      "number of servers that must confirm the image",
     ),
-    optional("canary", listOf(HOSTS, "/"), "servers that try it first, step by step"),
-    flag("look as looks", "it asks its servers what they have there, and signs later than that"),
+    optional("canary", listOf(HOSTS, "/"), "canary servers, in steps"),
+    flag("look as looks", "query the servers first, and sign later than their current version"),
     flag(
       "cache as caches",
-      "it keeps digests on its disk; a later client of this name has that disk, with changed files",
+      "cache file digests; a later client with this name reuses the disk, with changed files",
     ),
     optional(
       "other",
       CONTENT,
-      "during the scan, its source is switched between this content and that of the upload",
+      "switch the source between this content and the uploaded content during the scan",
     ),
     optional("switches", whole(1, 1e3), "with `other`: the number of switches, by default 1"),
     optional("every", whole(1, 1e6), "with `other`: disk calls before each switch, by default 10"),
-    flag("empty as isEmpty", "its directory has no files, as after a failed build"),
-    optional("back", HOST, "it signs the image of this client again, and has neither index nor files"),
+    flag("empty as isEmpty", "the source directory is empty, as after a failed build"),
+    optional("back", HOST, "rollback: re-sign this client's image, without its index or files"),
     optional(
       "stop as stops",
       HOST,
-      "with `back`: it signs for the moment after the upload of this client, and so takes that back",
+      "with `back`: cancel this client's upload by signing just after its timestamp",
     ),
-    flag("part as isPart", "it has only the blocks that the image of `old` lacks"),
+    flag("part as isPart", "the client has only the blocks that are missing from the image of `old`"),
     serversAfter("to", "upload"),
   ),
   read: form(
@@ -309,40 +311,44 @@ const DEEDS = {
     client,
     path,
     wanted,
-    usual("signed as isSigned", YES_NO, false, "only an image that a known key has signed"),
+    usual("signed as isSigned", YES_NO, false, "accept only an image signed by a known key"),
     optional(
       "key",
       oneOf(["stranger", "second"]),
-      "the only key of its user: no server knows it, or `beside` directories do not take it",
+      "the user's only key: either unknown to all servers, or not accepted by the `beside` directories",
     ),
-    usual("others as asksOthers", YES_NO, true, "whether it asks other servers than these"),
+    usual("others as asksOthers", YES_NO, true, "whether to try servers other than the listed ones"),
     usual("deadline", TIME, DEFAULT_DEADLINE),
     serversAfter("from", "read"),
   ),
   link: form(
-    "what happens to datagrams on their way; connections repeat what is lost",
+    "injects datagram faults on a link; connections retransmit lost data",
     arrow,
     optional("loss", SHARE),
-    optional("burst", TIME, "so long everything is lost after the first loss"),
+    optional("burst", TIME, "after a loss, drop everything for this long"),
     optional("dup", SHARE),
-    optional("flip", SHARE, "a bit changes in a connection"),
-    optional("corrupt", SHARE, "a bit changes in a datagram"),
-    optional("mtu", whole(1, 65_535), "datagrams of more bytes vanish"),
-    optional("late", TIME, "so late a second copy may be"),
-    optional("tail", SHARE, "these take up to `long` more than their delay"),
+    optional("flip", SHARE, "flip a bit in a connection"),
+    optional("corrupt", SHARE, "flip a bit in a datagram"),
+    optional("mtu", whole(1, 65_535), "drop datagrams larger than this"),
+    optional("late", TIME, "maximum delay of a duplicate"),
+    optional("tail", SHARE, "fraction of messages that are delayed by up to `long` more"),
     optional("long", TIME),
     optional("delay", RANGE),
   ),
   rate: form(
-    "bandwidth in kbit/s; 0 is no bound",
+    "sets the bandwidth in kbit/s; 0 means unlimited",
     host,
     always("up", whole(0, 1e9), 0),
     always("down", whole(0, 1e9), 0),
   ),
-  cut: form("a partition, both ways or one way", pair, optional("only", oneOf(TRAFFIC), "the rest passes")),
-  heal: form("a partition ends; without hosts, all do", pairOrAll),
+  cut: form(
+    "partitions two hosts, in both directions or in one",
+    pair,
+    optional("only", oneOf(TRAFFIC), "block only this kind of traffic"),
+  ),
+  heal: form("ends a partition; without hosts, ends all partitions", pairOrAll),
   flap: form(
-    "cut and healed in turns, both ways, and healed in the end",
+    "repeatedly cuts and heals a link in both directions, and leaves it healed",
     from,
     to,
     needed(
@@ -352,59 +358,67 @@ const DEEDS = {
     lasting,
   ),
   split: form(
-    "nothing travels between two groups; a host in neither reaches both",
+    "partitions two groups; a host in neither group reaches both",
     word("from", HOSTS, "a group like n1,n2"),
     word("to", HOSTS, "a second group"),
   ),
-  reset: form("connections break at both ends", from, to),
-  halve: form("connections break at the first host, and the second is told nothing", from, to),
-  stall: form("the host reads no connection", host, lasting),
+  reset: form("resets the connections at both ends", from, to),
+  halve: form("closes the connections at the first host only, leaving them half-open", from, to),
+  stall: form("the host stops reading from its connections", host, lasting),
   crash: form(
     "a power cut that loses unsynced changes in any order (`weak`) or from some point on (`ordered`); `kept`: a killed process",
     hostOrAll,
     diskLeft,
   ),
-  save: form("its disk is copied as it is", host),
-  start: form("a process begins", hostOrAll, machine),
-  restart: form("the server is told to end, and its supervisor starts it again", host),
-  pause: form("the process stands still", host),
-  resume: form("the process goes on", host),
-  join: form("a new server, or one that has left, with what it had", host, peers, machine),
-  leave: form("the server goes, and is in no peer file any more", host),
-  peers: form("its peer file names these from now on", host, peers),
+  save: form("takes a snapshot of the server's disk", host),
+  start: form("starts the server process", hostOrAll, machine),
+  restart: form("stops the server cleanly and starts it again", host),
+  pause: form("suspends the process", host),
+  resume: form("resumes the process", host),
+  join: form("adds a new server, or brings back a server that left, with its data", host, peers, machine),
+  leave: form("stops the server and removes it from every peer file", host),
+  peers: form("replaces the server's peer file", host, peers),
   disable: form(
-    "a server or client is without these features from its next start on",
+    "disables these features on a server or client from its next start",
     host,
     word("features", orEmpty(IN_ORDER, "none"), "features, or `none`"),
   ),
   clock: form(
-    "the wall clock is set, and both clocks run `drift` parts per million fast",
+    "steps the wall clock, and makes both clocks run `drift` parts per million fast",
     host,
     always("step", SIGNED, 0),
     always("drift", whole(-500_000, 500_000), 0),
   ),
   fail: form(
-    "the next calls of its disk with this name fail",
+    "makes the next disk calls of this kind fail",
     host,
     call,
-    word("code", oneOf(FAILING_CODES), "a code"),
+    word("code", oneOf(FAILING_CODES), "an error code"),
     always("count", NTH, 1),
   ),
-  slow: form("calls of its disk take so many times as long", host, needed("factor", whole(1, 100_000))),
-  hang: form("the next call of this name takes so long", host, call, lasting),
-  freeze: form("its disk ends no write, and goes on reading", host, lasting),
+  slow: form("slows down disk calls by this factor", host, needed("factor", whole(1, 100_000))),
+  hang: form("makes the next disk call of this kind take this long", host, call, lasting),
+  freeze: form("blocks all disk writes; reads continue", host, lasting),
   lose: form(
-    "written data that is not synced never reaches its disk",
+    "discards written data that has not been synced",
     host,
-    always("told as isTold", YES_NO, false, "another program syncs that disk, and gets the error"),
+    always("told as isTold", YES_NO, false, "another program syncs the disk and consumes the error"),
   ),
-  rot: form("one bit of a file changes on the disk", host, place, nthFile),
+  rot: form("flips one bit of a file on the disk (bit rot)", host, place, nthFile),
   edit: form("another process changes one bit of a file", host, place, nthFile),
-  litter: form("a program that has a replaced tree open adds a file to one of its folders", host, nthFile),
+  litter: form(
+    "a program that has a replaced tree open adds a file to one of its directories",
+    host,
+    nthFile,
+  ),
   remove: form("another process deletes an image", host, path),
-  betray: form("the server lies from now on", host, needed("how", listOf(oneOf(LIES)))),
+  betray: form(
+    "makes the server Byzantine: from now on it sends false data",
+    host,
+    needed("how", listOf(oneOf(LIES))),
+  ),
   keep: form(
-    "its keep list names these paths, or cannot be read",
+    "sets the server's keep list to these paths, or makes it unreadable",
     hostOrAll,
     word("paths", or(orEmpty(listOf(PATH), "none"), "broken", null), "paths, `none` or `broken`"),
     usual("as as form", oneOf(KEEP_FORMS), "names"),
@@ -422,12 +436,12 @@ type Trigger = {
 /** These words stand in their order, since verbs have options of the same names. */
 const trigger: Piece<Trigger> = {
   shown: "[nth=N] [call=CALL:N] [+TIME] VERB ...",
-  about: "at the nth entry from now on, after the Nth such call of its disk there, and so much later",
+  about: "the nth time the phase is entered from now, after the Nth such disk call in it, plus this delay",
   parse(words) {
     const nth = NTH.parse(words.ifNext(/^nth=/)?.slice("nth=".length) ?? "1");
     const calls = words.ifNext(/^call=/)?.slice("call=".length);
     const [name = "", count = "1", more] = calls?.split(":") ?? [];
-    if (more !== undefined) fail(`${calls} is no call like sync:3`);
+    if (more !== undefined) fail(`${calls} is not a call like sync:3`);
     return {
       nth,
       call: calls === undefined ? null : { name: CALL.parse(name), nth: NTH.parse(count) },
@@ -446,18 +460,18 @@ const trigger: Piece<Trigger> = {
 export const VERBS = {
   ...DEEDS,
   config: form(
-    "where the configuration of one server differs from the others, from the beginning",
+    "overrides the configuration of one server from the start",
     host,
     append,
     levels,
-    usual("keys", listOf(oneOf(SIGNING_KEYS)), null, "the keys that may write there"),
+    usual("keys", listOf(oneOf(SIGNING_KEYS)), null, "the keys that may upload to this server"),
     clean,
-    flag("old", "others take it for a server of 0.6.12, which ends at a file name that is not UTF-8"),
-    flag("folds", "the file system of its images does not tell `a` from `A`"),
-    flag("hooks as isHookless", "it has no commands", "no"),
+    flag("old", "peers treat it as a 0.6.12 server, which crashes on a file name that is not UTF-8"),
+    flag("folds", "its image file system is case-insensitive"),
+    flag("hooks as isHookless", "the server has no hooks", "no"),
   ),
   when: form(
-    "a verb is done when a server comes to a phase",
+    "runs a verb when a server enters a phase",
     host,
     word("phase", oneOf(WHEN_PHASES), "a phase"),
     trigger,
@@ -465,7 +479,7 @@ export const VERBS = {
 };
 
 const KNOBS = form(
-  "a bound of `kernel/config.ts`, at all servers",
+  "a limit from `kernel/config.ts`, for all servers",
   ...LIMIT_NAMES.map((name) => optional(name, whole(0, LIMIT_MAX))),
 );
 const limits: Piece<{ limits?: Knobs }> = {
@@ -484,27 +498,27 @@ export const CLUSTER = form(
   always("levels", whole(1, 16), 1),
   always("append", YES_NO, false),
   always("disk", oneOf<CrashModel>(["weak", "ordered"]), "weak"),
-  optional("core", HOSTS, "only these are healed in the end, and have to agree"),
+  optional("core", HOSTS, "only these servers recover at the end and must converge"),
   optional(
     "clean",
     CLEAN_RULES,
-    "the MIN newest images stay, and up to MAX that are not older than RECENT; `list`: and what a keep list names",
+    "keep the MIN newest images, and up to MAX that are newer than RECENT; `list` also keeps those in the keep list",
   ),
   optional(
     "beside",
     whole(0, 1_000),
-    "more directories, which only master keys may write; every second server has one less",
+    "extra base directories that only master keys may write; every second server has one fewer",
   ),
   optional(
     "turn",
     narrowed(TIME, (turn, text) =>
       turn >= 1 && turn <= SECOND ? null : `turn=${text} is not from 1us to 1s`,
     ),
-    "so often each computer looks what has come",
+    "interval at which each host processes its input",
   ),
-  optional("zones", whole(1, NODES_MAX), "servers belong to so many zones in turn"),
-  optional("versions", whole(0, 100), "replaced versions of each path that servers keep"),
-  optional("upload-rate as uploadRate", whole(1, LIMIT_MAX), "of each server, in bytes a second"),
+  optional("zones", whole(1, NODES_MAX), "assign servers to this many zones, round-robin"),
+  optional("versions", whole(0, 100), "number of previous versions retained per path"),
+  optional("upload-rate as uploadRate", whole(1, LIMIT_MAX), "limit per server, in bytes per second"),
   optional("download-rate as downloadRate", whole(1, LIMIT_MAX)),
   HOOKS,
   limits,
@@ -524,7 +538,7 @@ export function parseVerb(words: Words, table: Readonly<Record<string, Form<obje
   if (found !== undefined) return { kind, ...found.parse(words) } as Verb;
   const near = Object.keys(table).find((each) => isNear(kind, each));
   return fail(
-    `${kind} is no verb: ${near === undefined ? "the command `verbs` lists them" : `did you mean ${near}?`}`,
+    `${kind} is not a verb: ${near === undefined ? "the command `verbs` lists them" : `did you mean ${near}?`}`,
   );
 }
 

@@ -39,17 +39,17 @@ export function insideOf(path: string): string {
 /** Before anything runs. */
 export function judgeLeft(disk: SimDisk, plot: Plot, { done }: Answered): string | null {
   const allowed = done ? [plot.after] : [plot.before ?? plot.foreign, plot.after];
-  if (!allowed.some((each) => shows(disk, PATH, each))) return "at the path is a mixture, or nothing";
-  if (done && isUnfinished(disk, plot)) return "what was answered needs a start to be so";
+  if (!allowed.some((each) => shows(disk, PATH, each))) return "the path holds a mixed tree, or nothing";
+  if (done && isUnfinished(disk, plot)) return "an acknowledged change is complete only after recovery";
   if (disk.tree(DB).has("clean") && recordsOf(disk) !== plot.marked)
-    return "the mark of an orderly end stands beside what was changed after it";
+    return "the clean-shutdown marker survived a later change";
   const torn = tornIndex(disk);
-  if (torn !== null) return `at the name of an index is something else: ${torn}`;
+  if (torn !== null) return `an index file is torn: ${torn}`;
   if (plot.copied !== null) {
     const copy = disk.subtree(HOME, "app");
-    if (copy === null ? done : !isTree(copy, plot.copied)) return "a client's copy is lost, or a part of it";
+    if (copy === null ? done : !isTree(copy, plot.copied)) return "a client's copy is partly or wholly lost";
   }
-  if (plot.beside !== null && !shows(disk, BESIDE, plot.beside)) return "the image beside is another one";
+  if (plot.beside !== null && !shows(disk, BESIDE, plot.beside)) return "the neighbouring image has changed";
   return null;
 }
 
@@ -80,22 +80,23 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
   const first = started(disk, "t1");
   const { found, problems, unread, wasClean, ranUntil } = first;
   // A story is cut: where it began with the mark of an orderly end, its own start has taken that away.
-  if (answered.started && wasClean) return "the start takes what was cut for what ended in order";
-  if (plot.ranUntil !== ranUntil) return "when the last run ended is lost";
+  if (answered.started && wasClean) return "recovery mistook a power cut for a clean shutdown";
+  if (plot.ranUntil !== ranUntil) return "the end time of the last run is lost";
   const told = [...(plot.isDamaged && !answered.started ? [] : problems), ...unread.map(({ what }) => what)];
-  if (told.length > 0) return `the start has problems: ${told.join("; ")}`;
-  if (disk.openHandles() !== 1) return "the start leaves other handles open than that of its lock";
+  if (told.length > 0) return `recovery reports problems: ${told.join("; ")}`;
+  if (disk.openHandles() !== 1) return "recovery leaves handles open other than its lock";
   const own = found.find(({ path }) => path === PATH);
   const wrong =
     after === null ? judgeRemoval(own, before, answered) : judgeUpload(own, plot, after, answered);
   if (wrong !== null) return wrong;
   const committed =
     [before, after].find((each) => each !== null && each.index.image === own?.committed?.image) ?? null;
-  if (!shows(disk, PATH, committed ?? plot.foreign)) return "its state says another image than there is";
+  if (!shows(disk, PATH, committed ?? plot.foreign))
+    return "the state file refers to a different image than the one on disk";
   if (beside !== null) {
     const state = found.find(({ path }) => path === BESIDE);
     if (state?.committed?.image !== beside.index.image || !shows(disk, BESIDE, beside))
-      return "the image beside is lost";
+      return "the neighbouring image is lost";
   }
   for (const each of [committed, beside]) {
     if (each === null) continue;
@@ -103,7 +104,8 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
     if (!index.ok) return `an index is lost: ${index.code}`;
   }
   const kept = first.kept.map(({ stage }) => `group/.tmp.app.${stage}`);
-  if (!kept.every((tree) => shows(disk, `/key/${tree}`, plot.kept))) return "a kept version is not whole";
+  if (!kept.every((tree) => shows(disk, `/key/${tree}`, plot.kept)))
+    return "a retained version is incomplete";
   if (plot.foreign !== null && committed !== null) {
     const aside = disk.names(IMAGES, "group").find((name) => name.startsWith(".tmp.foreign."));
     if (!shows(disk, `/key/group/${aside}`, plot.foreign)) return "the tree that had no state is lost";
@@ -115,8 +117,8 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
   disk.kill();
   const again = started(disk, "t2");
   const same = { ...first, wasClean: false, problems: [] };
-  if (JSON.stringify(again) !== JSON.stringify(same)) return "a second start says something else";
-  if (printed(disk) !== seen) return "a second start changes something";
+  if (JSON.stringify(again) !== JSON.stringify(same)) return "a second recovery reports a different result";
+  if (printed(disk) !== seen) return "a second recovery modifies the disk";
   return keepPromise(disk, own);
 }
 
@@ -128,7 +130,7 @@ export function keepPromise(disk: SimDisk, own: FoundImage | undefined): string 
   const { stage, mode } = promised;
   const timestamp = promised.state.signatures[0]?.timestamp ?? 0;
   runAll(disk, upload({ path: PATH, sealed, stage, mode, timestamp, sources: [] }));
-  return shows(disk, PATH, sealed) ? null : "the promised image does not come";
+  return shows(disk, PATH, sealed) ? null : "the pending upload cannot be completed";
 }
 
 export function started(disk: SimDisk, tag: string): LastRun & Inventory {
@@ -157,24 +159,24 @@ function judgeUpload(
   if (done && (committed !== image || coming !== null)) return "a commit is lost";
   const isSigned = (own?.committed?.signatures[0]?.timestamp ?? 0) >= signed;
   if (!isSigned && (done || coming === null))
-    return "a signature is lost, and the promise that gave way to it";
-  if (promised && committed !== image && coming !== image) return "a promise is lost";
+    return "a signature is lost, and so is the upload record that it superseded";
+  if (promised && committed !== image && coming !== image) return "an upload record is lost";
   const isPromised = coming === image || coming === displaced?.index.image;
   if (displaced !== null && committed !== image && !isPromised)
-    return "neither the promise before is here nor the one that takes its place";
+    return "both the previous upload record and its replacement are lost";
   if (before !== null && committed !== image && committed !== before.index.image)
-    return "the state before is lost";
+    return "the previous state is lost";
   const floor = own?.published?.image ?? null;
   if (done && floor !== image) return "a commit without its floor";
   if (floor === image && committed !== image && coming !== image) return "a floor above the image that stays";
-  if (before !== null && floor !== image && floor !== before.index.image) return "the floor before is lost";
+  if (before !== null && floor !== image && floor !== before.index.image) return "the previous floor is lost";
   return null;
 }
 
 function judgeRemoval(own: FoundImage | undefined, before: Sealed | null, { done }: Answered): string | null {
   if (own?.missing === true) return "a state without its image";
   if (own?.committed != null) return done ? "a removal is undone" : null;
-  return own?.floor?.image === before?.index.image ? null : "gone, and nobody knows what";
+  return own?.floor?.image === before?.index.image ? null : "an image was removed without a tombstone";
 }
 
 /** Null: nothing. */

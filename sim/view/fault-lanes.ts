@@ -81,7 +81,7 @@ export function faultLanesOf(entries: readonly Entry[]): readonly FaultLane[] {
 
   for (const [at, entry] of entries.entries()) {
     if (entry.kind === "mishap") {
-      add("lost messages", { from: at, to: at, text: `${entry.word} of ${entry.host} to ${entry.to}` });
+      add("lost messages", { from: at, to: at, text: `${entry.word} from ${entry.host} to ${entry.to}` });
     }
     if (entry.kind !== "fault") continue;
     const { text } = entry;

@@ -23,20 +23,20 @@ export function flatten(state: object): ReadonlyMap<string, string> {
     const whole = value as object;
     const before = places.get(whole);
     if (before !== undefined) {
-      out.set(path, `the same as ${before}`);
+      out.set(path, `same as ${before}`);
       return;
     }
     places.set(whole, path);
     const size = sizeOf(whole);
     if (size !== null && size > MEMBERS_MAX) {
-      out.set(path, `${size} of them`);
+      out.set(path, `${size} items`);
       return;
     }
     const members = membersOf(whole);
     const leaves =
       size !== null && !(whole instanceof Map) ? members.map(([, each]) => leafOf(each)) : [null];
     if (members.length === 0) out.set(path, "none");
-    else if (depth >= DEPTH_MAX) out.set(path, `${members.length} of them`);
+    else if (depth >= DEPTH_MAX) out.set(path, `${members.length} items`);
     else if (leaves.every((each) => each !== null)) out.set(path, leaves.join(", "));
     else {
       for (const [name, each] of members) {

@@ -12,7 +12,7 @@ export type Flow = {
   readonly lastEntry: number;
 };
 
-export const UNKNOWN_IMAGE = "bytes of no upload";
+export const UNKNOWN_IMAGE = "bytes that belong to no upload";
 
 /** By image, the most bytes first. */
 export function flowsUntil(flows: readonly BlockFlow[], entry: number): readonly Flow[] {

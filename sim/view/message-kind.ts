@@ -29,6 +29,13 @@ export function isAnswer(frame: Uint8Array): boolean {
   return frame[1] === RESPONSE;
 }
 
+/** Like `wordOf`, but distinguishes a response from its request. */
+export function titleOf(what: "datagram" | "frame", bytes: Uint8Array): string {
+  if (bytes.length === 0) return "connection"; // it ended, and no message is to blame
+  const word = wordOf(what, bytes);
+  return what === "frame" && isAnswer(bytes) ? `${word} response` : word;
+}
+
 /** The block that a frame brings, or several, one behind the other; null when it brings none. */
 export function blocksIn(frame: Uint8Array): Uint8Array | null {
   if (!isAnswer(frame) || !/^GetBlocks?$/.test(wordOf("frame", frame))) return null;

@@ -14,7 +14,7 @@ import type { Cast } from "../run/participants.ts";
 import { PROMISES } from "../oracle/violation.ts";
 import { createTeller, type Teller } from "./story.ts";
 import type { Moment, Note } from "../digest/trace.ts";
-import { blocksIn, isAnswer, wordOf } from "./message-kind.ts";
+import { blocksIn, titleOf } from "./message-kind.ts";
 
 /** What is looked at: a world, or one real server and the peers that it has heard. */
 export type Watched = {
@@ -74,7 +74,7 @@ export function recordingOf(
   run: Pick<Recording, "script" | "digest" | "steps" | "time" | "failure">,
   teller: Teller,
   recorder: Recorder,
-  calm = "all promises were kept",
+  calm = "no invariant was violated",
 ): Recording {
   const { time, failure } = run;
   const story = failure === null ? null : teller.tell(failure);
@@ -194,12 +194,12 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
         return [`closes the connection to ${peers.get(`${host} ${effect.conn}`) ?? "?"}`];
       case "disk":
         requests.set(`${host} ${effect.op}`, effect.request.kind);
-        return [`asks its disk to ${effect.request.kind}`];
+        return [`requests ${effect.request.kind} from its disk`];
       case "trace":
       case "report":
         return [];
       default:
-        return [`asks to ${effect.kind}`];
+        return [`requests ${effect.kind}`];
     }
   }
 
@@ -208,7 +208,7 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
       case "conn_open": {
         const peer = hostAt(event.address) ?? event.address;
         peers.set(`${host} ${event.conn}`, peer);
-        return event.side === "dialled" ? `connection to ${peer}` : `connection of ${peer}`;
+        return event.side === "dialled" ? `connection to ${peer}` : `connection from ${peer}`;
       }
       case "conn_closed":
         return `connection to ${peers.get(`${host} ${event.conn}`) ?? "?"} ends: ${event.why}`;
@@ -339,12 +339,6 @@ function ipOf(address: string): string {
   return address.slice(0, address.lastIndexOf(":"));
 }
 
-function titleOf(what: "datagram" | "frame", bytes: Uint8Array): string {
-  if (bytes.length === 0) return "connection"; // it ended, and no message is to blame
-  const word = wordOf(what, bytes);
-  return what === "frame" && isAnswer(bytes) ? `${word} answer` : word;
-}
-
 function markOf(effect: Effect): readonly string[] {
   if (effect.kind === "trace") {
     const values = Object.values(effect.fields).map((value) => shortened(String(value)));
@@ -352,7 +346,7 @@ function markOf(effect: Effect): readonly string[] {
   }
   if (effect.kind !== "report") return [];
   const { report } = effect;
-  if (report.type === "received") return [`hears that ${report.host} has it`];
-  if (report.type === "rejected") return [`is refused: ${report.reason}`];
+  if (report.type === "received") return [`receives a confirmation from ${report.host}`];
+  if (report.type === "rejected") return [`is rejected: ${report.reason}`];
   return report.type === "finished" ? [`finishes: ${report.ok ? "ok" : report.why}`] : [];
 }

@@ -41,7 +41,7 @@ export type Entry = Common &
 
 type Said = {
   readonly what: "datagram" | "frame";
-  /** `GetBlock`, or `GetBlock answer`. */
+  /** `GetBlock`, or `GetBlock response`. */
   readonly word: string;
   readonly bytes: number;
 };

@@ -20,20 +20,20 @@ export type Level = (typeof LEVELS)[number];
 
 /** What a mishap means, at the end of `GetBlock of n1 ...`. */
 export const FATES: Readonly<Record<Fate, string>> = {
-  cut: "stopped by a cut",
-  off: "nobody there",
+  cut: "partitioned",
+  off: "host is down",
   loss: "lost",
   burst: "lost in a burst",
-  tail: "much later than others",
-  dup_old: "doubled, minutes later",
-  silent: "nothing for too long",
+  tail: "heavily delayed",
+  dup_old: "duplicated minutes later",
+  silent: "timed out",
   dup: "doubled",
   corrupt: "damaged",
   mtu: "too large, lost",
   queue: "queue full, lost",
   flip: "damaged",
-  held: "held up",
-  retransmit: "lost, sent again",
+  held: "held by a partition",
+  retransmit: "lost, retransmitted",
 };
 
 /** The level that tells most in least: of a failure its story. */

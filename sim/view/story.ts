@@ -12,7 +12,7 @@ import { printAt, type Script } from "../script/script.ts";
 import type { Cast } from "../run/participants.ts";
 import type { Moment, Note, TraceReader } from "../digest/trace.ts";
 import { shortened } from "./flatten.ts";
-import { wordOf } from "./message-kind.ts";
+import { titleOf } from "./message-kind.ts";
 
 type Happening =
   | { readonly kind: "moment"; readonly moment: Moment }
@@ -48,30 +48,30 @@ export type Teller = {
 const OWN_MARKS_MAX = 4;
 
 const SAID: Readonly<Record<string, string>> = {
-  upload_accepted: "accepts the upload of",
-  upload_refused: "refuses the upload of",
-  download_started: "promises to fetch",
+  upload_accepted: "accepts",
+  upload_refused: "rejects",
+  download_started: "starts downloading",
   download_done: "has committed",
-  download_aborted: "gives up",
-  download_superseded: "stops, for a newer version, fetching",
-  download_resting: "was refused by its disk, and rests while fetching",
-  download_stalled: "finds nobody to ask for",
-  block_refused: "gets a wrong block of",
-  block_retried: "asks again for a block of",
-  difference_refused: "gets a difference that does not fit for",
-  index_refused: "gets a wrong index for",
-  listing_asked: "asks for the listing of",
+  download_aborted: "aborts the download of",
+  download_superseded: "cancels the superseded download of",
+  download_resting: "backs off after a disk error while downloading",
+  download_stalled: "finds no source for",
+  block_refused: "receives a corrupt block of",
+  block_retried: "retries a block of",
+  difference_refused: "receives an invalid index delta for",
+  index_refused: "receives an invalid index for",
+  listing_asked: "requests the listing of",
   image_missing: "has lost",
-  image_damaged: "has read, and found damaged,",
-  disk_failed: "is told by its disk that it cannot store",
+  image_damaged: "detects damage in",
+  disk_failed: "gets a disk error while storing",
   signing: "signs",
   reading_done: "has read",
-  reading_failed: "reads nothing at",
+  reading_failed: "fails to read",
   block_read: "reads a block of",
-  block_missed: "gets no block of",
-  recovered: "has looked through its disk",
-  last_run_cut: "was not stopped in order, and reads its images again,",
-  looks_again: "could not look at all of its disk, and will look again",
+  block_missed: "fails to read a block of",
+  recovered: "has recovered its state from disk",
+  last_run_cut: "was not shut down cleanly and verifies its images",
+  looks_again: "could not scan all of its disk and will retry",
   start_failed: "cannot start",
 };
 
@@ -213,8 +213,8 @@ function lastOfEach(sentences: readonly Sentence[]): readonly Sentence[] {
 function saidOf(host: string, effect: Effect, images: ReadonlyMap<string, string>): readonly string[] {
   if (effect.kind === "report") {
     const { report } = effect;
-    if (report.type === "received") return [`${host} is told that ${report.host} has it`];
-    return report.type === "rejected" ? [`${host} is refused by ${report.host}: ${report.reason}`] : [];
+    if (report.type === "received") return [`${host} receives a confirmation from ${report.host}`];
+    return report.type === "rejected" ? [`${host} is rejected by ${report.host}: ${report.reason}`] : [];
   }
   if (effect.kind !== "trace") return [];
   const said = SAID[effect.mark];
@@ -241,7 +241,7 @@ function talkOf(
     if (event.kind !== "datagram" && event.kind !== "frame") continue;
     const sender = happened.get(cause);
     if (sender?.kind !== "moment" || sender.moment.host === host) continue;
-    const name = `${sender.moment.host} sends ${wordOf(event.kind, event.bytes)} to ${host}`;
+    const name = `${sender.moment.host} sends ${titleOf(event.kind, event.bytes)} to ${host}`;
     const known = talks.get(name);
     if (known === undefined) talks.set(name, { time, last: time, id, count: 1 });
     else {
@@ -251,7 +251,7 @@ function talkOf(
     }
   }
   return Array.from(talks, ([name, { time, last, id, count }]) => ({
-    text: count === 1 ? name : `${name}, ${count} times from here ${withLast ? `to ${printAt(last)}` : "on"}`,
+    text: count === 1 ? name : `${name}, ${count} times${withLast ? ` until ${printAt(last)}` : " in total"}`,
     time,
     id,
     hit: false,
@@ -259,20 +259,20 @@ function talkOf(
 }
 
 const MISHAPS: Readonly<Record<Mishap["kind"], string>> = {
-  cut: "is stopped by the cut",
-  off: "finds nobody there",
+  cut: "is blocked by the partition",
+  off: "is sent to a host that is down",
   loss: "is lost",
   burst: "is lost in a burst",
-  tail: "is much later than the others",
-  dup_old: "comes a second time, minutes later",
-  silent: "has not been heard for too long",
+  tail: "is heavily delayed",
+  dup_old: "arrives again minutes later",
+  silent: "times out",
   dup: "arrives twice",
   corrupt: "arrives damaged",
-  mtu: "is too large for the way and vanishes",
-  queue: "is dropped by a full line",
+  mtu: "exceeds the MTU and is dropped",
+  queue: "is dropped by a full queue",
   flip: "arrives damaged",
-  held: "is held up by the cut",
-  retransmit: "is lost and sent again",
+  held: "is held by the partition",
+  retransmit: "is lost and retransmitted",
 };
 
 /** What faults did to what was meant for the host that failed, or came from it. */
@@ -284,13 +284,13 @@ function damageOf(
   for (const { mishap, time, cause } of mishaps) {
     const { kind, what, from, to, bytes } = mishap;
     if (host !== null && from.name !== host && to.name !== host) continue;
-    const name = `${wordOf(what, bytes)} of ${from.name} to ${to.name} ${MISHAPS[kind]}`;
+    const name = `${titleOf(what, bytes)} from ${from.name} to ${to.name} ${MISHAPS[kind]}`;
     const known = found.get(name);
     if (known === undefined) found.set(name, { time, id: cause, count: 1 });
     else known.count += 1;
   }
   return Array.from(found, ([name, { time, id, count }]) => ({
-    text: count === 1 ? `! ${name}` : `! ${name}, ${count} times from here on`,
+    text: count === 1 ? `! ${name}` : `! ${name}, ${count} times in total`,
     time,
     id,
     hit: true,
@@ -313,5 +313,5 @@ function merged(sentences: readonly Sentence[]): readonly string[] {
 }
 
 function verdictOf({ code, detail }: Failure): string {
-  return `${code}: broken is the promise that ${PROMISES[code]}: ${detail.replace(/^\w+: /, "")}`;
+  return `Invariant violated: ${code} (${PROMISES[code]}): ${detail.replace(/^\w+: /, "")}`;
 }

@@ -14,10 +14,10 @@ export function sentenceOf(entry: Entry): string {
   switch (entry.kind) {
     case "message": {
       const met = entry.fate === null ? "" : `, ${FATES[entry.fate]}`;
-      return `${entry.host} hears ${entry.word} from ${entry.from ?? "somebody"}, ${entry.bytes} bytes${met}`;
+      return `${entry.host} receives ${entry.word} from ${entry.from ?? "an unknown host"}, ${entry.bytes} bytes${met}`;
     }
     case "mishap":
-      return `${entry.word} of ${entry.host} to ${entry.to}, ${entry.bytes} bytes: ${FATES[entry.fate]}`;
+      return `${entry.word} from ${entry.host} to ${entry.to}, ${entry.bytes} bytes: ${FATES[entry.fate]}`;
     case "local":
       return `${entry.host}: ${entry.word}`;
     default:

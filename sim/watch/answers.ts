@@ -42,7 +42,7 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
     if (isBare(name, path))
       throw new Violation("false_success", `${name} ${verb} ${path}, which is not on its disk`);
     if (oracle.hooks.isDue(name, path, image))
-      throw new Violation("received_early", `${name} ${verb} ${path}, and its command has not ended`);
+      throw new Violation("received_early", `${name} ${verb} ${path} before its after hook finished`);
   }
 
   function sent(host: Host, { asked }: Life, conn: number, { kind, type, id, body }: Frame): void {
@@ -101,7 +101,10 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
       for (const path of lives.get(name)?.bare ?? []) {
         const { committed, promised } = entryAt(state, path);
         if (committed !== null && promised === null && isBare(name, path))
-          throw new Violation("wrong_page", `${name} lists ${path}, and neither has nor fetches its tree`);
+          throw new Violation(
+            "wrong_page",
+            `${name} lists ${path}, but neither has it nor is downloading it`,
+          );
       }
     },
     reported({ name }, report) {
@@ -112,7 +115,7 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
         server !== undefined &&
         !(isByReceipt ? receipts : confirmed).has(`${server} ${report.path} ${report.image}`)
       )
-        throw new Violation("false_success", `${name} says that ${server} has confirmed, which it has not`);
+        throw new Violation("false_success", `${name} reports a confirmation that ${server} never sent`);
     },
   };
 }

@@ -29,7 +29,7 @@ const ALWAYS: Rules = {
   "dialled connections": ({ links: { conns, dialled } }) =>
     all(dialled, ([address, conn]) => conns.get(conn)?.address === address) &&
     all(conns, ([conn, { side, address }]) => side === "accepted" || dialled.get(address) === conn),
-  "credit of answers": ({ links, serving: { credit } }) => {
+  "response credit": ({ links, serving: { credit } }) => {
     const accounts = [...credit.accounts.values()];
     const bytes = (isPeer: boolean): number =>
       sum(accounts, (each) => (each.isPeer === isPeer ? each.readingBytes + sum(each.unsent, Number) : 0));
@@ -42,7 +42,7 @@ const ALWAYS: Rules = {
       credit.waiting.size === sum(accounts, (each) => Math.sign(each.parked.length))
     );
   },
-  "answers that are owed": ({ links, serving: { credit, pace }, publish, waiting, fetches }) =>
+  "pending responses": ({ links, serving: { credit, pace }, publish, waiting, fetches }) =>
     waiting.some(({ kind }) => kind.startsWith("serve_")) ||
     publish.uploads.size + fetches.length > 0 ||
     (pace.begun === 0 &&
@@ -50,14 +50,14 @@ const ALWAYS: Rules = {
         const { parked = [], reading = 0, readingBytes = 0 } = credit.accounts.get(conn) ?? {};
         return answering === parked.length && reading === 0 && readingBytes === 0;
       })),
-  "indexes for answers": (books) => {
+  "indexes held for responses": (books) => {
     const { indexes, indexWaiters } = books.serving;
     return (
       indexes.bytes === sum(indexes.held.values(), bytesOfIndex) &&
       indexWaiters.size === awaited(books, "serve_load")
     );
   },
-  "clients that wait": ({ links, watch: { byConn, paths, images } }) =>
+  "waiting clients": ({ links, watch: { byConn, paths, images } }) =>
     all(byConn.keys(), (conn) => links.conns.has(conn)) &&
     all(
       [...paths.values(), ...images.values()],
@@ -82,12 +82,12 @@ const ALWAYS: Rules = {
         [committed, promised].flatMap((each) => each?.image ?? []),
       ),
     ),
-  "kept versions": ({ history: { kept, uses } }) =>
+  "retained versions": ({ history: { kept, uses } }) =>
     isTally(
       uses,
       [...kept.values()].flat().map(({ version }) => version.image),
     ),
-  "work at paths": ({ entries, downloads: { running }, retention, waiting }) =>
+  "pending path operations": ({ entries, downloads: { running }, retention, waiting }) =>
     all(running, ([at, { promised }]) =>
       entries.some((entry) => entry.path === at && entry.promised?.stage === promised.stage),
     ) &&
@@ -96,11 +96,11 @@ const ALWAYS: Rules = {
       if (promised !== null && !running.has(path) && !isRestored) return false;
       return work === "none" || (work === "removing" ? retention.running : running).has(path);
     }),
-  "places for downloads": ({ reconcile, downloads, publish, config: { limits } }) =>
+  "download slots": ({ reconcile, downloads, publish, config: { limits } }) =>
     reconcile.backlog.length === 0 ||
     downloads.running.size + publish.uploads.size >=
       Math.min(limits.downloadsPerBaseMax, limits.downloadsInflightMax, limits.pendingUploadsMax / 2),
-  "requests for blocks": ({ fetches, calls, waiting, downloads }) =>
+  "block requests": ({ fetches, calls, waiting, downloads }) =>
     (calls.length > 0 || downloads.pacing.pace.begun === 0) &&
     all(fetches, ({ promised, slots, sources, early }) => {
       const isOwn = (each: Tag | Waiting): boolean => each.kind === "fetch" && each.stage === promised.stage;
@@ -122,13 +122,13 @@ const ALWAYS: Rules = {
     all(view.peers.values(), (peer) => view.listed.get(peer.address)?.occupant === peer) &&
     all(view.listed.values(), ({ address, occupant }) => (occupant?.address ?? address) === address) &&
     view.sorted.length + view.arrived.length === view.peers.size,
-  "questions to peers": (books) =>
+  "peer requests": (books) =>
     books.gossip.view.identityAsks === awaited(books, "identity") &&
     books.peers.silentAsks === awaited(books, "silent") &&
     books.trust.modeAsks === awaited(books, "mode"),
-  "requests to the disks": ({ standstill, life }) =>
+  "disk requests": ({ standstill, life }) =>
     all(standstill.disks.asked.keys(), (op) => life.operations.waiting.has(op)),
-  "readings of images": (books) =>
+  scrubs: (books) =>
     Number(books.scrub.open) === awaited(books, "scrub") &&
     new Set(books.scrub.rechecks.map(({ root }) => root)).size === awaited(books, "recheck"),
   commands: (books) => books.hooks.running.size === awaited(books, "hook") + awaited(books, "hook_changes"),
@@ -139,14 +139,14 @@ const ALWAYS: Rules = {
 
 /** These hold when the servers agree, and are quiet. */
 const AT_REST: Rules = {
-  "uploads that wait": ({ publish }) => publish.uploads.size === 0,
-  "commands that are due": ({ hooks }) => hooks.due.length + hooks.running.size === 0,
-  "parts of downloads": ({ chores, downloads }) => chores.heirs.size + downloads.following.own.size === 0,
-  "readings that wait": ({ scrub }) => scrub.rechecks.length + scrub.postponed.size === 0,
+  "queued uploads": ({ publish }) => publish.uploads.size === 0,
+  "pending hooks": ({ hooks }) => hooks.due.length + hooks.running.size === 0,
+  "download shares": ({ chores, downloads }) => chores.heirs.size + downloads.following.own.size === 0,
+  "queued scrubs": ({ scrub }) => scrub.rechecks.length + scrub.postponed.size === 0,
   removals: ({ retention }) => retention.running.size + retention.waiting.length === 0,
-  "images that it lacks": ({ catalog }) => all(catalog.rare.values(), ({ isMissing }) => !isMissing),
+  "missing images": ({ catalog }) => all(catalog.rare.values(), ({ isMissing }) => !isMissing),
   "canary releases": ({ canary }) => canary.running.size === 0,
-  "offers that wait": ({ reconcile }) => reconcile.backlog.length + reconcile.asking.size === 0,
+  "queued offers": ({ reconcile }) => reconcile.backlog.length + reconcile.asking.size === 0,
   "trees to be deleted": ({ chores }) => chores.oldTrees.length + chores.uncleaned.length === 0,
   "downloads of peers": ({ gossip: { view } }) =>
     all(view.talking, ({ inProgress }) => inProgress.size === 0),
@@ -156,11 +156,14 @@ export function watchBooks(): Watcher {
   return {
     looked({ name }, state) {
       const wrong = brokenIn(ALWAYS, state);
-      if (wrong !== undefined) throw new Violation("books_differ", `${name} has lost count of its ${wrong}`);
+      if (wrong !== undefined)
+        throw new Violation("books_differ", `${name} has inconsistent accounting of its ${wrong}`);
     },
     rests({ name }, state) {
       const wrong = brokenIn(AT_REST, state);
-      return wrong === undefined ? null : new Violation("not_at_rest", `${name} still has ${wrong}`);
+      return wrong === undefined
+        ? null
+        : new Violation("not_at_rest", `${name} should be idle, but still has ${wrong}`);
     },
   };
 }

@@ -245,7 +245,7 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
         !mayBeDisplaced &&
         !has(name, "reload", "fail", "mount")
       )
-        throw new Violation("problem_untold", `${name} fetches ${path} again, and has not said why`);
+        throw new Violation("problem_untold", `${name} downloads ${path} again without logging a reason`);
       if (mark === "image_damaged" || mark === "image_missing") found?.add(`${mark} ${path}`);
       if (mark === "download_resting" && fields["code"] === "io") life?.failing.add(path);
       if (["download_started", "download_done", "download_aborted"].includes(mark))
@@ -258,7 +258,7 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
       if (mark === "problem" && rowOf(about).may?.(name) === false)
         throw new Violation(
           "problem_unfounded",
-          `${name} has a problem without a cause, ${about}: ${fields["what"]}`,
+          `${name} reports a problem that has no cause, ${about}: ${fields["what"]}`,
         );
     },
     looked(host, state) {
@@ -275,7 +275,7 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
         if (isDue && !problemsOf(state).some((about) => about.startsWith(kind)))
           throw new Violation(
             "problem_untold",
-            `${host.name} has no problem "${kind.trim()}", and a cause for it`,
+            `${host.name} does not report the problem "${kind.trim()}", although its cause persists`,
           );
       }
     },
@@ -288,7 +288,7 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
         ? null
         : new Violation(
             "problem_unfounded",
-            `${host.name} still has the problem ${over}, whose cause is gone`,
+            `${host.name} still reports the problem ${over}, although its cause is gone`,
           );
     },
   };

@@ -126,12 +126,12 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
   function finished(client: ClientSpec, own: Told, report: Extract<Report, { type: "finished" }>): void {
     const { name, upload } = client;
     const { ok, why, path, image } = report;
-    const wrong = (what: string): Violation => new Violation("wrong_status", `${name} ends ${what}`);
+    const wrong = (what: string): Violation => new Violation("wrong_status", `${name} reported ${what}`);
     if (why === "rejected" && own.received.size > 0 && own.refusals.size === 0)
-      throw wrong("as rejected, and each server that had refused its image has it");
+      throw wrong("a rejection, but every server that rejected its image now has it");
     const lacking = [...own.fatal].find((server) => !own.received.has(server));
     if (ok && lacking !== undefined && upload.confirm === undefined)
-      throw wrong(`well, and ${lacking} has refused its image`);
+      throw wrong(`success, but ${lacking} rejected its image`);
     // An upload stops waiting for a server that has left the cluster; `membership.ts` checks when it may.
     const open = [...own.accepted].find(
       (server) => !own.received.has(server) && !own.refusals.has(server) && !has(server, "leave"),
@@ -142,12 +142,12 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
       upload.confirm === undefined &&
       report.elapsedMs < UPLOADER_DEFAULTS.earlyMs
     )
-      throw wrong(`well before its early time, and has no word of ${open}, which has accepted its image`);
+      throw wrong(`success too early, without a confirmation from ${open}, which accepted its image`);
     const hasFailed = failsAfter(cluster, path, image);
     if (why === "hook" && !hasFailed && script.cluster.hooks?.timeout == null)
-      throw wrong("badly for a command that has not failed");
+      throw wrong("a hook failure, but no hook failed");
     if (ok && hasFailed && own.isDirect && !has("*", ...OF_DISK, "config", "reload", "disable"))
-      throw wrong("well, and the command after the swap has failed");
+      throw wrong("success, but the after hook failed");
   }
 
   return {
@@ -164,7 +164,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
         if (!isComing(host, path, image))
           throw new Violation(
             "promise_lost",
-            `${host.name} accepts an image for ${path}, and neither has nor fetches it`,
+            `${host.name} accepted an image for ${path}, but neither has it nor is downloading it`,
           );
     },
     said({ name }, { mark, path, image, reason }) {
@@ -175,7 +175,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
       if (!isFounded(name, reason, ms) && !isShortage(path, image, reason, ms))
         throw new Violation(
           "gave_up_early",
-          `${name} gives ${path} up as ${reason}, after ${Math.round(ms)} ms`,
+          `${name} aborted ${path} as ${reason} after only ${Math.round(ms)} ms`,
         );
     },
     // Where all servers respond, a client that cannot supply the data gets its result soon.
@@ -208,7 +208,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
       if (waiting === undefined) return null;
       return new Violation(
         "client_forgotten",
-        `${waiting.name} still waits, and all servers can confirm its image`,
+        `${waiting.name} is still waiting, although every server can confirm its image`,
       );
     },
     reported(client, report) {

@@ -64,7 +64,10 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
     const before = contentAt(cluster, path, found.get(place) ?? null);
     const most = contentBytes(newIn(contentAt(cluster, path, image), before));
     if (Number(fields["fetched_bytes"]) > most)
-      throw new Violation("fetched_again", `${name} fetches more of ${path} than its ${most} new bytes`);
+      throw new Violation(
+        "fetched_again",
+        `${name} downloaded more of ${path} than the ${most} bytes that changed`,
+      );
   }
 
   /** The first path whose page says wrongly whether the command after the swap has failed. */
@@ -127,13 +130,13 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
       if (path !== undefined)
         throw new Violation(
           "wrong_history",
-          `${host.name} shows other versions or signatures of ${path} after its start`,
+          `${host.name} reports different versions or signatures of ${path} after a restart`,
         );
     },
     rests(host) {
       const path = misjudgedAt(host);
       if (path !== undefined)
-        return new Violation("wrong_history", `${host.name} shows another end of its command for ${path}`);
+        return new Violation("wrong_history", `${host.name} reports the wrong hook result for ${path}`);
       const metrics = pageAt(host, "/metrics") as readonly Metric[];
       for (const [name, [least, most]] of Object.entries(expected(host))) {
         const samples = metrics.find((each) => each.name === `ciruela_${name}`)?.samples ?? [];
@@ -141,7 +144,7 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
         if (value < least || value > most)
           return new Violation(
             "wrong_page",
-            `${host.name} says ${value} in ciruela_${name}, and not ${least} to ${most}`,
+            `${host.name} reports ${value} in ciruela_${name}, expected ${least} to ${most}`,
           );
       }
       return null;

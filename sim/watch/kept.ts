@@ -62,10 +62,7 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
   function judgeIndex({ name }: Host, { kept }: Server, image: string): void {
     const needing = [...kept.values()].find((each) => each.image === image && each.record === "written");
     if (needing !== undefined && !isCleaned && !has(name, "reload", "fail"))
-      throw new Violation(
-        "index_lost",
-        `${name} drops the index of a version of ${needing.path} that it keeps`,
-      );
+      throw new Violation("index_lost", `${name} deleted the index of a retained version of ${needing.path}`);
   }
 
   function judgeDrop({ name }: Host, server: Server, kept: Kept): void {
@@ -83,7 +80,7 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
     if (newer.length < least)
       throw new Violation(
         "version_lost",
-        `${name} drops ${kept.image.slice(0, 8)} of ${kept.path}, and keeps ${newer.length} of ${least} newer versions`,
+        `${name} dropped ${kept.image.slice(0, 8)} of ${kept.path} while it retains only ${newer.length} of ${least} newer versions`,
       );
   }
 
@@ -92,7 +89,10 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
     const { path = "", at = -Infinity } = replaced.get(stage) ?? {};
     const recent = [...replaced.values()].filter((each) => each.path === path && each.at > since);
     if (at > since && 2 * recent.length <= OLD_TREES_MAX && !has(name, "space", "full", "reload"))
-      throw new Violation("reader_robbed", `${name} deletes the tree that it has just replaced at ${path}`);
+      throw new Violation(
+        "reader_robbed",
+        `${name} deleted the replaced tree of ${path} without a grace period`,
+      );
   }
 
   function answered(server: Server, request: DiskRequest, isDone: boolean): void {
@@ -173,7 +173,7 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
       if (lost !== undefined)
         throw new Violation(
           "version_lost",
-          `${host.name} has lost ${lost.image.slice(0, 8)} of ${lost.path}, which it keeps`,
+          `${host.name} lost the retained version ${lost.image.slice(0, 8)} of ${lost.path}`,
         );
     },
   };

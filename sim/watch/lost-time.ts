@@ -61,7 +61,7 @@ export function watchLostTime(cluster: Watched): Watcher {
     const seconds = (micros: number): string => (micros / SECOND).toFixed(1);
     throw new Violation(
       "time_lost",
-      `${name} fetches for ${seconds(took)} s what takes ${seconds(bound)} s at most`,
+      `${name} took ${seconds(took)} s for a download that should take at most ${seconds(bound)} s`,
     );
   }
 

@@ -56,7 +56,7 @@ export function watchMembership(cluster: Watched, has: Has): Watcher {
         if (wrong !== undefined)
           throw new Violation(
             "false_success",
-            `${name} stops waiting for ${wrong}, which ${server.name} still lists`,
+            `${name} stopped waiting for ${wrong}, which ${server.name} still lists`,
           );
       }
     }
@@ -81,13 +81,13 @@ export function watchMembership(cluster: Watched, has: Has): Watcher {
       if (row?.cause === "fetching" && lasts(`${server.name} fetching`, OUTAGE_NOTICED))
         throw new Violation(
           "falsely_blamed",
-          `${name} reports that ${server.name} is fetching, and it is down`,
+          `${name} reports that ${server.name} is fetching, but that server is down`,
         );
       const isStale = canTell && isConnected && waitingFor.includes(server.name) && !isListed(server);
       if (isStale && lasts(`${server.name} awaited`, DEPARTURE_NOTICED))
         throw new Violation(
           "client_forgotten",
-          `${name} still waits for ${server.name}, which no server lists`,
+          `${name} is still waiting for ${server.name}, which no server lists`,
         );
     }
   }

@@ -45,7 +45,7 @@ export function watchRelayedConfirm(cluster: Watched): Watcher {
         if (since !== null && world.timeline.now() - since > CONFIRM_TIME)
           throw new Violation(
             "client_forgotten",
-            `${name} still waits, and a reachable server can relay all confirmations`,
+            `${name} is still waiting, although a reachable server can relay all confirmations`,
           );
       }
     },

@@ -54,10 +54,7 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
     const awaited = (own < 0 ? steps : steps.slice(0, own)).flat();
     const open = awaited.find((each) => !content.has(`${each} ${path} ${image}`));
     if (open !== undefined)
-      throw new Violation(
-        "taken_early",
-        `${name} has ${path}, and the command of ${open} is not content with it`,
-      );
+      throw new Violation("taken_early", `${name} serves ${path} before the hooks of ${open} have passed`);
   }
 
   function replace(place: string, image: string, old: string | null): void {
@@ -77,7 +74,7 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
     if (wanted !== undefined && wanted !== old && !has(name, ...OF_DISK, "reload"))
       throw new Violation(
         "hook_blind",
-        `${name} tells its command ${event} another version before at ${path}`,
+        `${name} passed the wrong previous version of ${path} to its ${event} hook`,
       );
   }
 
@@ -89,7 +86,10 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
     const isTrue = (each: string | null): boolean =>
       changesBetween(contentAt(cluster, path, each), contentAt(cluster, path, image)).join() === told;
     if (!olds.some(isTrue) && !has(name, ...OF_DISK, "reload"))
-      throw new Violation("hook_blind", `${name} tells its command ${event} other changes of ${path}`);
+      throw new Violation(
+        "hook_blind",
+        `${name} passed the wrong list of changes of ${path} to its ${event} hook`,
+      );
   }
 
   return {
@@ -126,7 +126,7 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
       if (wrong !== undefined)
         throw new Violation(
           "falsely_blamed",
-          `${host.name} ends the release of ${wrong.path}, and ${wrong.server} has had no trouble`,
+          `${host.name} aborted the release of ${wrong.path}, but ${wrong.server} had no failure`,
         );
     },
   };

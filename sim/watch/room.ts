@@ -69,7 +69,7 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
     if (own + others <= least && !has(name, ...OF_DISK))
       throw new Violation(
         "wrongly_refused",
-        `${name} has no room for ${path}, and ${least} bytes beyond the reserve`,
+        `${name} reports no space for ${path}, but has ${least} bytes free beyond the reserve`,
       );
   }
 
@@ -80,7 +80,7 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
     if (used > Math.max(0, most))
       throw new Violation(
         "reserve_used",
-        `${name} has written ${used} bytes, and had ${most} beyond the reserve`,
+        `${name} wrote ${used} bytes, but had only ${most} free beyond the reserve`,
       );
   }
 

@@ -49,14 +49,14 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
     const counts = spec.keys.some(
       (each) => each.key === key && each.uploads && wall <= (each.until ?? Infinity) + ROUND_MS,
     );
-    const accepts = `${host.name} accepts the upload of ${client.name}`;
-    if (!counts) throw new Violation("unauthorised", `${accepts}, whose key counts no more`);
+    const accepts = `${host.name} accepted the upload of ${client.name}`;
+    if (!counts) throw new Violation("unauthorised", `${accepts}, whose key is no longer valid`);
     if ((!spec.isServing && keyOf(path) === KEY) || spec.levels !== levelOf(path))
-      throw new Violation("unauthorised", `${accepts}, and has no directory for it`);
+      throw new Violation("unauthorised", `${accepts}, but has no base directory for it`);
     if (spec.append && mode === "replace")
       throw new Violation(
         "append_replaced",
-        `${accepts}, which replaces in a directory that is append-only by now`,
+        `${accepts}, which replaces an image in a directory that is now append-only`,
       );
   }
 
@@ -72,7 +72,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
     if (isWrong)
       throw new Violation(
         "wrongly_refused",
-        `${host.name} refuses ${client.name} as ${reason}, by former rules`,
+        `${host.name} rejected ${client.name} as ${reason} under an outdated configuration`,
       );
   }
 
@@ -85,7 +85,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
     if (signers.length > 0 && !signers.some(mayCount))
       throw new Violation(
         "unauthorised",
-        `${host.name} takes what ${signers[0]?.name} has signed with a key that counts no more`,
+        `${host.name} accepted a version that ${signers[0]?.name} signed with a key that is no longer valid`,
       );
   }
 
@@ -99,7 +99,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
     )
       throw new Violation(
         "stray_entry",
-        `${name} changes ${request.place.path} at a place that its directory has left`,
+        `${name} modified ${request.place.path} at the old location of a moved base directory`,
       );
   }
 
@@ -117,7 +117,10 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
       const answer = effect.kind === "send_frame" && users.has(effect.conn) ? readFrame(effect.bytes) : null;
       if (effect.kind !== "send_frame" || answer?.kind !== "response") continue;
       if (asked.delete(`${effect.conn} ${answer.id}`) && answer.type !== "Error")
-        throw new Violation("read_by_stranger", `${name} answers ${answer.type} to a user that may not read`);
+        throw new Violation(
+          "read_by_stranger",
+          `${name} sent a ${answer.type} response to a user without read access`,
+        );
     }
   }
 

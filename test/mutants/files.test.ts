@@ -104,18 +104,21 @@ test.each([
   [TEXT.replace("// why\n", ""), "says what goes wrong"],
   [TEXT.replace("- one\n", ""), "`-` lines"],
   [`${TEXT}file b.ts\n`, "two `file` lines"],
-  [`${TEXT}origin elsewhere\n`, "none of simulator, planted"],
+  [`${TEXT}origin elsewhere\n`, "not one of simulator, planted"],
   [`${TEXT}origin 0.6.12\n`, "test FILE > title"],
   [`${TEXT}script went_back\n`, "`>` lines"],
-  [`${TEXT}+three\n`, "no known kind: +three"],
+  [`${TEXT}+three\n`, "unrecognised line: +three"],
 ])("a wrong file is refused with its name: %j", (text, what) => {
   expect(() => parseMutant("X1-x", text)).toThrow(what);
   expect(() => parseMutant("X1-x", text)).toThrow("X1-x.mutant");
 });
 
 test.each([
-  ["kernel/nowhere.ts", /x\.mutant does not fit: ENOENT/],
-  ["kernel/assert.ts", /x\.mutant does not fit: kernel\/assert\.ts has 0 times: no such line$/],
+  ["kernel/nowhere.ts", /x\.mutant does not apply: ENOENT/],
+  [
+    "kernel/assert.ts",
+    /x\.mutant does not apply: kernel\/assert\.ts contains this text 0 times instead of once: no such line$/,
+  ],
 ])("a bug in %s that fits no place is refused, also with the line ends of Windows", (file, words) => {
   const bug = parseMutant("x", `// why\r\norigin planted\r\nfile ${file}\r\n- no such line\r\n`);
   expect(() => fitting(bug)).toThrow(words);

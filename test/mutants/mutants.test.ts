@@ -65,7 +65,10 @@ test("a failure is explained, kept small, and its shards are merged", { timeout:
   const why = await sim("why", "--seed", "4", "--mutant", "reported_early");
   expect(why.code).toBe(1);
   expect(why.out).toMatch(/n\d sends GetBlocks? to /);
-  expect(why.out).toMatch(/false_success: broken is the promise that /);
+  expect(why.out).toMatch(/ sends GetBlocks? response to /);
+  expect(why.out).toMatch(
+    /Invariant violated: false_success \(a server that confirms a version has that version\): /,
+  );
   const folder = await mkdtemp(join(tmpdir(), "ciruela-shards-"));
   try {
     const files = ["1/2", "2/2"].map((shard) => join(folder, shard.replace("/", "-")));
@@ -76,7 +79,7 @@ test("a failure is explained, kept small, and its shards are merged", { timeout:
     const [first = "", second = ""] = files;
     const merged = await sim("merge", second, first, first);
     expect(merged.out).toMatch(/^3 seeds, 0 failed/);
-    expect(merged.out).toContain("failing seeds are fewer than 1 in 1, at 95 %");
+    expect(merged.out).toContain("failure rate: below 1 in 1 seeds, with 95 % confidence");
   } finally {
     await rm(folder, { recursive: true });
   }
@@ -89,12 +92,12 @@ test("a script says when it does not apply any more", async () => {
     await writeFile(file, "// fails: acked_lost\nseed 1\ncluster 2\nat 1s start n1\n");
     const replayed = await sim("replay", file);
     expect(replayed.code, replayed.err).toBe(0);
-    expect(replayed.out).toContain("does not apply any more: at 1s start n1");
-    expect(replayed.out).toContain("it failed with acked_lost when it was written, and now does not");
+    expect(replayed.out).toContain("had no effect: at 1s start n1");
+    expect(replayed.out).toContain("this script failed with acked_lost when it was saved, and now passes");
     await writeFile(file, "seed 1\nat 1s crush n1\n");
     const strange = await sim("replay", file);
     expect(strange.code).toBe(64);
-    expect(strange.err).toContain("old.sim:2: does not apply any more, or never did: crush is no verb");
+    expect(strange.err).toContain("old.sim:2: invalid script: crush is not a verb");
   } finally {
     await rm(folder, { recursive: true });
   }
@@ -103,8 +106,8 @@ test("a script says when it does not apply any more", async () => {
 test("a failing run is repeated by the command that it prints, and by the smaller script", async () => {
   const { code, out } = await sim("--seed", "4", "--mutant", "reported_early");
   expect(code).toBe(1);
-  expect(out).toMatch(/^seed 4: false_success: the upload of c[\dx]+ ends well with n\d/);
-  expect(out).toMatch(/^at step \d+, \d+(us|ms|s) of virtual time$/m);
+  expect(out).toMatch(/^seed 4: false_success: the upload of c[\dx]+ was confirmed for n\d/);
+  expect(out).toMatch(/^at step \d+, \d+(us|ms|s) of simulated time$/m);
   expect(out).toContain("npm run sim -- --script - --mutant reported_early <<'END'\nseed 4\ncluster");
   expect(out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
 });
@@ -120,8 +123,9 @@ test("what cannot be run is said on standard error, and exits 64", async () => {
 test("help goes to standard output", async () => {
   const { code, out } = await sim("--help");
   expect(code).toBe(0);
-  expect(out).toContain("--seeds A..B");
-  expect((await sim("why", "--help")).out).toMatch(/^npm run sim -- why /);
+  expect(out).toContain("Debug a failure:");
+  expect((await sim("run", "--help")).out).toContain("--seeds A..B");
+  expect((await sim("why", "--help")).out).toMatch(/^Usage: npm run sim -- why /);
 });
 
 test("in the demonstration a planted bug is found, made small and explained, and the next command is named", async () => {
@@ -130,18 +134,18 @@ test("in the demonstration a planted bug is found, made small and explained, and
   expect(code).toBe(0);
   const places = [
     "The bug, in kernel/",
-    "Running seeds until one breaks a promise ...",
-    "Leaving out lines ...",
-    "enough to break it:\n\n  seed ",
+    "Running seeds until one violates an invariant ...",
+    "Reducing the script ...",
+    "enough to reproduce the failure:\n\n  seed ",
     "What happened",
-    "false_success: broken is the promise",
-    "The same script without the bug: all promises are kept.",
+    "Invariant violated: false_success",
+    "Without the bug, the same script passes.",
     "npm run sim -- hunt --minutes 5",
   ].map((words) => out.indexOf(words));
   expect(places).toEqual(places.toSorted((a, b) => a - b));
   expect(places[0]).toBeGreaterThanOrEqual(0);
-  expect(out).toMatch(/the upload of c\d+ ends well with n\d/);
-  expect(out).not.toMatch(/#\d+ ends well/);
+  expect(out).toMatch(/the upload of c\d+ was confirmed for n\d/);
+  expect(out).not.toMatch(/#\d+ was confirmed/);
 });
 
 test("a counterexample of a planted bug is replayed from a file and from standard input", {
@@ -161,7 +165,7 @@ test("a counterexample of a planted bug is replayed from a file and from standar
     ]) {
       expect(again.code).toBe(1);
       const [, code] = /^\/\/ fails: (\w+)$/m.exec(found.out) ?? [];
-      expect(again.out).toContain(`it failed with ${code} when it was written, and still does`);
+      expect(again.out).toContain(`this script failed with ${code} when it was saved, and still does`);
     }
   } finally {
     await rm(folder, { recursive: true, force: true });

@@ -88,13 +88,24 @@ test("a mutant, a number of processes and no smaller script can be asked for", (
 
 test("help is asked for wherever it stands", () => {
   const all = parseArguments(["--seed", "1", "--help"]);
-  for (const [name, { usage }] of COMMANDS) {
-    expect(all).toMatchObject({ kind: "help", text: expect.stringContaining(usage(name)) as string });
+  for (const [name, { summary, usage }] of COMMANDS) {
+    const row = `\n  ${name.padEnd(8)}  ${summary}\n`;
+    expect(all).toMatchObject({ kind: "help", text: expect.stringContaining(row) as string });
+    expect(parseArguments([name, "-h"])).toEqual({ kind: "help", text: `${usage(name)}\n` });
   }
   expect(parseArguments(["why", "--help"])).toMatchObject({
     kind: "help",
-    text: expect.stringMatching(/^npm run sim -- why /) as string,
+    text: expect.stringMatching(/^Usage: npm run sim -- why /) as string,
   });
+});
+
+test("every example in the help is a valid command line", () => {
+  const lines = [...COMMANDS].flatMap(([name, { examples }]) => examples.map((each) => `${name} ${each}`));
+  expect(lines.length).toBeGreaterThan(15);
+  for (const line of lines) {
+    const words = Array.from(line.matchAll(/'([^']*)'|\S+/g), ([word, quoted]) => quoted ?? word);
+    expect(parseArguments(words), line).toMatchObject({ kind: "command" });
+  }
 });
 
 test.each([

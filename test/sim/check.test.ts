@@ -46,7 +46,7 @@ test("two runs that differ are told from a promise that is broken", () => {
   expect(finding.trouble?.kind).toBe("nondeterminism");
   const text = describeTrouble("seed 1", finding, { what: "--seed 1", mutant: null });
   expect(text).toContain(finding.digest);
-  expect(text).toContain("repeat: npm run sim -- --seed 1");
+  expect(text).toContain("to replay: npm run sim -- --seed 1");
   expect(check(SCRIPT, forgetful, { ...OPTIONS, twice: false }).trouble).toBeNull();
 });
 
@@ -68,8 +68,8 @@ test("a broken promise comes with its place, a smaller script, and how to see it
   const text = describeTrouble("seed 1", finding, { what: "--seed 1", mutant: "x" });
   expect(text).toMatch(/^seed 1: not_converged: n\d has /);
   expect(text).toMatch(/at step \d+, /);
-  expect(text).toContain("repeat: npm run sim -- --seed 1 --mutant x");
+  expect(text).toContain("to replay: npm run sim -- --seed 1 --mutant x");
   expect(text).toContain("npm run sim -- --script - --mutant x <<'END'");
   expect(text.indexOf("<<'END'")).toBeLessThan(text.indexOf("last events:"));
-  expect(text).toMatch(/with a script of 1 line; this runs it/);
+  expect(text).toMatch(/reduced to 1 line; to run the reduced script/);
 });

@@ -62,6 +62,6 @@ test("an upload that came after the damage is not reported before that is repair
   damage.stepped(stepOf({ effects: receipt() })); // of a download that had ended before
   damage.said(saidOf("upload_accepted", { path: PATH, time: 20 }));
   expect(() => damage.stepped(stepOf({ effects: receipt() }))).toThrow(
-    "n1 reports /site/current, which is damaged there",
+    "n1 confirmed /site/current, but its copy is damaged",
   );
 });

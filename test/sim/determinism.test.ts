@@ -100,7 +100,7 @@ describe("what makes runs differ is found", { timeout: 240_000 }, () => {
     const { trouble } = await found(BUGS.clockTaken);
     if (trouble?.kind !== "nondeterminism") throw new Error("not found");
     expect(trouble.where).toMatch(
-      /^the runs part at event 1 at 0s, in state\.(?:\w+\.)*view\.read \(\d+ and \d+\):\n {2}1 /,
+      /^the runs diverge at event 1 at 0s, in state\.(?:\w+\.)*view\.read \(\d+ and \d+\):\n {2}1 /,
     );
   });
 
@@ -109,7 +109,9 @@ describe("what makes runs differ is found", { timeout: 240_000 }, () => {
     async (name) => {
       const { trouble } = await found(BUGS[name]);
       if (trouble?.kind !== "nondeterminism") throw new Error("not found");
-      expect(trouble.where).toMatch(/^the runs part at event \d+ at \d+\w+, in effects\.\d+\.\S+:\n {2}\d+ /);
+      expect(trouble.where).toMatch(
+        /^the runs diverge at event \d+ at \d+\w+, in effects\.\d+\.\S+:\n {2}\d+ /,
+      );
     },
   );
 

@@ -378,6 +378,6 @@ test("a line that meets nothing is named", () => {
     "heal n1 n2",
     "at 1s start n2",
     "at 2s crash n9 disk=weak",
-    "fail n1 read_link io: no such call came",
+    "fail n1 read_link io: no such call was made",
   ]);
 });

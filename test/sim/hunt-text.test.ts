@@ -27,7 +27,7 @@ test("what was never seen is named, and at least 150 cells are asked for", () =>
   const text = describeHunt([seen], 10);
   expect(CELLS.length).toBeGreaterThanOrEqual(150);
   expect(text).toContain(`${CELLS.length - 1} of ${CELLS.length} cells seen`);
-  expect(text).toContain("NOT EVERYTHING WAS SEEN");
+  expect(text).toContain("COVERAGE IS INCOMPLETE");
   expect(text).toContain(`cells never seen, 1 of ${CELLS.length}: ${CELLS[0]}\n`.trimEnd());
   expect(text).toContain("marks never seen");
   expect(text).not.toContain("faults never seen");
@@ -35,7 +35,7 @@ test("what was never seen is named, and at least 150 cells are asked for", () =>
 
 test("a cell that cannot be is named when it was hit", () => {
   const text = describeHunt([{ ...QUIET, cells: { "pause down": 2 } }], 10);
-  expect(text).toContain("calls impossible: pause down");
+  expect(text).toContain("lists them as impossible: pause down");
 });
 
 test("a run without traffic before its first fault proves nothing, and is named", () => {
@@ -45,18 +45,18 @@ test("a run without traffic before its first fault proves nothing, and is named"
     isValid: at !== 7,
   }));
   const text = describeHunt(results, 10);
-  expect(text).toContain("before the first fault: 1: seed 7");
-  expect(text).toContain("fewer than 1 in 9,"); // of 29
+  expect(text).toContain("before the first fault): 1: seed 7");
+  expect(text).toContain("below 1 in 9 seeds,"); // of 29
 });
 
 test("excused paths are a share of the runs", () => {
   const text = describeHunt([QUIET, { ...QUIET, name: "seed 2", excused: 2 }], null);
-  expect(text).toContain("excused paths: 2, in 50.0 % of the runs: seed 2");
+  expect(text).toContain("paths exempt from the convergence check: 2, in 50.0 % of the runs: seed 2");
 });
 
 test("a hunt says how its processor time was shared", () => {
   expect(describeHunt([QUIET], 10, null, { seeds: 6, kept: 4 })).toContain(
-    "processor time: 6.0 s (60 %) for new seeds, 4.0 s (40 %) for kept scripts",
+    "CPU time: 6.0 s (60 %) for new seeds, 4.0 s (40 %) for regression scripts",
   );
 });
 

@@ -47,5 +47,5 @@ function orderOf(...paths: readonly (keyof typeof SIGNED)[]): () => void {
 
 test("of the images of a listing the newest one is fetched first", () => {
   expect(orderOf("/site/b", "/site/a")).not.toThrow();
-  expect(orderOf("/site/a", "/site/b")).toThrow("n1 fetches /site/a before /site/b, which is newer");
+  expect(orderOf("/site/a", "/site/b")).toThrow("n1 downloads /site/a before /site/b, which is newer");
 });

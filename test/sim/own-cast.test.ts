@@ -23,8 +23,8 @@ afterAll(() => rm(folder, { recursive: true }));
 test("--cast runs the protocol of a file, with the part of a seed that suits it", async () => {
   const { code, out, err } = await sim("--seed", "1", ...TOY);
   expect(code, err).toBe(0);
-  expect(out).toMatch(/^seed 1: all well/);
-  expect(out).toMatch(/^seen: accepted \d+, .*signed \d+/m);
+  expect(out).toMatch(/^seed 1: passed/);
+  expect(out).toMatch(/^trace marks: accepted \d+, .*signed \d+/m);
   expect(out).not.toContain("upload_accepted"); // a mark of the kernel
 });
 
@@ -45,16 +45,16 @@ test("a file without a cast, and a folder without a kernel, are refused in words
   await writeFile(file, "export const other = 1;\n");
   const without = await sim("--seed", "1", "--cast", file);
   expect(without.code).toBe(64);
-  expect(without.err).toContain("does not fit the simulator");
+  expect(without.err).toContain("is not compatible with the simulator");
   expect(without.err).toContain('import "cast"');
   const empty = await sim("compare", "--b", `kernel=${folder}`, "--seeds", "1..1");
   expect(empty.code).toBe(64);
-  expect(empty.err).toContain("has no kernel/node.ts: name a checkout of ciruela");
+  expect(empty.err).toContain("has no kernel/node.ts: give the path of a Ciruela checkout");
 });
 
 test.each([
-  ["export const check = () => true;", "the file of --cast is wrong: `check` returns true"],
-  ["export const check = () => null;", '{"kind":"sing"} is none of the effects'],
+  ["export const check = () => true;", "invalid --cast file: `check` returns true"],
+  ["export const check = () => null;", '{"kind":"sing"} is not an effect'],
   ['throw new Error("too early");', "could not be run"],
 ])("a mistake in a file ends the command in words: %s", async (line, message) => {
   const file = join(folder, "mistaken.ts");
@@ -76,9 +76,9 @@ test("a missing cast is refused, and so is a script of another protocol without 
   const file = join(folder, "found.sim");
   await expect(bundled(new URL(import.meta.url), null, {}, { cast: file })).rejects.toThrow("no such file");
   await writeFile(file, "// fails: own_end\n");
-  await expect(readScript({ kind: "script", file })).rejects.toThrow("give --cast FILE");
+  await expect(readScript({ kind: "script", file })).rejects.toThrow("pass --cast FILE");
   await writeFile(file, "// fails: machine_failed\n// cast: mine.ts\n");
-  await expect(readScript({ kind: "script", file })).rejects.toThrow("give --cast mine.ts");
+  await expect(readScript({ kind: "script", file })).rejects.toThrow("pass --cast mine.ts");
   await expect(readScript({ kind: "script", file, hasCast: true })).resolves.toContain("fails");
 });
 

@@ -68,7 +68,7 @@ describe("a leader lease", () => {
     if (trouble?.kind !== "violation") throw new Error("no seed has failed");
     const story = storyOf(scriptOf(trouble.shrunk ?? ""), cast, crypto).join("\n");
     expect(story).toMatch(
-      /\* start n\d[^]* n\d leads forMs=\d+\n.*own_promise: .*: n\d and n\d lead at once$/,
+      /\* start n\d[^]* n\d leads forMs=\d+\n.*Invariant violated: own_promise .*: n\d and n\d lead at once$/,
     );
     expect(story).toMatch(/n\d sends yes to n\d/);
   });
@@ -88,8 +88,8 @@ describe("a leader lease", () => {
     expect(lines.filter((line) => foreign.test(line))).toEqual([]);
     const found = check(scriptOf(RESTART), cast, { crypto, twice: true, shrinkRunsMax: 0 });
     const reports = `${describeGreen("one", [found], 1)}\n${describeHunt([resultOf("one", found)], 1)}`;
-    expect(reports).toMatch(/judged: check, atEnd\n[^]*^seen: leads \d+$[^]*^marks: leads \d+$/m);
-    expect(reports).not.toMatch(/upload|client|excused|never seen|phase/);
+    expect(reports).toMatch(/checked: check, atEnd\n[^]*^trace marks: leads \d+$[^]*^marks: leads \d+$/m);
+    expect(reports).not.toMatch(/upload|client|exempt|never seen|phase/);
   });
 });
 
@@ -160,7 +160,7 @@ test("a run names lines without an effect, and an alarm that is always due", () 
   expect(describeIdle([calm])).toEqual(["had no effect: at 2s crash n4 disk=weak"]);
   expect(describeGreen("one", [calm], 1)).not.toContain("always_due");
   const spinning = findingOf(machineWith({ step: () => [], wakeAt: () => 0 }), "cluster 1\nrun until 2s");
-  expect(describeGreen("one", [spinning], 1)).toContain("always_due: a server wakes without a pause");
+  expect(describeGreen("one", [spinning], 1)).toContain("always_due: a server wakes up in a busy loop");
 });
 
 test("a printed command quotes a path with a space", () => {
@@ -173,17 +173,23 @@ const unguarded = (servers: Record<string, Server>): void =>
   void Object.values(servers).map(({ state }) => state);
 
 test.each<readonly [string, Exports]>([
-  ["`check` returns false: return a sentence", { ...lease, check: () => false }],
+  ["`check` returns false: return a message", { ...lease, check: () => false }],
   ["`atEnd` returns true", { ...lease, atEnd: () => true }],
   ['`check` returns ""', { ...lease, check: () => "" }],
   ["`check` returns an array", { ...lease, check: () => [] }],
   ["must not be async", { ...lease, check: () => Promise.reject(new Error("late")) }],
-  ["A server that is down is null, as n2", { ...lease, check: unguarded }],
-  ["`check` is 5, and no function", { ...lease, check: 5 }],
-  ["it exports `at_end`: the name is `atEnd`", { cast: lease.cast, check: lease.check, at_end: lease.atEnd }],
-  ["it exports `checks`: the name is `check`", { cast: lease.cast, checks: lease.check, atEnd: lease.atEnd }],
+  ["A server that is down is null (currently n2", { ...lease, check: unguarded }],
+  ["`check` is 5, not a function", { ...lease, check: 5 }],
+  [
+    "it exports `at_end`: rename it to `atEnd`",
+    { cast: lease.cast, check: lease.check, at_end: lease.atEnd },
+  ],
+  [
+    "it exports `checks`: rename it to `check`",
+    { cast: lease.cast, checks: lease.check, atEnd: lease.atEnd },
+  ],
   ["it exports `checkLeaders`", { cast: lease.cast, checkLeaders: lease.check, atEnd: lease.atEnd }],
-  ["`suite` is a member of `cast`", { cast: { ...lease.cast, suite: lease.suited }, check: lease.check }],
+  ["`suite` is a field of `cast`", { cast: { ...lease.cast, suite: lease.suited }, check: lease.check }],
   ["`disk` needs a `request`", diskWith(() => null, "save")],
   ["write it as `function*`", diskWith(() => ({ ok: true }))],
   ["write `yield*` before each", yielding(calls.checkpoint())],
@@ -191,10 +197,10 @@ test.each<readonly [string, Exports]>([
     "calls write with undefined as `bytes`",
     yielding({ call: "write", handle: 3, offset: 0, bytes: undefined }),
   ],
-  ["makes a wrong call sing", yielding({ call: "sing" })],
+  ["makes an invalid sing call", yielding({ call: "sing" })],
   ["returns undefined: return { ok: true, value }", yielding({ call: "checkpoint" })],
-  ["`check` is a member of `cast`", { cast: { ...lease.cast, check: lease.check } }],
-  ["nothing would be judged", { cast: lease.cast }],
+  ["`check` is a field of `cast`", { cast: { ...lease.cast, check: lease.check } }],
+  ["there is nothing to check", { cast: lease.cast }],
   ["`cast` has no function `node`", { ...lease, cast: null }],
   ["`node` returns an object with { step }", { ...lease, cast: { node: () => ({ step: () => [] }) } }],
   ["`step` returns undefined", machineWith({ step: () => undefined })],

@@ -21,7 +21,7 @@ const learnt = (name: string): readonly (readonly [string, string])[] => [
 test("a server that fetches more images of one directory than it may is found", () => {
   expect(said(...learnt("a"), ...learnt("b"))).not.toThrow();
   expect(said(...learnt("a"), ...learnt("b"), ...learnt("c"))).toThrow(
-    "n1 fetches 3 images of /site/ at once",
+    "n1 downloads 3 images of /site/ at once",
   );
   expect(said(...learnt("a"), ...learnt("b"), ["download_done", "a"], ...learnt("c"))).not.toThrow();
 });

@@ -37,6 +37,6 @@ test.each([runSwarm, runModel])(
 test("the prices of a swarm are options", () => {
   const prices = { message: 0, megabyte: MEGABYTE_MICROS };
   expect(parseArguments(["swarm", "--message", "0us"])).toMatchObject({ asked: { prices } });
-  const what = "--megabyte 3 is no time from 0us to 100ms";
+  const what = "--megabyte 3 is not a time from 0us to 100ms";
   expect(parseArguments(["swarm", "--megabyte", "3"])).toMatchObject({ kind: "wrong", what });
 });

@@ -58,7 +58,7 @@ test("a campaign names the functions it never entered, and the branches of the o
   });
 });
 
-test("the function in which the program begins a file is none of the kernel", () => {
+test("the function in which the program begins a file is not one of the kernel", () => {
   const reached = createReached(code, map);
   reached.add([{ functionName: "kernel/x.ts", ranges: [whole] }, ...before.slice(1)]);
   expect(reached.reach().entered).toEqual([]);
@@ -114,7 +114,7 @@ test("a kind of script line that never met anything is named", () => {
     "when cleaning",
     "fail sync io",
   ]);
-  expect(kindsOf("fail n2 sync io: no such call came")).toEqual(["fail sync io"]);
+  expect(kindsOf("fail n2 sync io: no such call was made")).toEqual(["fail sync io"]);
   expect(kindsOf("cluster 3 disk=weak")).toEqual([]);
   const result = {
     name: "seed 1",
@@ -135,5 +135,5 @@ test("a kind of script line that never met anything is named", () => {
       idle: { "fail sync io": 2, "fail link io": 1 },
     },
   };
-  expect(describeHunt([result], 1)).toContain("script lines that never changed anything, 1: fail sync io");
+  expect(describeHunt([result], 1)).toContain("script lines that never had an effect, 1: fail sync io");
 });

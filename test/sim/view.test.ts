@@ -63,7 +63,7 @@ describe("a recording", () => {
     const messages = entries.filter((entry) => entry.kind === "message");
     expect(messages.length).toBeGreaterThan(30);
     for (const { from, sent, host, word } of messages) {
-      expect(word).toMatch(/^[A-Z]\w+( answer)?$/);
+      expect(word).toMatch(/^[A-Z]\w+( response)?$/);
       expect(entries[sent]?.host).toBe(from);
       expect(from).not.toBe(host);
     }
@@ -162,8 +162,8 @@ test("state is shown member by member, shared parts once, secrets and long lists
     "views.n1.heard = 5",
     "views.n1.tags = a, b",
     "shared.x = 1",
-    "again = the same as shared",
-    "many = 50 of them",
+    "again = same as shared",
+    "many = 50 items",
     "bytes = 7 bytes",
     "nothing = none",
   ]);
@@ -300,7 +300,7 @@ const FAILED: Recording = {
       kind: "end",
       time: 5_000,
       host: "n1",
-      text: "acked_lost: broken is the promise that it stays there for ever and ever",
+      text: "acked_lost: a confirmed version must stay right there for ever and ever",
     },
   ],
   failure: { code: "acked_lost", detail: "n1 lost it", host: "n1", step: 2, time: 5_000 },
@@ -312,10 +312,10 @@ describe("the diagram of plain text", () => {
     expect(diagramOf(FAILED, 60)).toEqual([
       "           n1              n2              n3",
       "      1ms ! cut n1 n2",
-      "      2ms │──────────────\u2717│ BaseDirs: stopped by a cut",
+      "      2ms │──────────────\u2717│ BaseDirs: partitioned",
       "      3ms │◀────────── GetBlock ──────────│",
       "      3ms ● download_done /site/current   │",
-      "      5ms # acked_lost: broken is the promise that it stays",
+      "      5ms # acked_lost: a confirmed version must stay right",
       "          # there for ever and ever",
     ]);
   });

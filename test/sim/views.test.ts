@@ -22,9 +22,11 @@ test("a server knows each living server of its peer file once, by its present id
     "several servers at n3:1",
   );
   expect(wrongIn(OWN, [N2, { machine: "old", address: "n3:1" }], ALL)).toBe(
-    "n1 knows n3 as old, and it is n3-id",
+    "n1 knows n3 as old, but its machine ID is n3-id",
   );
-  expect(wrongIn(OWN, [N2, N3, { machine: "n4-id", address: "n4:1" }], ALL)).toContain("does not name");
+  expect(wrongIn(OWN, [N2, N3, { machine: "n4-id", address: "n4:1" }], ALL)).toContain(
+    "is not in its peer file",
+  );
 });
 
 test("a server that does not list this one need not be known, nor one that is off", () => {
@@ -44,7 +46,7 @@ test("a server notices a change of an id again only after a late datagram of the
   identities.heard(
     stepOf({ event: { kind: "datagram", from: "n2:1" as Address, bytes: new Uint8Array(40) } }),
   );
-  expect(notice).toThrow("n1 notices again that n2:1 has another id");
+  expect(notice).toThrow("n1 reported a new machine ID at n2:1 again");
   identities.started("n1", 0);
   expect(notice).not.toThrow();
 });

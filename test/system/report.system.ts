@@ -103,15 +103,17 @@ test("it opens at once", async () => {
 test("it names the failing event, the oracle and the cause, and says that a bug is planted", async () => {
   const { page, complaints } = await opened(SIZES[0]);
   expect(await shown(page, "#oracle")).toBe("acked_lost");
-  expect(await shown(page, "#detail")).toMatch(/^n1 reported #\d at \/site\/v4 and has nothing/);
+  expect(await shown(page, "#detail")).toMatch(
+    /^n1 confirmed the upload of c\d+ at \/site\/v4, but has nothing/,
+  );
   expect(await shown(page, "#failing")).toContain("crash n1 weak");
   expect(await shown(page, ".moment")).toContain("This is the failing event.");
   expect(await shown(page, ".mutant")).toContain(MUTANT);
   const told = await page.locator(".story .what").allTextContents();
   expect(told).toContain("crash n1 disk=weak");
   expect(told.some((text) => text.startsWith("n1 has committed"))).toBe(true);
-  expect(told.at(-1)).toMatch(/^acked_lost: /);
-  expect(await page.locator(".row-end .label").textContent()).toMatch(/^acked_lost/);
+  expect(told.at(-1)).toMatch(/^Invariant violated: acked_lost /);
+  expect(await page.locator(".row-end .label").textContent()).toMatch(/^Invariant violated: acked_lost/);
   expect(complaints).toEqual([]);
   await page.close();
 });
@@ -120,8 +122,8 @@ test("the browser computes the same digest as Node, also of a script that was ch
   const { page, complaints } = await opened(SIZES[0]);
   const first = await shown(page, "#digest-node");
   await ran(page, first);
-  expect(await shown(page, "#digest-equal")).toBe("yes, the same run");
-  expect(await shown(page, "header .digest")).toContain("the same here and on Node");
+  expect(await shown(page, "#digest-equal")).toBe("yes, identical");
+  expect(await shown(page, "header .digest")).toContain("matches Node");
 
   await page.click("#tab-script");
   const script = await page.inputValue("#script");
@@ -133,18 +135,18 @@ test("the browser computes the same digest as Node, also of a script that was ch
   const node = await sim("run", copy, "--mutant", MUTANT);
   const digest = /^digest (\w{32})$/m.exec(node.out)?.[1] ?? "";
   expect(digest).not.toBe(first);
-  await page.click("text=Run it here");
+  await page.click("text=Run in the browser");
   await ran(page, digest);
   // A killed process loses no name: with this line the promise is kept.
   expect(node.code).toBe(0);
-  expect(await shown(page, ".verdict")).toContain("All well");
+  expect(await shown(page, ".verdict")).toContain("Passed");
 
   await page.fill("#script", script.replace("cluster 2", "cluster none"));
-  await page.click("text=Run it here");
+  await page.click("text=Run in the browser");
   await page.waitForSelector("#status.trouble");
   expect(await shown(page, "#status")).toMatch(/^Line 2 of the script/);
 
-  await page.click("text=Back to the first script");
+  await page.click("text=Restore the original script");
   await ran(page, first);
   expect(await shown(page, "#oracle")).toBe("acked_lost");
   expect(complaints).toEqual([]);
@@ -156,7 +158,7 @@ test("what a script says is text in the page, and never markup", async () => {
   await page.click("#tab-script");
   const script = await page.inputValue("#script");
   await page.fill("#script", script.replaceAll("/site/v4", "/site/<img_src=x_onerror=alert(1)>"));
-  await page.click("text=Run it here");
+  await page.click("text=Run in the browser");
   await page.getByText("<img_src=x_onerror=alert(1)>").first().waitFor();
   for (const tab of TABS) {
     await page.click(`#tab-${tab}`);
@@ -174,10 +176,10 @@ test("the scrubber moves by keys, and everything follows it", async () => {
   await page.keyboard.press("ArrowLeft");
   await expect.poll(moment).not.toBe(before);
   await page.keyboard.press("Home");
-  await expect.poll(moment).toMatch(/^Moment 1 of /);
+  await expect.poll(moment).toMatch(/^Event 1 of /);
   await page.keyboard.press("ArrowRight");
-  await expect.poll(moment).toMatch(/^Moment 2 of /);
-  await page.click("text=To the failure");
+  await expect.poll(moment).toMatch(/^Event 2 of /);
+  await page.click("text=Go to the failure");
   await expect.poll(moment).toBe(before);
 
   // At the failing event the name of the image is not durable yet.
@@ -188,7 +190,7 @@ test("the scrubber moves by keys, and everything follows it", async () => {
   // What is different is different from the moment that was chosen before.
   await page.click("#tab-state");
   await expect.poll(() => page.locator("#panel-state .changed tr").count()).toBeGreaterThan(0);
-  expect(await shown(page, "#panel-state h3")).toMatch(/since moment 2,/);
+  expect(await shown(page, "#panel-state h3")).toMatch(/previously selected event, 2\b/);
   await page.click("#tab-blocks");
   await expect.poll(() => page.locator("#panel-blocks .way").allTextContents()).toContain("c4 \u2192 n2");
 
@@ -247,7 +249,7 @@ test("what the page of a long run does not carry is computed when a host is look
   await page.click("#tab-state");
   await page.selectOption("#state-host", "n2");
   await expect.poll(() => shown(page, "#panel-state"), { timeout: RUN_MS_MAX }).toContain("catalog.");
-  expect(await shown(page, "#digest-equal")).toBe("yes, the same run");
+  expect(await shown(page, "#digest-equal")).toBe("yes, identical");
   await page.click("#tab-disk");
   await expect.poll(() => shown(page, "#panel-disk .tree")).toContain("/srv/site/current/");
   expect(complaints).toEqual([]);

@@ -59,7 +59,8 @@ async function findGroup(group: readonly Mutant[], campaign: Campaign): Promise<
   const progress = startProgress(seeds, process.stderr);
   const reached = (seed: number): void => progress.count(seed - campaign.first);
   const { left, tried } = await passSeeds(group, seeds, campaign, { reached }).finally(() => progress.end());
-  if (left.length > 0) process.stderr.write(`${left.length} bugs are left: now the kept scripts\n`);
+  if (left.length > 0)
+    process.stderr.write(`${left.length} bugs not found by seeds; trying the regression scripts\n`);
   const scripts = await keptScripts();
   const nameOf = (at: number): string => basename(scripts[at]?.[0] ?? "", ".sim");
   const search = searchOf(campaign, (at) => ({ of: { script: scripts[at]?.[1] ?? "" } }));

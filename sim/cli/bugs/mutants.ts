@@ -11,20 +11,22 @@ const SEEDS_MAX = 1e9;
 const MINUTES_MAX = 100_000;
 
 export const mutants = command({
+  summary: "Measure how many seeds it takes to find planted bugs",
+  examples: ["reported_early"],
   about: `Plants bugs from test/mutants/ and reports how many seeds it takes to find each one. By default, each bug of
 origin "simulator" is tried alone for up to 2,000 seeds, and its failing script is reduced.`,
   words: ["[NAME...]", 0, WORDS_MAX],
   options: {
     "--others": flag(
-      "instead the bugs from elsewhere: all are planted at once for 1,000 seeds, and nothing is shrunk",
+      "plant the bugs of all other origins together for 1,000 seeds, without reducing scripts",
     ),
-    "--origin": optional("NAME", asOneOf(ORIGINS), "instead the bugs with this line `origin`"),
-    "--first": optional("SEED", asSeed),
-    "--seeds": optional("N", asWhole(1, SEEDS_MAX)),
+    "--origin": optional("NAME", asOneOf(ORIGINS), "select bugs by the `origin` line of their file"),
+    "--first": optional("SEED", asSeed, "the first seed (default: 1)"),
+    "--seeds": optional("N", asWhole(1, SEEDS_MAX), "maximum number of seeds to try"),
     "--minutes": optional(
       "N",
       asWhole(1, MINUTES_MAX),
-      "of processor time for each bug; for all together where they are planted at once",
+      "CPU time limit for each bug, or for all bugs that are planted together",
     ),
     ...JOBS,
   },
@@ -43,11 +45,13 @@ origin "simulator" is tried alone for up to 2,000 seeds, and its failing script 
 });
 
 export const gaps = command({
-  about: `Also \`npm run gaps\`. Plants each known mistake of 0.6.12 in a copy of the sources, and runs the one test that it names,
-which must fail. Exit: 1 a test has passed, is not there, or did not come to its end, which shows nothing.`,
+  summary: "Check that tests catch the known bugs of 0.6.12",
+  examples: ["--only B16"],
+  about: `Also available as \`npm run gaps\`. Plants each known bug of 0.6.12 in a copy of the sources and runs the test that
+should catch it. Exits with status 1 if such a test passes, is missing or times out.`,
   options: {
-    "--only": optional("ID", asText, "the bugs of this mistake, by the beginning of their names: B16, W2"),
-    "--json": flag("one object a line in place of the table"),
+    "--only": optional("ID", asText, "only the planted bugs with this ID, such as B16 or W2"),
+    "--json": flag("print one JSON object per line"),
     "--write": flag("only write the list of known bugs and their tests to standard output"),
   },
   async run({ only, json, write }) {
@@ -58,7 +62,7 @@ which must fail. Exit: 1 a test has passed, is not there, or did not come to its
     }
     const bugs = allMutants().filter(isTested);
     const chosen = bugs.filter(({ name }) => only === null || name.startsWith(`${only}-`));
-    if (chosen.length === 0) throw new Usage(`no mutant of test/mutants/ begins with ${only}-`);
+    if (chosen.length === 0) throw new Usage(`no bug in test/mutants/ has a name that starts with ${only}-`);
     return (await areKilled(chosen, json)) ? EXIT.ok : EXIT.violation;
   },
 });
