@@ -7,7 +7,7 @@ const NAMES = FEATURES.join(", ");
 export function disableFeatureOption(): Option {
   return new Option(
     "--disable-feature <FEATURE>",
-    `turn off this addition to the protocol of 0.6.12 (${NAMES}); repeatable`,
+    `disable an extension to the 0.6.12 protocol (${NAMES}); can be repeated`,
   )
     .default([], "none")
     .argParser((text: string, before: Features): Features => {

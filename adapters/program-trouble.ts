@@ -11,22 +11,22 @@ const CAUSES: Readonly<Record<string, string>> = {
   ENAMETOOLONG: "its name is too long",
   ENFILE: "the system has too many open files",
   ENOMEM: "there is not enough memory",
-  ERR_INVALID_ARG_VALUE: "a zero byte in a word, or no name",
+  ERR_INVALID_ARG_VALUE: "an argument contains a NUL byte, or the program name is empty",
   ETXTBSY: "another process is writing it",
 };
-const INTERPRETER = "the interpreter in its first line is missing or not executable";
+const INTERPRETER = "the interpreter in its #! line is missing or not executable";
 
 const FILE_TROUBLES: Readonly<Record<string, string>> = {
-  EACCES: "this user may not execute it",
-  EISDIR: "it is a folder",
-  ELOOP: "it is a link to itself",
+  EACCES: "this user is not allowed to execute it",
+  EISDIR: "it is a directory",
+  ELOOP: "it is a symbolic link loop",
   ENOENT: "there is no such file",
-  ENOTDIR: "its path has a slash after a file",
+  ENOTDIR: "a component of its path is not a directory",
 };
 const FOLDER_TROUBLES: Readonly<Record<string, string>> = {
-  EACCES: "this user may not enter it",
-  ENOENT: "there is no such folder",
-  ENOTDIR: "it is not a folder",
+  EACCES: "this user is not allowed to enter it",
+  ENOENT: "there is no such directory",
+  ENOTDIR: "it is not a directory",
 };
 
 /** What the system searches when the environment has no PATH. */
@@ -38,7 +38,9 @@ export function causeOf(code: string, program: string, folder: string, path?: st
   const outside = folderTrouble(folder);
   if (outside !== null) return `its working directory is ${folder}: ${outside}`;
   const seen = programTrouble(program, folder, path);
-  return seen ?? (code === "ENOENT" || code === "EACCES" ? INTERPRETER : "the system refuses it");
+  return (
+    seen ?? (code === "ENOENT" || code === "EACCES" ? INTERPRETER : "the operating system refused to run it")
+  );
 }
 
 /**
@@ -60,7 +62,7 @@ export function programTrouble(
   const found = folders.flatMap((each) => placed(`${each}/${program}`)).map(fileTrouble);
   if (found.includes(null)) return null;
   const barred = found.find((each) => each === FILE_TROUBLES["EACCES"]);
-  return barred ?? "it is in no folder of PATH";
+  return barred ?? "it was not found in PATH";
 }
 
 export function folderTrouble(folder: string): string | null {

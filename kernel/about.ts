@@ -1,124 +1,127 @@
 import { keyOf, type VPath } from "./ids.ts";
 
 /**
- * All subjects of problems (`about` on the status page): what happened, and what an operator can do. `docs/operations.md` has the
- * same table, and `test/adapters/problem-kinds.test.ts` brings each of them about.
+ * Every kind of problem (`about` on the status page), with its cause and its remedy. `docs/reference/server.md` shows this table, and
+ * `test/adapters/problem-kinds.test.ts` triggers each kind.
  */
 export const PROBLEMS = {
   configuration: [
-    "after SIGHUP a file was wrong or the configuration folder was missing, and the previous configuration stays active; or the name of a file, or an option, is hardly meant",
-    "fix the named file, then SIGHUP",
+    "A reload (SIGHUP) found an invalid file or no configuration directory, so the previous configuration stays active. Also reported for a file name or option that is probably a mistake.",
+    "Fix the file that the message names, then send SIGHUP.",
   ],
-  keys: ["a key file is wrong; its previous keys stay active, also removed ones", "fix the named line"],
+  keys: [
+    "A deploy key file is invalid. Its previous keys stay active, including keys that you have removed from it.",
+    "Fix the line that the message names.",
+  ],
   peers: [
-    "a line of `peers.txt` is no host, or `--host` cannot reach a peer",
-    "fix the line; start with `--host ::` for IPv4 and IPv6",
+    "A line of `peers.txt` is not a valid host, or a peer cannot be reached from the `--host` address.",
+    "Fix the line, or start the server with `--host ::` to use both IPv4 and IPv6.",
   ],
   "cluster key": [
-    "`cluster.key` is wrong or missing, and the previous keys stay active; or other users of the machine can read it",
-    "follow the message (security.md)",
+    "`cluster.key` is invalid or missing, so the previous keys stay active. Also reported if other users can read the file.",
+    "Restore the file or restrict its permissions, as the message describes.",
   ],
   "page tokens": [
-    "a line of `page-tokens.txt` is wrong and opens nothing, or the file cannot be read",
-    "follow the message",
+    "`page-tokens.txt` cannot be read, or has an invalid line, which grants no access.",
+    "Fix or remove the line that the message names.",
   ],
   modes: [
-    "for more than a day a listed server has had another mode; a cluster is as open as its most open server",
-    "write `mode: closed` into `server.yaml` of each server, and reload it",
+    "A listed server has been in a different security mode for more than a day. A cluster is only as secure as its most open server.",
+    "Set `mode: closed` in `server.yaml` on every server, then reload them.",
   ],
   certificate: [
-    "a file of `tls-certificate` is wrong or missing, and browsers get another certificate; or the certificate has expired, or has a quarter of its life left, and at most 30 days",
-    "follow the message (own certificates)",
+    "A `tls-certificate` file is invalid or missing, so browsers get another certificate. Or the certificate has at most 30 days and a quarter of its lifetime left.",
+    "Fix or replace the file that the message names.",
   ],
   "upload-keys of KEY": [
-    "a key named in `upload-keys` has no file; or another server has an image whose signer has no key here",
-    "add the key; for a removed key add the line in the message to `retired-keys/`",
+    "A key listed in `upload-keys` has no file, or a peer has a version that was signed by a key unknown to this server.",
+    "Add the key. If you removed it on purpose, add the line shown in the message to `retired-keys/`.",
   ],
   "num-levels of KEY": [
-    "another server uses another `num-levels` for this directory; its images are not copied",
-    "give all servers the same `num-levels`",
+    "A peer uses a different `num-levels` for this base directory, so its versions are not replicated.",
+    "Use the same `num-levels` on all servers.",
   ],
   "keep list of KEY": [
-    "the keep list is missing, unreadable or has an invalid line; nothing is removed from this directory",
-    "fix the file (keep lists)",
+    "The keep list is missing, is unreadable or has an invalid line. Nothing is removed from this base directory until you fix it.",
+    "Fix the file that the message names.",
   ],
   "directory KEY": [
-    "a new directory cannot be served",
-    "follow the message: mostly a missing folder or permission",
+    "A newly configured base directory cannot be served.",
+    "Follow the message. The usual cause is a missing directory or permission.",
   ],
   "images of KEY": [
-    "images that the database lists were not on the disk at the start; they are fetched again",
-    "if the disk was not mounted: stop the server, mount it, start",
+    "Versions listed in the database were missing from the disk at start-up. The server downloads them again.",
+    "If the disk was not mounted, stop the server, mount the disk and start the server again.",
   ],
   "clocks of peers": [
-    "the clock of this server is more than a minute off from most peers",
-    "correct the clock, and run chrony or systemd-timesyncd",
+    "This server's clock differs from most of its peers by more than a minute.",
+    "Correct the clock, and keep it synchronised with chrony or systemd-timesyncd.",
   ],
   clock: [
-    "the clock was set, or does not fit the last run; `auto-clean` pauses",
-    "check the clock; the message says when removal resumes",
+    "The clock jumped, or is inconsistent with the time of the last run. `auto-clean` is paused.",
+    "Check the clock. The message says when `auto-clean` resumes.",
   ],
   "machine id": [
-    "another server has the same machine id, as a copied virtual machine has; the two ignore each other",
-    "`rm /etc/machine-id; systemd-machine-id-setup` on the copy, then restart the server",
+    "Two servers have the same machine ID, usually because a virtual machine was cloned. They ignore each other.",
+    "On the clone, run `rm /etc/machine-id; systemd-machine-id-setup`, then restart the server.",
   ],
   network: [
-    "no other server is heard, or none answers over TCP; those that run have no problem `peer` then",
-    "open the port of this server for UDP and TCP in both directions; check the `peers.txt` of the others",
+    "This server receives nothing from any peer, or cannot reach any peer over TCP. It replaces the `peer` problems of the servers that are running.",
+    "Open this server's port for UDP and TCP in both directions, and check that the other servers list it in `peers.txt`.",
   ],
   "peer ADDRESS": [
-    "a listed server is silent for a minute; or it is heard, and three questions over TCP had no answer; or a name has no address",
-    "start that server; open TCP and UDP; list this server in its `peers.txt`",
+    "A listed server has been unreachable for a minute, or is reachable over UDP but failed three requests over TCP. Also reported for a name that does not resolve.",
+    "Start that server, open its port for TCP and UDP, and list this server in its `peers.txt`.",
   ],
   "key of ADDRESS": [
-    "a listed server has no cluster key, or another one than this server, so its datagrams are dropped",
-    "give both servers the same `cluster.key`",
+    "A listed server has no cluster key or a different one, so its datagrams are dropped.",
+    "Give both servers the same `cluster.key`.",
   ],
   "connections of ADDRESS": [
-    "a listed server answers, but for five minutes none of its large packets or no connection for images came through",
-    "let ICMP pass, or set a smaller MTU; let proxies pass WebSocket",
+    "A listed server responds, but its large packets or WebSocket connections have been blocked for five minutes.",
+    "Allow ICMP or lower the MTU, and allow WebSocket connections through proxies.",
   ],
   "space in PLACE": [
-    "less room than the reserve is free; uploads are refused unless they free room",
-    "make room",
+    "Free disk space is below the reserve. The server rejects deployments unless they free space.",
+    "Free up disk space.",
   ],
   "disk of PLACE": [
-    "the server cannot write there; mostly the file system has become read-only after an error",
-    "see Disk codes; the problem ends by itself",
+    "The server cannot write to this file system, usually because it became read-only after an error.",
+    "Look up the disk code in the message. The problem clears automatically.",
   ],
   "frozen disk PLACE": [
-    "a disk has not answered for a minute, also while the server is idle",
-    "check the kernel's log (dmesg); thaw the file system (`fsfreeze --unfreeze`)",
+    "A disk has not responded for a minute. An idle server detects this too.",
+    "Check the kernel log (`dmesg`). If the file system is frozen, run `fsfreeze --unfreeze`.",
   ],
   "start: PATH": [
-    "the start found a leftover that it cannot delete, or a state or image that it cannot use: unreadable, damaged, older than one published before, or removed before",
-    "follow the message, and delete a damaged file that was kept under another name; the problem ends without a restart",
+    "At start-up the server found a leftover file that it cannot delete, or a state file or version that is unreadable, damaged, outdated or previously removed.",
+    "Follow the message, and delete any damaged file that was kept under another name. The problem clears without a restart.",
   ],
   "download PATH": [
-    "an image cannot be stored here, neither the client nor a server has its data, or nothing of it has arrived for five minutes",
-    "follow the message, and see Disk codes; the server retries automatically",
+    "A version cannot be stored on this server, no client or server has its data, or no data has arrived for five minutes.",
+    "Follow the message, and look up its disk code if it has one. The server retries automatically.",
   ],
   "removal of PATH": [
-    "the disk does not let the server delete an old image",
-    "see Disk codes; the server retries automatically",
+    "A disk error prevents the server from deleting an old path.",
+    "Look up the disk code in the message. The server retries automatically.",
   ],
   "cleanup of PATH": [
-    "entries of a replaced version or of an abandoned download cannot be deleted; the message names them, and all others are gone",
-    "unmount or delete the named entries, or see Disk codes; the server retries automatically",
+    "Some files of a replaced version or an aborted download cannot be deleted. The message lists them. All the other files have been deleted.",
+    "Unmount or delete the listed files, or look up the disk code. The server retries automatically.",
   ],
   "mount in PATH": [
-    "a volume is mounted inside the current or a replaced version of an image; the server leaves its files alone, but the mount does not move to the next version",
-    "unmount it, mount it outside the image, and link to it (applications.md)",
+    "A volume is mounted inside the current or a replaced version. The server does not touch its files, but the mount does not move to the next version.",
+    "Mount the volume outside the path, and deploy a symbolic link to it.",
   ],
   "damage of PATH": [
-    "a stored image differs from its index, or cannot be read; it is fetched again from another server",
-    "let programs that write into the image, also the command `check`, write elsewhere; if there is none, check the disk (`dmesg`, `smartctl`)",
+    "A stored version differs from its index or cannot be read. The server downloads it again from a peer.",
+    "Stop any program, including the `check` hook, from writing into the path. If there is none, check the disk (`dmesg`, `smartctl`).",
   ],
   "hooks of PATH": [
-    "a command of this server has refused a version, or failed after it; or the server cannot read from its database which commands have ended",
-    "the log has all that the command printed (`hook_failed`). Upload a corrected version; after a refusal you can also mend the server and use `ciruela release retry`",
+    "The `check` hook rejected a version, or the `after` hook failed. Also reported if the server cannot read the hook results from its database.",
+    "Read the hook's output in the `hook_failed` log event. Deploy a corrected version, or fix the server and run `ciruela release retry`.",
   ],
-  "listing of PATH": ["a peer sends an invalid list of images for this path", "upgrade or restart that peer"],
+  "listing of PATH": ["A peer sent an invalid listing for this path.", "Upgrade or restart that peer."],
 } as const satisfies Readonly<Record<string, readonly [happened: string, remedy: string]>>;
 
 /** A row of the table: capitals stand for a name. */

@@ -16,22 +16,22 @@ type Words = { readonly what: string; readonly remedy: (port: string) => string 
 
 const WORDS: Readonly<Record<Contact, Words>> = {
   unreachable: {
-    what: "does not answer",
+    what: "is not responding",
     remedy: (port) =>
-      `start it; if it runs, open its ${port} for TCP and UDP, and check that its peers.txt lists the other servers`,
+      `start it; if it is running, open its ${port} for TCP and UDP, and check that its peers.txt lists the other servers`,
   },
   slow: {
-    what: "answers too slowly",
-    remedy: () => "check the load of its processor and disks, and the network between",
+    what: "is responding too slowly",
+    remedy: () => "check its CPU and disk load, and the network link to it",
   },
   tcp_only: {
-    what: "answers over TCP and not over UDP",
+    what: "is reachable over TCP but not over UDP",
     remedy: (port) =>
       `open its ${port} for UDP in both directions, and check that its peers.txt lists the other servers`,
   },
   udp_only: {
-    what: "is heard over UDP, and does not answer over TCP",
-    remedy: (port) => `open its ${port} for TCP in each firewall on the way`,
+    what: "is reachable over UDP but not over TCP",
+    remedy: (port) => `open its ${port} for TCP in every firewall along the route`,
   },
 };
 
@@ -52,8 +52,8 @@ export function contactWords(contact: Contact, address: string | null, heard = "
 
 /** Of a server that misses the datagrams of all others, which hear each other. */
 export function wordsOfDeaf(name: string, address: string): string {
-  const remedy = `open ${portOf(address)} of ${name} for UDP in both directions, and check that the other servers list it in their peers.txt`;
-  return `${name} hears no other server: ${remedy}`;
+  const remedy = `open ${portOf(address)} on ${name} for UDP in both directions, and check that the other servers list it in their peers.txt`;
+  return `${name} receives no UDP traffic from any other server: ${remedy}`;
 }
 
 function portOf(address: string | null): string {

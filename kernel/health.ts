@@ -4,10 +4,10 @@ import type { NodeState } from "./node/state.ts";
 export type Health = { readonly ok: boolean; readonly reason: string };
 
 const REASONS: Readonly<Record<NodeState["life"]["phase"], string>> = {
-  starting: "the server is starting: it reads its disks",
+  starting: "the server is starting: scanning its disks",
   running: "ok",
   stopping: "the server is stopping",
-  failed: "the server has failed: its log has the reason",
+  failed: "the server has failed: see its log for the reason",
 };
 
 /** A problem is no reason to restart a server: it goes on by itself when the cause is gone. */
@@ -22,7 +22,7 @@ export function readiness({ life: { phase } }: NodeState): Health {
 /** One line for `systemctl status`. */
 export function healthWords({ life: { phase }, catalog, downloads, problems }: NodeState): string {
   if (phase !== "running") return REASONS[phase].replace(/^the server is /, "");
-  const fetching = downloads.running.size === 0 ? "" : `, fetching ${downloads.running.size}`;
+  const fetching = downloads.running.size === 0 ? "" : `, downloading ${downloads.running.size}`;
   const wrong = problems.list.size === 0 ? "" : `; problems: ${problems.list.size}, see /status/`;
-  return `${catalog.committed} ${catalog.committed === 1 ? "image" : "images"}${fetching}${wrong}`;
+  return `${catalog.committed} ${catalog.committed === 1 ? "path" : "paths"}${fetching}${wrong}`;
 }

@@ -5,9 +5,9 @@
  */
 const EVENTS = {
   /** The command sees the complete tree of a version before that takes its name, and can refuse it. */
-  check: { succeeded: "passed", failed: "refused", when: "before a version is used" },
+  check: { succeeded: "passed", failed: "refused", when: "before a version goes live" },
   /** The command runs once for each version that has taken its name. */
-  after: { succeeded: "done", failed: "failed", when: "after that" },
+  after: { succeeded: "done", failed: "failed", when: "after a version goes live" },
 } as const;
 
 export type HookEvent = keyof typeof EVENTS;

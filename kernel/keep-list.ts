@@ -8,7 +8,7 @@
  * which nothing is left that can be a name is unread, and so is one that has the name of an image and more. While a list has
  * an unread line the server removes nothing, since it does not know which image that line protects.
  *
- * `docs/configuration.md` has the format for operators, under "Keep lists".
+ * `docs/reference/configuration.md` has the format for operators, under "Keep lists".
  */
 import { type VPath, parentOf, parseVPath } from "./ids.ts";
 import { linesOf } from "./text.ts";
@@ -146,7 +146,7 @@ export function cutName(
 
 /** How a line has to look, for messages. */
 export function formOf(numLevels: number): string {
-  return numLevels === 1 ? "one name" : `${numLevels} names with / between them`;
+  return numLevels === 1 ? "one name" : `${numLevels} names separated by /`;
 }
 
 /** @param written  the line, and its other forms */

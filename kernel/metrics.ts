@@ -35,25 +35,29 @@ export function metricsOf(node: NodeState): readonly Metric[] {
   /** Since the start: after a crash the total of all runs may be less than it was, which would count as a great deal. */
   const moved = (kind: keyof typeof transfer): number => transfer[kind].bytes - before[kind].bytes;
   return [
-    gauge("ciruela_images", "Complete images on this server.", catalog.committed),
-    gauge("ciruela_downloads", "Images that this server is fetching.", downloads.length),
+    gauge("ciruela_images", "Complete versions on this server, one per path.", catalog.committed),
+    gauge("ciruela_downloads", "Versions that this server is downloading.", downloads.length),
     gauge(
       "ciruela_stalled_downloads",
-      "Downloads whose missing blocks no connected source has, or for which nothing has arrived for five minutes.",
+      "Downloads that have no source for their missing blocks, or have received no data for five minutes.",
       downloads.filter((download) => isStalled(node, download)).length,
     ),
-    gauge("ciruela_missing_blocks", "Blocks that running downloads lack.", missing),
-    gauge("ciruela_uploads", "Paths to which connected clients upload.", watch.paths.size),
+    gauge("ciruela_missing_blocks", "Blocks that running downloads are still missing.", missing),
+    gauge("ciruela_uploads", "Paths that connected clients are uploading to.", watch.paths.size),
     gauge("ciruela_connections", "Open connections with clients and peers.", node.links.conns.size),
     counter("ciruela_fetched_bytes_total", "Bytes received from peers and clients.", moved("fetched")),
     counter("ciruela_reused_bytes_total", "Bytes copied from files on this server.", moved("reused")),
-    counter("ciruela_linked_bytes_total", "Bytes in files linked from other images.", moved("linked")),
+    counter("ciruela_linked_bytes_total", "Bytes in files hard-linked from other versions.", moved("linked")),
     counter("ciruela_served_bytes_total", "Bytes sent to peers and clients.", moved("served")),
     gauge("ciruela_listed_peers", "Addresses in the peer list.", view.listed.size),
-    gauge("ciruela_known_peers", "Other servers that were heard.", countServers(view)),
-    gauge("ciruela_silent_peers", "Listed servers without an answer.", silentPlaces(node).length),
+    gauge(
+      "ciruela_known_peers",
+      "Other servers that this server has received gossip from.",
+      countServers(view),
+    ),
+    gauge("ciruela_silent_peers", "Listed servers that are not responding.", silentPlaces(node).length),
     {
-      ...counter("ciruela_refused_datagrams_total", "Datagrams that were dropped, by reason.", 0),
+      ...counter("ciruela_refused_datagrams_total", "Dropped datagrams, by reason.", 0),
       samples: [
         { labels: { reason: "undecodable" }, value: view.undecodable },
         { labels: { reason: "unlisted" }, value: view.unlisted },
@@ -61,23 +65,27 @@ export function metricsOf(node: NodeState): readonly Metric[] {
     },
     gauge(
       "ciruela_conflicts",
-      "Paths with two images of which neither may replace the other.",
+      "Paths with two conflicting versions, neither of which may replace the other.",
       node.reconcile.conflicts.size,
     ),
     {
-      ...gauge("ciruela_problems", "Problems that need an operator, by kind.", 0),
+      ...gauge("ciruela_problems", "Problems that need an operator's attention, by kind.", 0),
       samples: countByKind(node.problems.list).map(([kind, value]) => ({ labels: { kind }, value })),
     },
     {
       ...gauge(
         "ciruela_last_change_timestamp_seconds",
-        "When the newest complete image of the directory was signed; 0 without an image.",
+        "Signing time of the newest complete version in the base directory, or 0 if there is none.",
         0,
       ),
       samples: lastChanges(node),
     },
     {
-      ...gauge("ciruela_paths_behind", "Paths of which this server knows a newer version than it shows.", 0),
+      ...gauge(
+        "ciruela_paths_behind",
+        "Paths for which this server knows of a newer version than the one it serves.",
+        0,
+      ),
       samples: behind(node),
     },
   ];

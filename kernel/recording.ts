@@ -203,7 +203,7 @@ export function* readItems(bytes: Uint8Array, before: Before): Generator<Item, v
         yield { kind: "ended", ...(reader.value() as Ended) };
         break;
       default:
-        throw new Damaged(`an item of the kind ${kind}, which this version does not know`);
+        throw new Damaged(`unknown item kind ${kind}; the recording may be from a newer release`);
     }
   }
 }

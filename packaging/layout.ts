@@ -34,7 +34,7 @@ export function librariesOf(program: string): readonly string[] {
     const found = SYSTEM_LIBRARIES[name];
     if (found === undefined)
       throw new Error(
-        `${program} needs ${name}, so it cannot be packed: unpack a Node from nodejs.org, which is one file, and put its folder bin first in PATH`,
+        `${program} depends on ${name}, so it cannot be packaged: unpack a Node release from nodejs.org, and put its bin directory first in PATH`,
       );
     return found;
   });
@@ -94,5 +94,5 @@ function licenceOf(node: string): string {
       // The next one may have it.
     }
   }
-  throw new Error(`no licence of Node is at ${places.join(" or ")}`);
+  throw new Error(`cannot find Node's licence at ${places.join(" or ")}`);
 }

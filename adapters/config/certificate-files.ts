@@ -57,7 +57,7 @@ function readPem(file: string, problems: Problem[]): Pem | null {
   }
   const [what, mend] =
     read.kind === "missing"
-      ? ["no such file", "put it there, or correct its name in server.yaml"]
+      ? ["no such file", "create the file, or correct its name in server.yaml"]
       : [read.what, read.mend];
   problems.push(wholeFile(file, what, mend));
   return null;
@@ -73,8 +73,8 @@ function check(ownPem: Pem, keyPem: Pem, authorityPem: Pem | null): Checked {
   if (unread.length > 0) return refused(...unread);
   const own = file.certificates.find((each) => each.checkPrivateKey(key));
   if (own === undefined) {
-    const mend = "put the certificate of this server there, and name the key for which it was made";
-    return refused(wholeFile(ownPem.file, `its certificate does not fit the key ${keyPem.file}`, mend));
+    const mend = "install this server's certificate, and set tls-key to its private key";
+    return refused(wholeFile(ownPem.file, `the certificate does not match the key ${keyPem.file}`, mend));
   }
   const { sent, way } = chainOf(own, [...file.certificates, ...(authority?.certificates ?? [])]);
   if (
@@ -82,16 +82,16 @@ function check(ownPem: Pem, keyPem: Pem, authorityPem: Pem | null): Checked {
     !authority?.certificates.some((each) => sent.some((one) => one.raw.equals(each.raw)))
   ) {
     const mend =
-      "name the authority that has issued it, and put certificates between the two into the file, too";
-    const what = `not issued by the authority ${authorityPem.file}`;
+      "set tls-authority to the CA that issued it, and add any intermediate certificates to the file";
+    const what = `the certificate was not issued by the CA in ${authorityPem.file}`;
     return refused(wholeFile(ownPem.file, what, mend), ...(authority?.problems ?? []));
   }
   const certificate = { chain: sent.map((each) => each.toString()).join(""), privateKey: keyPem.text };
   try {
     createSecureContext({ cert: certificate.chain, key: certificate.privateKey, minVersion: "TLSv1.3" });
   } catch (error) {
-    const what = `TLS cannot use it (${brief(error instanceof Error ? error.message : String(error))})`;
-    const mend = "have a new one made, with a P-256 key or an RSA key of 2048 bits";
+    const what = `the certificate cannot be used for TLS (${brief(error instanceof Error ? error.message : String(error))})`;
+    const mend = "request a new certificate with a P-256 key or a 2048-bit RSA key";
     return refused(wholeFile(ownPem.file, what, mend));
   }
   return { certificate, way };
@@ -110,11 +110,11 @@ function certificatesIn({ file, text }: Pem): Certificates {
       certificates.push(new X509Certificate(block));
     } catch {
       const line = text.slice(0, index).split("\n").length;
-      problems.push({ file, line, col: 1, what: "a damaged certificate", mend: "copy the file again" });
+      problems.push({ file, line, col: 1, what: "invalid certificate", mend: "copy the file again" });
     }
   }
   if (certificates.length === 0 && problems.length === 0)
-    problems.push(wholeFile(file, "no certificate", "name a PEM file with one"));
+    problems.push(wholeFile(file, "no certificate found", "specify a PEM file that contains one"));
   return { certificates, problems };
 }
 
@@ -124,8 +124,10 @@ function privateKeyIn({ file, text }: Pem): KeyObject | Problem {
   } catch {
     // The library's words may have a piece of the key.
     const isLocked = text.includes("ENCRYPTED");
-    const what = isLocked ? "a private key with a passphrase" : "no private key";
-    const mend = isLocked ? `remove it: openssl pkey -in ${file} -out NEW` : "name a PEM file with one";
+    const what = isLocked ? "the private key is protected by a passphrase" : "no private key found";
+    const mend = isLocked
+      ? `remove the passphrase with: openssl pkey -in ${file} -out NEW`
+      : "specify a PEM file that contains one";
     return wholeFile(file, what, mend);
   }
 }
@@ -140,15 +142,15 @@ function datesOf(file: string, way: Chain["way"], wall: number): readonly Proble
   const early = dates.find(({ from }) => from > wall);
   if (early !== undefined) {
     const what = `${nameOf(early)}not valid before ${minuteOf(early.from)}`;
-    return [wholeFile(file, what, "check the clock of this server, or wait")];
+    return [wholeFile(file, what, "check this server's clock, or wait")];
   }
   const [late] = dates.filter(({ soon }) => soon <= wall).toSorted((a, b) => a.to - b.to);
   if (late === undefined) return [];
   const what = `${nameOf(late)}${late.to <= wall ? "expired" : "expires"} on ${minuteOf(late.to)}`;
   const mend =
     late.issuer === null
-      ? "replace certificate and key; the server takes the new ones by itself"
-      : "put the new certificate of this issuer there, or have another authority issue yours";
+      ? "replace the certificate and its key; the server reloads them automatically"
+      : "install the issuer's renewed certificate, or get your certificate from another CA";
   return [wholeFile(file, what, mend)];
 }
 

@@ -34,8 +34,8 @@ export function readClusterKeys(path: string): Found<readonly ClusterKey[]> {
 const OTHERS = 0o007;
 
 export function readableByOthers(file: string, mode: number): readonly Problem[] {
-  const mend = `chmod o= ${file}; if they may have read it, replace the key`;
+  const mend = `run chmod o= ${file}; if they may have read the key, rotate it`;
   return (mode & OTHERS) === 0
     ? []
-    : [wholeFile(file, "other users of this machine have access to this secret", mend)];
+    : [wholeFile(file, "other users on this machine can access the cluster key", mend)];
 }

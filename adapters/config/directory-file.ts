@@ -34,7 +34,7 @@ export type DirectoryFile =
     }
   | { readonly ok: false; readonly problems: readonly Problem[] };
 
-/** `docs/configuration.md` has them too. */
+/** `docs/reference/configuration.md` has them too. */
 export const DIRECTORY_OPTIONS = [
   "directory",
   "append-only",
@@ -86,8 +86,8 @@ function readDirectory(
   if (hasNoList && autoClean)
     doubt(
       list.keyOffset,
-      "keep-list-file is empty, so that no list protects an image",
-      "name a file, or remove the line",
+      "keep-list-file is empty, so no keep list is used",
+      "specify a file, or remove the line",
     );
   const keepListFile = hasNoList ? null : textAt("keep-list-file");
   const isListOff = doubtOff(values, "keep-list-file", "file", doubt);
@@ -96,11 +96,9 @@ function readDirectory(
     ["keep-list-file", isListOff ? null : keepListFile],
   ] as const) {
     if (value === null || isAbsolute(value.text)) continue;
-    const why = UNEXPANDED.test(value.text)
-      ? NOT_EXPANDED
-      : "it depends on the working directory of the server";
-    const what = `${option} ${shown(value.text)} is a relative path, here ${shown(resolve(value.text))}`;
-    doubt(value.offset, what, `${why}, so write the whole path from /`);
+    const why = UNEXPANDED.test(value.text) ? NOT_EXPANDED : "it depends on the server's working directory";
+    const what = `${option} ${shown(value.text)} is a relative path, which resolves to ${shown(resolve(value.text))}`;
+    doubt(value.offset, what, `${why}, so use an absolute path`);
   }
   const keepMin = number("keep-min-directories", parseCount) ?? KEEP_MIN;
   const keepMax = number("keep-max-directories", parseCount) ?? KEEP_MAX;
@@ -108,12 +106,16 @@ function readDirectory(
   const readers = namesIn("download-keys").filter(({ text }) => isFileName(text));
   if (keepMin > keepMax) {
     const place = values.get("keep-min-directories") ?? values.get("keep-max-directories");
-    const what = `keep-min-directories (${keepMin}) is above keep-max-directories (${keepMax})`;
-    doubt(place?.offset ?? 0, what, "lower the one or raise the other");
+    const what = `keep-min-directories (${keepMin}) is greater than keep-max-directories (${keepMax})`;
+    doubt(place?.offset ?? 0, what, "lower the minimum or raise the maximum");
   }
   const names = namesIn("upload-keys").filter(({ text, offset }) => {
     if (isFileName(text)) return true;
-    doubt(offset, `${shown(text)} is not the name of a key`, "name a file of keys/ without .key");
+    doubt(
+      offset,
+      `${shown(text)} is not a valid key name`,
+      "use the name of a file in keys/ without the .key extension",
+    );
     return false;
   });
   if (root === null || appendOnly === null || numLevels === null) return null;
@@ -139,16 +141,16 @@ function textsOf(names: readonly ListedName[]): readonly string[] {
 
 function parseLevels(text: string): Result<number, "bad_levels" | "bad_integer"> {
   const size = parseSize(text);
-  const mend = `write a number from 1 to ${LEVELS_MAX}`;
+  const mend = `use a number from 1 to ${LEVELS_MAX}`;
   if (!size.ok || (size.value >= 1 && size.value <= LEVELS_MAX)) return size;
-  const never = "; 0 is in the documentation of 0.6.12 and never worked";
+  const never = "; the 0.6.12 documentation mentions 0, but it never worked";
   return refused("bad_levels", size.value === 0 ? mend + never : mend);
 }
 
 function parseCount(text: string): Result<number, "bad_count" | "bad_integer"> {
   const size = parseSize(text);
   if (!size.ok || (size.value >= 1 && size.value <= COUNT_MAX)) return size;
-  return refused("bad_count", `write a number from 1 to ${COUNT_MAX}`);
+  return refused("bad_count", `use a number from 1 to ${COUNT_MAX}`);
 }
 
 /** One component of a path, so that it stays inside of `keys/`. */

@@ -22,7 +22,7 @@ const NANOSECONDS: ReadonlyMap<string, bigint> = new Map(
 );
 
 const DIGITS_MAX = 20; // more than any number of nanoseconds that fits 64 bits
-const EXAMPLE = 'write a number and a unit, such as "2 days" or "1h 30min"';
+const EXAMPLE = 'use a number and a unit, such as "2 days" or "1h 30min"';
 
 export type DurationRefusal = "bad_duration";
 

@@ -75,7 +75,7 @@ export function readFolder(path: string, db: string): ReadFolder {
   const gaps = keyNames.flatMap(({ file, name, line, col }): readonly Problem[] => {
     const mend = keyAdvice(path, name);
     const isThere = keys.named.has(name) || keys.ending.some((each) => each.name === name);
-    return isThere ? [] : [{ file, line, col, what: `no key ${shown(name)}`, mend }];
+    return isThere ? [] : [{ file, line, col, what: `key ${shown(name)} not found`, mend }];
   });
   const { problems, warnings } = log;
   // No configuration of 0.6.12 has retired keys, so that errors in them may stop the start.
@@ -112,8 +112,8 @@ type FoundPeers = {
 
 function keyAdvice(path: string, name: string): string {
   const bare = name.replace(/(\.key|\.pub)+$/i, "");
-  const put = `put the public key into ${join(path, "keys", `${bare}.key`)}`;
-  return bare === name ? put : `write ${shown(bare)}, without an ending, and ${put}`;
+  const put = `put the public key in ${join(path, "keys", `${bare}.key`)}`;
+  return bare === name ? put : `write ${shown(bare)}, without the extension, and ${put}`;
 }
 
 /**
@@ -129,8 +129,8 @@ function readerGaps(
   const { enforceDownloadKeys, directories: own } = settings;
   const noDirectory = (option: string, key: string): Problem => ({
     ...placeIn(places, join(path, "server.yaml"), [option, key]),
-    what: `${option} names ${shown(key)}, which is no directory of this server`,
-    mend: "name a file of configs/ without .yaml",
+    what: `${option} lists ${shown(key)}, which is not a base directory on this server`,
+    mend: "use the name of a file in configs/ without the .yaml extension",
   });
   const strange = [...own.keys()].filter(
     (key) => !wrong.has(key) && !directories.some((each) => each.key === key),
@@ -145,7 +145,7 @@ function readerGaps(
       .filter((name) => !isThere(name))
       .map((name) => ({
         ...placeIn(places, join(path, "configs", `${key}.yaml`), ["download-keys", name]),
-        what: `no key ${shown(name)} of download-keys`,
+        what: `key ${shown(name)} in download-keys not found`,
         mend: keyAdvice(path, name),
       }));
   });
@@ -170,7 +170,11 @@ function readServerFile(path: string, log: Log): ServerFileContent {
   }
   if (read.bytes.length === 0)
     log.warnings.push(
-      wholeFile(file, "the file is empty: all settings have their defaults", "delete it if that is meant"),
+      wholeFile(
+        file,
+        "the file is empty, so all settings have their default values",
+        "delete the file if that is what you want",
+      ),
     );
   const parsed = parseServerFile(file, read.bytes);
   if (parsed.ok) return parsed;
@@ -185,7 +189,11 @@ function peersIn(path: string, log: Log, rubbish: Problem[]): FoundPeers {
   const read = readTextFile(file, path);
   if (read.kind === "missing") {
     log.warnings.push(
-      wholeFile(file, "no such file", "this server has no peers; list the other servers there, one a line"),
+      wholeFile(
+        file,
+        "no such file",
+        "this server has no peers; list the other servers in this file, one per line",
+      ),
     );
     return nothing;
   }
@@ -205,8 +213,8 @@ function peersIn(path: string, log: Log, rubbish: Problem[]): FoundPeers {
     rubbish.push(
       wholeFile(
         file,
-        "none of its lines is a host",
-        `fix them, or empty the file if there are no other servers (line ${first.line}: ${first.what})`,
+        "no line contains a valid host",
+        `fix the lines, or empty the file if there are no other servers (line ${first.line}: ${first.what})`,
       ),
     );
   return { peers, skipped: warnings };
@@ -231,13 +239,17 @@ function readDirectories(
   const places: Place[] = [];
   const own: readonly OwnFolder[] = [
     { name: "database directory", place: truePath(db) },
-    { name: "configuration folder", place: truePath(path) },
+    { name: "configuration directory", place: truePath(path) },
   ];
   const folder = join(path, "configs");
   const names = namesIn(folder, log.problems);
   if (names === null) {
     log.warnings.push(
-      wholeFile(folder, "no such folder", "no directory is served; create it, and put NAME.yaml there"),
+      wholeFile(
+        folder,
+        "no such directory",
+        "the server has nothing to serve; create the directory and add a NAME.yaml file to it",
+      ),
     );
   }
   for (const name of names ?? []) {
@@ -246,7 +258,7 @@ function readDirectories(
     if (name.startsWith(".") || !name.endsWith(".yaml")) continue;
     const key = name.slice(0, -".yaml".length);
     if (parseVPath(`/${key}`) === null) {
-      log.problems.push(wholeFile(file, `${shown(key)} cannot be part of a path`, "rename the file"));
+      log.problems.push(wholeFile(file, `${shown(key)} is not a valid path component`, "rename the file"));
       continue;
     }
     const read = readTextFile(file, path);
@@ -283,7 +295,11 @@ function clash(file: string, root: string, place: string, own: OwnFolder): reado
   if (overlap === null) return [];
   const what = `directory ${shown(root)} ${overlap} the ${own.name} ${shown(own.place)}`;
   return [
-    wholeFile(file, what, "choose a folder that does not overlap with it, or uploads would write into it"),
+    wholeFile(
+      file,
+      what,
+      "choose a directory that does not overlap it, or deployments could overwrite its files",
+    ),
   ];
 }
 
@@ -294,10 +310,10 @@ function mixture(file: string, place: string, other: Place): readonly Problem[] 
   if (overlap === null) return [];
   const [what, why] =
     overlap === "is"
-      ? [`the same directory as ${shown(other.key)}`, "their images would get mixed"]
+      ? [`uses the same directory as ${shown(other.key)}`, "their versions would be mixed up"]
       : [
-          `this directory and that of ${shown(other.key)} overlap`,
-          "replacing an image in the outer one would remove the inner one",
+          `the directory overlaps the directory of ${shown(other.key)}`,
+          "a deployment to the outer directory could delete the inner one",
         ];
-  return [wholeFile(file, what, `give each its own: ${why}`)];
+  return [wholeFile(file, what, `give each its own directory: ${why}`)];
 }

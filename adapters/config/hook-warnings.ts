@@ -26,14 +26,14 @@ export function hookWarnings(
     if (outside !== null) {
       warn(
         `hook-directory ${shown(directory ?? "")}: ${outside}`,
-        "create it, or name another one",
+        "create it, or specify another directory",
         "hook-directory",
       );
       return;
     }
     const [program = ""] = command;
     if (UNEXPANDED.test(program) && programTrouble(program, directory ?? path) !== null) {
-      warn(`${event} ${shown(program)} cannot be started: ${NOT_EXPANDED}`, "write the whole path");
+      warn(`${event} ${shown(program)} cannot be started: ${NOT_EXPANDED}`, "use an absolute path");
       return;
     }
     if (
@@ -42,13 +42,16 @@ export function hookWarnings(
       !isAbsolute(program) &&
       programTrouble(program, path) === null
     ) {
-      const what = `${event} ${shown(program)} is taken from each upload, not from the configuration folder`;
-      warn(what, "write the whole path");
+      const what = `${event} ${shown(program)} is a relative path, so it runs from the deployed files, not from the configuration directory`;
+      warn(what, "use an absolute path");
       return;
     }
     const trouble = program.includes("{}") ? null : programTrouble(program, directory); // it comes with the version
     if (trouble !== null)
-      warn(`${event} ${shown(program)} cannot be started: ${trouble}`, "install it, or name another program");
+      warn(
+        `${event} ${shown(program)} cannot be started: ${trouble}`,
+        "install it, or specify another program",
+      );
   };
   for (const [key, hooks] of [[null, settings.everywhere] as const, ...settings.directories])
     for (const event of HOOK_EVENTS) look(key, event, hooks[event]);

@@ -50,7 +50,7 @@ export function readImageSettings<Other extends string>(
     report(
       value?.offset ?? 0,
       "directories is not a mapping",
-      "write NAME: below it, and its options below that",
+      "put NAME: under it, and indent that directory's options under NAME",
     );
   for (const { name, values: valuesOf } of groups ?? []) {
     const own = valuesOf(KNOWN);
@@ -77,7 +77,7 @@ function readSaid<Other extends string>(
   const wordAt = ({ node, offset }: { readonly node: Node | null; readonly offset: number }): string => {
     if (isScalar(node) && typeof node.value === "string") return node.value;
     if (isMap(node) && node.items.length === 0) return "{}"; // as YAML reads it in a list without quotes
-    report(offset, "an argument is not a single value", "write it in quotes");
+    report(offset, "an argument is not a single value", "put it in quotes");
     return "";
   };
   const commandAt = (event: HookEvent): readonly string[] | null => {
@@ -90,11 +90,12 @@ function readSaid<Other extends string>(
     // A list names a program, so that `[false]` still refuses every version.
     if (words.length === 1 && isOff(program) && (items.length === 0 || program !== "false")) return null;
     if (program === "" || words.some((word) => word.includes("\0")))
-      report(value.offset, `${event} names no program`, `write ${event}: [PROGRAM, ARGUMENT]`);
+      report(value.offset, `${event} does not specify a program`, `write ${event}: [PROGRAM, ARGUMENT]`);
     return words;
   };
   const directory = textAt("hook-directory")?.text ?? null;
-  if (directory !== "none") doubtOff(values, "hook-directory", "folder", doubt, "to have none, write none");
+  if (directory !== "none")
+    doubtOff(values, "hook-directory", "directory", doubt, "to disable it, set it to none");
   return {
     commands: byEvent(commandAt),
     timeoutMs: number("hook-timeout", parseTimeout) ?? others.timeoutMs,
@@ -114,7 +115,7 @@ function wordsOf(
     report(
       value.offset,
       `${option} is ${shown(value.text)}`,
-      `no shell reads it: write ${option}: [PROGRAM, ARGUMENT], or name a script`,
+      `hooks do not run in a shell; write ${option}: [PROGRAM, ARGUMENT], or specify a script`,
     );
   return value.text.split(/\s+/).filter((word) => word !== "");
 }
@@ -122,10 +123,10 @@ function wordsOf(
 function parseTimeout(text: string): Result<number, string> {
   const duration = parseDuration(text);
   if (!duration.ok || (duration.value >= 1_000 && duration.value <= TIMEOUT_MS_MAX)) return duration;
-  return refused("bad_duration", "use 1 second to 1 day");
+  return refused("bad_duration", "use a duration from 1 second to 1 day");
 }
 
 function parseCount(text: string): Result<number, string> {
   const count = /^\d{1,4}$/.test(text) ? Number(text) : Number.NaN;
-  return count <= KEPT_MAX ? accepted(count) : refused("bad_count", `write a number from 0 to ${KEPT_MAX}`);
+  return count <= KEPT_MAX ? accepted(count) : refused("bad_count", `use a number from 0 to ${KEPT_MAX}`);
 }

@@ -53,15 +53,17 @@ export function keepListProblems(directories: readonly DirectoryConfig[]): reado
     if (!autoClean || file === null) return [];
     const text = textOf(file);
     if (typeof text !== "string")
-      return [{ ...text, mend: `${text.mend}; until that is fixed, nothing is removed from ${key}` }];
+      return [{ ...text, mend: `${text.mend}; nothing is removed from ${key} until you fix this` }];
     const { unread } = meaningOf(parseKeepList(keepText(text), listPlace(directory)), imagesBelow(root));
-    const mend = `write ${formOf(numLevels)}, or # in front of the line`;
+    const mend = `write ${formOf(numLevels)}, or comment out the line with #`;
     return unread.map((each) => ({
       file,
       line: each.line,
       col: 1,
-      what: isMarkdownFence(each.text) ? MARKDOWN_FENCE.what : `no image of ${key}: ${shown(each.text)}`,
-      mend: `${isMarkdownFence(each.text) ? MARKDOWN_FENCE.mend : mend}; until that is fixed, nothing is removed from ${key}`,
+      what: isMarkdownFence(each.text)
+        ? MARKDOWN_FENCE.what
+        : `not a valid path under ${key}: ${shown(each.text)}`,
+      mend: `${isMarkdownFence(each.text) ? MARKDOWN_FENCE.mend : mend}; nothing is removed from ${key} until you fix this`,
     }));
   });
 }

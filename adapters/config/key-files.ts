@@ -87,7 +87,7 @@ function gather(path: string, reading: Reading): FoundKeyFiles {
     warnings.push(...found.warnings);
     if (!isRetired || keys.length === 0) return;
     const what = `${keys.length} of its keys have no expiry date`;
-    problems.push(wholeFile(file, what, 'put expiry-time="YYYYMMDDZ" and a space in front of each'));
+    problems.push(wholeFile(file, what, 'put expiry-time="YYYYMMDDZ" and a space before each key'));
   };
   add(join(path, MASTER), null, false);
   for (const folder of ["keys", RETIRED]) {

@@ -1,5 +1,6 @@
 /** The commands of `ciruela-server` beside the server itself: they make and read the key of a cluster. */
 import { Argument, type Command, InvalidArgumentError } from "commander";
+import { addExamples } from "./help-examples.ts";
 import { TOKEN_NAME } from "./tokens-file.ts";
 
 export type KeyCommand =
@@ -25,37 +26,51 @@ export function describeKeyCommands(
   text: (what: string) => (value: string) => string,
   chosen: (command: KeyCommand) => void,
 ): void {
-  program
+  const keygen = program
     .command("keygen")
-    .description("Make a key for the servers of a cluster, and print its fingerprint.")
+    .description("Generate a cluster key and print its fingerprint.")
     .allowExcessArguments(false)
-    .addArgument(new Argument("<FILE>", "new file for the key").argParser(text("FILE")))
-    .option("--add", "put the new key second into the existing file, to replace the first one", false)
+    .addArgument(new Argument("<FILE>", "file to create").argParser(text("FILE")))
+    .option("--add", "add a second key to an existing file, to rotate the cluster key", false)
     .helpOption("-h, --help", "print this help")
     .action((file: string, { add }: { readonly add: boolean }) =>
       chosen({ kind: "keygen", file, isAdded: add }),
     );
-  program
+  addExamples(keygen, [
+    "ciruela-server keygen cluster.key          # generate the first key",
+    "ciruela-server keygen --add cluster.key    # start a key rotation",
+  ]);
+  const token = program
     .command("token")
-    .description("Print the token with which browsers and Prometheus read the pages of a closed cluster.")
+    .description("Print the token that browsers and Prometheus need to access a closed cluster.")
     .allowExcessArguments(false)
-    .option("-c, --config-base-dir <dir>", "configuration folder, which has cluster.key", text("DIR"))
-    .option("--add <name>", "make a token that ends when its line is removed from page-tokens.txt", tokenName)
-    .option("--metrics", "with --add: the token opens /metrics alone", false)
+    .option("-c, --config-base-dir <dir>", "configuration directory that contains cluster.key", text("DIR"))
+    .option(
+      "--add <name>",
+      "create a named token, which you can revoke by removing its line from page-tokens.txt",
+      tokenName,
+    )
+    .option("--metrics", "with --add, restrict the token to /metrics", false)
     .helpOption("-h, --help", "print this help")
     .action(({ add: name, metrics: isForMetrics, ...own }: TokenOptions, command: Command) => {
       const configBaseDir =
         own.configBaseDir ?? program.opts<{ readonly configBaseDir: string }>().configBaseDir;
       if (name !== undefined) return chosen({ kind: "add_token", configBaseDir, name, isForMetrics });
       if (isForMetrics)
-        command.error("--metrics needs --add NAME: the token of the cluster key opens all pages");
+        command.error(
+          "--metrics requires --add NAME, because the token derived from the cluster key grants access to all endpoints",
+        );
       chosen({ kind: "token", configBaseDir });
     });
+  addExamples(token, [
+    "ciruela-server token                               # print the cluster's token",
+    "ciruela-server token --add prometheus --metrics    # create a named token",
+  ]);
 }
 
 function tokenName(text: string): string {
   if (TOKEN_NAME.test(text)) return text;
   throw new InvalidArgumentError(
-    "A name has at most 64 letters, digits and . _ @ -, and begins with a letter or digit.",
+    "A name must start with a letter or digit, and contain at most 64 letters, digits and the characters . _ @ -",
   );
 }

@@ -18,14 +18,15 @@ export function placedInConfigs(
     values?.has(option) === true;
   const isOfServer = SERVER_OPTIONS.some(has) || (values !== null && basename(file) === "server.yaml");
   if (!isOfServer || DIRECTORY_OPTIONS.some(has))
-    return withPlace(problems, SERVER_OPTIONS, "it is an option of server.yaml in the folder above");
-  const mend = "move it up one folder, as server.yaml; each file of configs/ describes a directory";
-  return [wholeFile(file, "settings of the server in configs/", mend)];
+    return withPlace(problems, SERVER_OPTIONS, "this option belongs in server.yaml in the parent directory");
+  const mend =
+    "move the file to the parent directory as server.yaml; each file in configs/ describes a base directory";
+  return [wholeFile(file, "server settings found in configs/", mend)];
 }
 
 /** The problems of `server.yaml`. */
 export function placedInServerFile(problems: readonly Problem[]): readonly Problem[] {
-  return withPlace(problems, DIRECTORY_OPTIONS, "it is an option of configs/NAME.yaml");
+  return withPlace(problems, DIRECTORY_OPTIONS, "this option belongs in configs/NAME.yaml");
 }
 
 function withPlace(

@@ -59,8 +59,8 @@ const PLAIN_TAG = /^tag:yaml\.org,2002:(str|seq|map)$|^!$/;
 
 const MENDS: ReadonlyMap<string, string> = new Map([
   ["TAB_AS_INDENT", "indent with spaces"],
-  ["BLOCK_AS_IMPLICIT_KEY", "put a value that contains a colon and a space in quotes"],
-  ["MISSING_CHAR", "write what is missing"],
+  ["BLOCK_AS_IMPLICIT_KEY", "quote any value that contains a colon followed by a space"],
+  ["MISSING_CHAR", "add the missing part"],
 ]);
 
 /** Each option with `-` and with `_`. */
@@ -94,7 +94,7 @@ export function readOptions<Option extends string>(
     return { values: null, problems, report, doubts, doubt, placeOf };
   };
   if (bytes.length > OPTIONS_FILE_BYTES_MAX)
-    return refused([wholeFile(file, `larger than ${OPTIONS_FILE_BYTES_MAX} bytes`, "make it shorter")]);
+    return refused([wholeFile(file, `larger than ${OPTIONS_FILE_BYTES_MAX} bytes`, "reduce its size")]);
   const decoded = decodeText(file, bytes);
   if (typeof decoded !== "string") return refused([decoded]);
   const text = linesOf(decoded).join("\n"); // to YAML a CR alone is no end of a line
@@ -116,11 +116,15 @@ export function readOptions<Option extends string>(
     for (const error of errors) {
       const deep = error.message.includes("call stack");
       const what = deep ? "nested too deeply" : brief(error.message);
-      report(error.pos[0], what, deep ? "write NAME: VALUE" : (MENDS.get(error.code) ?? "fix the YAML here"));
+      report(
+        error.pos[0],
+        what,
+        deep ? "write NAME: VALUE" : (MENDS.get(error.code) ?? "fix the YAML syntax"),
+      );
     }
   }
   if (second !== undefined && problems.length === 0) {
-    report(second.range[0], "a second document", "keep one mapping in each file");
+    report(second.range[0], "more than one YAML document", "keep one mapping in each file");
   }
   const values = problems.length > 0 ? null : readValues(first ?? null, known, { placeOf, report, example });
   return { values, problems, report, doubts, doubt, placeOf };
@@ -171,15 +175,11 @@ export function doubtOff<Option extends string>(
   option: Option,
   kind: string,
   doubt: Report,
-  mend = "to have none, remove the line",
+  mend = "to disable it, remove the line",
 ): boolean {
   const { node, offset = 0 } = values.get(option) ?? {};
   if (!isScalar(node) || typeof node.value !== "string" || !isOff(node.value)) return false;
-  doubt(
-    offset,
-    `${option} is not switched off: ${shown(node.value)} is taken as the name of a ${kind}`,
-    mend,
-  );
+  doubt(offset, `${option} is not disabled: ${shown(node.value)} is treated as the name of a ${kind}`, mend);
   return true;
 }
 
@@ -194,15 +194,15 @@ export function readersOf<Option extends string>(values: Values<Option>, report:
     const { node, offset, keyOffset } = value;
     const text = isScalar(node) && typeof node.value === "string" ? node.value : null;
     if (text === null) report(offset, `${option} is not a single value`, `write ${option}: VALUE`);
-    else if (text === "") report(keyOffset, `${option} is empty`, "write a value after the colon");
-    else if (text.includes("\0")) report(offset, `${option} is ${shown(text)}`, "leave out the zero byte");
+    else if (text === "") report(keyOffset, `${option} is empty`, "add a value after the colon");
+    else if (text.includes("\0")) report(offset, `${option} is ${shown(text)}`, "remove the NUL byte");
     else return { text, offset };
     return null;
   };
   const bool = (option: Option): boolean | null => {
     const value = textAt(option);
     if (value !== null && BOOLEAN.test(value.text)) return value.text.toLowerCase() === "true";
-    if (value !== null) report(value.offset, `${option} is ${shown(value.text)}`, "write true or false");
+    if (value !== null) report(value.offset, `${option} is ${shown(value.text)}`, "use true or false");
     return null;
   };
   const number = (option: Option, parse: (text: string) => Result<number, string>): number | null => {
@@ -224,7 +224,7 @@ export function readersOf<Option extends string>(values: Values<Option>, report:
     const found: ListedName[] = [];
     for (const { node, offset } of value.itemsOf()) {
       if (isScalar(node) && typeof node.value === "string") found.push({ text: node.value, offset });
-      else report(offset, `an entry of ${option} is not a name`, "write one name");
+      else report(offset, `an entry in ${option} is not a name`, "use a single name");
     }
     return found;
   };
@@ -268,9 +268,9 @@ function readValues<Option extends string>(
     const offset = node?.range?.[0] ?? 0;
     const target = isAlias(node) ? (node.resolve(document) ?? null) : node;
     if (target === null && node !== null)
-      report(offset, "an alias without its anchor", "write the value here");
+      report(offset, "YAML alias without an anchor", "replace the alias with the value");
     if (target?.tag !== undefined && !PLAIN_TAG.test(target.tag)) {
-      report(offset, `the tag ${shown(target.tag)}`, "write the value without a tag");
+      report(offset, `unsupported YAML tag ${shown(target.tag)}`, "remove the tag");
     }
     return { node: target, offset };
   };
@@ -283,7 +283,7 @@ function readValues<Option extends string>(
     correct: string,
   ): Values<Name> | null {
     if (!isMap(node)) {
-      report(offset, "not a mapping", `write lines such as "${correct}"`);
+      report(offset, "not a YAML mapping", `write lines such as "${correct}"`);
       return null;
     }
     const values = new Map<Name, OptionValue>();
@@ -307,7 +307,7 @@ function readValues<Option extends string>(
       if (name === MERGE) {
         const found = mappingsOf(value, follow);
         if (found === null)
-          report(keyOffset, "<< names no mapping", "write <<: *NAME, and &NAME before a mapping");
+          report(keyOffset, "<< does not refer to a mapping", "write <<: *NAME, and &NAME before a mapping");
         else merged.push(...found.filter((each) => !taken.has(each)));
         continue;
       }
@@ -349,12 +349,16 @@ function readValues<Option extends string>(
       const keyOffset = key.range?.[0] ?? 0;
       const name = isScalar(key) && typeof key.value === "string" ? key.value : null;
       if (name === null) {
-        report(keyOffset, "the name of an option is not plain text", "write NAME: VALUE");
+        report(keyOffset, "an option name is not a plain string", "write NAME: VALUE");
         return [];
       }
       const before = seen.get(name);
       if (before !== undefined) {
-        report(keyOffset, `${shown(name)} is already on line ${placeOf(before).line}`, "keep one of the two");
+        report(
+          keyOffset,
+          `${shown(name)} is already set on line ${placeOf(before).line}`,
+          "remove one of the two",
+        );
         return [];
       }
       seen.set(name, keyOffset);
@@ -378,7 +382,7 @@ function adviceFor(name: string, options: Iterable<string>): string {
   const near = Array.from(new Set(options), (option) => ({ option, distance: distanceOf(plain, option) }))
     .filter(({ distance }) => distance <= DISTANCE_MAX)
     .sort((a, b) => a.distance - b.distance)[0];
-  if (near === undefined) return "remove it, or put _ in front if it is a note";
+  if (near === undefined) return "remove it, or prefix it with _ to have it ignored";
   return `did you mean ${near.option}?`;
 }
 

@@ -3,13 +3,13 @@ import { realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 
 /** Of the first to the second. */
-export type Overlap = "is" | "lies in" | "holds";
+export type Overlap = "is" | "is inside" | "contains";
 
 /** @param one, other  as `truePath` gives them */
 export function overlapOf(one: string, other: string): Overlap | null {
   if (one === other) return "is";
-  if (isBelow(one, other)) return "lies in";
-  return isBelow(other, one) ? "holds" : null;
+  if (isBelow(one, other)) return "is inside";
+  return isBelow(other, one) ? "contains" : null;
 }
 
 /** Without links, as far as there is something: a disk may be mounted later. */

@@ -24,7 +24,8 @@ const NAME_AND_PORT = /^([A-Za-z0-9._-]+):(.*)$/;
 const BRACKETS = /^\[([^\]]*)\](?::(.*))?$/;
 const PADDED = /(?:^|\.)0\d/;
 const RANGE = /\.\.|^(?:\d+\.){3}\d+-[\d.]+$/;
-const MEND = "write one name or address a line, such as node1.example.org, 10.0.0.1, ::1 or [::1]:24783";
+const MEND =
+  "write one host name or address per line, such as web1.example.org, 10.0.0.1, ::1 or [::1]:24783";
 
 export function parsePeers(
   file: string,
@@ -69,24 +70,22 @@ function parsePeer(text: string): PeerEntry | string {
   const brackets = BRACKETS.exec(text);
   if (brackets !== null) {
     const [, address = "", port] = brackets;
-    return isIPv6(address) ? withPort(text, address, port ?? null) : "not an IPv6 address in";
+    return isIPv6(address) ? withPort(text, address, port ?? null) : "invalid IPv6 address in";
   }
-  if (text.includes("://")) return "a URL, not a host:";
+  if (text.includes("://")) return "expected a host, but found the URL";
   if (NAME.test(text)) return withPort(text, text, null);
   const pair = NAME_AND_PORT.exec(text);
-  return pair === null ? "not a host:" : withPort(text, pair[1] ?? "", pair[2] ?? "");
+  return pair === null ? "invalid host" : withPort(text, pair[1] ?? "", pair[2] ?? "");
 }
 
 function withPort(text: string, host: string, port: string | null): PeerEntry | string {
   if (isOddAddress(host))
-    return PADDED.test(host)
-      ? "zeros in front of a number, which would make it octal, in the address"
-      : "not four numbers from 0 to 255 in the address";
-  if (RANGE.test(host)) return "a range, not a host:";
-  if (host.startsWith("_") && port !== null) return "a port after a DNS service, which has its own ports:";
+    return PADDED.test(host) ? "leading zeros (which mean octal) in the address" : "invalid IPv4 address";
+  if (RANGE.test(host)) return "expected a host, but found the range";
+  if (host.startsWith("_") && port !== null) return "a port is not allowed after the SRV name in";
   if (port === null) return { text, host: host.toLowerCase(), port: null };
   const number = /^[0-9]{1,5}$/.test(port) ? Number(port) : 0;
-  if (number < 1 || number > 65_535) return "no port from 1 to 65535 in";
+  if (number < 1 || number > 65_535) return "the port must be from 1 to 65535 in";
   return { text, host: host.toLowerCase(), port: number };
 }
 
@@ -103,6 +102,6 @@ export function unreachedPeers(file: string, peers: readonly PeerEntry[], host: 
   if (first === undefined) return [];
   const rest = more.length === 0 ? "" : ` (and ${more.length} more)`;
   const what = `--host ${host} cannot reach ${shown(first.text)}${rest}`;
-  return [wholeFile(file, what, "start with --host ::, which takes IPv4 and IPv6")];
+  return [wholeFile(file, what, "start the server with --host :: to use both IPv4 and IPv6")];
 }
 const EVERYWHERE = "::";

@@ -9,7 +9,7 @@ export type RateRefusal = "bad_rate";
 
 export function parseRate(text: string): Result<number, RateRefusal> {
   const size = parseSize(text.replace(/([kKMG]i?)B$/, "$1").replace(/K(i?)$/, "k$1"));
-  if (!size.ok) return refused("bad_rate", "write bytes a second, such as 10MB or 500kB");
+  if (!size.ok) return refused("bad_rate", "use bytes per second, such as 10MB or 500kB");
   if (size.value >= RATE_MIN) return accepted(size.value);
-  return refused("bad_rate", "use at least 100kB, or remove the option for no bound");
+  return refused("bad_rate", "use at least 100kB, or remove the option for no limit");
 }

@@ -20,21 +20,21 @@ export function rootWarnings(
 
 function rootTrouble(root: string): readonly [what: string, mend: string] | null {
   try {
-    if (!statSync(root).isDirectory()) return ["not a folder", "name a folder"];
+    if (!statSync(root).isDirectory()) return ["not a directory", "specify a directory"];
     accessSync(root, constants.R_OK | constants.W_OK | constants.X_OK);
     return null;
   } catch (error) {
     const code = errnoOf(error);
     if (code === "ENOENT" && UNEXPANDED.test(root))
-      return ["no such folder", `${NOT_EXPANDED}, so write the whole path`];
+      return ["no such directory", `${NOT_EXPANDED}, so use an absolute path`];
     return closedRoot(code);
   }
 }
 
 /** Under systemd all is read-only besides what the unit names. */
 export function closedRoot(code: string): readonly [what: string, mend: string] {
-  if (code === "ENOENT") return ["no such folder", "create it: the server uses it as soon as it exists"];
+  if (code === "ENOENT") return ["no such directory", "create it; the server uses it as soon as it exists"];
   if (code === "EROFS")
-    return ["read-only", "mount it writable, or add it to ReadWritePaths= of the systemd unit"];
-  return [`cannot be used (${code})`, "give the user of the server read and write access"];
+    return ["read-only", "remount it read-write, or add it to ReadWritePaths= in the systemd unit"];
+  return [`cannot be used (${code})`, "give the server's user read and write access"];
 }

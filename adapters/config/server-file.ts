@@ -19,7 +19,7 @@ import { IMAGE_OPTIONS, readImageSettings } from "./image-settings.ts";
 import { type Problem, shown } from "./problem.ts";
 import { parseRate } from "./rate.ts";
 
-/** `docs/configuration.md` has them too. */
+/** `docs/reference/configuration.md` has them too. */
 export const SERVER_OPTIONS = [
   "zone",
   "upload-rate",
@@ -70,7 +70,11 @@ export function parseServerFile(file: string, bytes: Uint8Array): ServerFile {
   const { textAt, number, names } = reader;
   const zone = textAt("zone");
   if (zone !== null && !isZone(zone.text))
-    report(zone.offset, `zone is ${shown(zone.text)}`, "use up to 32 letters, digits, dots, - and _");
+    report(
+      zone.offset,
+      `zone is ${shown(zone.text)}`,
+      "use up to 32 letters, digits, dots, hyphens and underscores",
+    );
   doubtOff(values, "zone", "zone", doubt);
   for (const option of CERTIFICATE_OPTIONS) doubtOff(values, option, "file", doubt);
   const settings: ServerSettings = {
@@ -93,14 +97,15 @@ function readSecurity(values: Values<Option>, { textAt, names }: Reader, report:
   const mode = textAt("mode");
   const wanted = mode?.text === "mixed" || mode?.text === "closed" ? mode.text : null;
   if (mode !== null && wanted === null) {
-    const open = "remove the line; a server that had a cluster key opens only with --mode open";
-    report(mode.offset, `mode is ${shown(mode.text)}`, mode.text === "open" ? open : "write mixed or closed");
+    const open =
+      "remove the line; to disable encryption on a server that had a cluster key, start it with --mode open";
+    report(mode.offset, `mode is ${shown(mode.text)}`, mode.text === "open" ? open : "use mixed or closed");
   }
   const [certificate, key, authority] = CERTIFICATE_OPTIONS.map(textAt);
   const first = CERTIFICATE_OPTIONS.find((option) => values.has(option));
   for (const option of ["tls-certificate", "tls-key"] as const)
     if (first !== undefined && !values.has(option))
-      report(values.get(first)?.keyOffset ?? 0, `${first} without ${option}`, `add ${option}: FILE`);
+      report(values.get(first)?.keyOffset ?? 0, `${first} is set without ${option}`, `add ${option}: FILE`);
   if (!certificate || !key) return { mode: wanted, certificate: null, pageNames };
   const files = { certificate: certificate.text, key: key.text, authority: authority?.text ?? null };
   return { mode: wanted, certificate: files, pageNames };
@@ -110,8 +115,8 @@ function readSecurity(values: Values<Option>, { textAt, names }: Reader, report:
 function pageNameOf(text: string, offset: number, report: Report): string {
   const name = /[/\\?#%]/.test(text) ? "" : domainToASCII(text).replace(/\.$/, "");
   if (name.length > 253 || !/^[\w-]+(\.[\w-]+)*$/.test(name)) {
-    const mend = "write a DNS name such as ciruela.example.org, without scheme, port, path or *";
-    report(offset, `page-names has ${shown(text)}`, mend);
+    const mend = "use a DNS name such as ciruela.example.org, without a scheme, port, path or wildcard";
+    report(offset, `page-names contains ${shown(text)}`, mend);
   }
   return name;
 }

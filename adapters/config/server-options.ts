@@ -7,6 +7,7 @@ import type { Features } from "../../kernel/features/feature.ts";
 import { type MachineId, parseMachineId } from "../../kernel/ids.ts";
 import { disableFeatureOption } from "../feature-option.ts";
 import { errnoOf } from "../os-error.ts";
+import { addExamples } from "./help-examples.ts";
 import { describeKeyCommands, type KeyCommand } from "./key-options.ts";
 import { parseDuration } from "./duration.ts";
 import { shown } from "./problem.ts";
@@ -101,58 +102,62 @@ export function describeServer(
   chosen: (command: KeyCommand) => void = () => {},
 ): Command {
   const program = new Command("ciruela-server")
-    .description("Keep the directories of a configuration folder identical on every server of a cluster.")
+    .description("Run a Ciruela server, which receives deployments and replicates them to its peers.")
     .allowExcessArguments(false)
     .exitOverride()
     .configureOutput({
       writeOut: write,
       writeErr: () => {}, // the error that is thrown says it
     })
-    .option("-c, --config-base-dir <dir>", "configuration folder", text("DIR"), "/etc/ciruela")
-    .option("--db-dir <dir>", "database folder, which must exist", text("DIR"), "/var/lib/ciruela")
+    .option("-c, --config-base-dir <dir>", "configuration directory", text("DIR"), "/etc/ciruela")
+    .option("--db-dir <dir>", "database directory, which must exist", text("DIR"), "/var/lib/ciruela")
     .option(
       "--host <ip>",
-      "address to listen on, TCP and UDP; :: is all of IPv4 and IPv6",
+      "address to listen on for TCP and UDP; use :: for both IPv4 and IPv6",
       address,
       "0.0.0.0",
     )
-    .option("--port <n>", "TCP and UDP port, also the default port of peers", number(1, 65_535), PORT)
+    .option("--port <n>", "TCP and UDP port, and the default port of peers", number(1, 65_535), PORT)
     .option(
       "--max-connections <n>",
-      "most connections of clients and unlisted servers; status pages have a limit of their own",
+      "maximum number of connections from clients and unlisted servers; HTTP requests have a separate limit",
       number(1, CONNECTIONS_MAX),
       CONNECTIONS,
     )
     .option(
       "--metadata-threads <n>",
-      "accepted for scripts of 0.6.12, without effect",
+      "ignored; accepted for compatibility with 0.6.12",
       number(1, THREADS_MAX),
       2,
     )
-    .option("--disk-threads <n>", "most threads that read and write images", number(1, THREADS_MAX), 8)
-    .option("--cantal", "take peers from a local cantal instead of peers.txt", false)
+    .option("--disk-threads <n>", "maximum number of threads for disk I/O", number(1, THREADS_MAX), 8)
+    .option("--cantal", "get peers from a local Cantal agent instead of peers.txt", false)
     .option(
       "--override-machine-id <hex32>",
-      "machine id instead of that in /etc/machine-id, for several servers on one machine",
+      "use this ID instead of /etc/machine-id, to run several servers on one machine",
       machineId,
     )
-    .option("--override-hostname <name>", "name that clients see instead of the host name", text("NAME"))
+    .option(
+      "--override-hostname <name>",
+      "report this name to clients instead of the host name",
+      text("NAME"),
+    )
     .option(
       "--override-clock <file>",
-      "for tests: add the milliseconds in this file to the clock",
+      "for tests: offset the clock by the number of milliseconds in this file",
       text("FILE"),
     )
-    .option("--log-machine-id", "add the machine id to each log line", false)
+    .option("--log-machine-id", "add the machine ID to each log line", false)
     .option("--aggressive-index-gc", "delete unused indexes every ten seconds instead of once a day", false)
     .addOption(
-      new Option("--scrub-every <time>", "how often all images are checked for damage on the disk")
+      new Option("--scrub-every <time>", "how often to scrub: check all stored versions for damage")
         .argParser(duration)
         .default(WEEK_MS, "7 days"),
     )
     .addOption(
       new Option(
         "--keep-replaced <time>",
-        "how long a replaced version stays readable for programs that have it open, 2s to 1 day",
+        "how long a replaced version stays readable for programs that have it open, from 2s to 1 day",
       )
         .argParser(keepReplaced)
         .default(KEEP_REPLACED_MS, "1 minute"),
@@ -164,45 +169,59 @@ export function describeServer(
     )
     .option(
       "--mode <open>",
-      "open: speak in plain again, although this server has had a cluster key; server.yaml has the other modes",
+      "disable encryption on a server that has had a cluster key; set the other modes in server.yaml",
       onlyOpen,
     )
     .addOption(disableFeatureOption())
-    .option("--record <file>", "write a recording of the whole run to a file, for a bug report", text("FILE"))
-    .option("--check-config", "check the configuration, print how the server understands it, and exit", false)
+    .option("--record <file>", "record the whole run to a file, for a bug report", text("FILE"))
+    .option("--check-config", "validate the configuration, print a summary and exit", false)
     .version(version, "--version", "print the version")
     .helpOption("-h, --help", "print this help")
     .addHelpText("after", FOLDER)
     .helpCommand(false)
     .enablePositionalOptions() // those of a command may have the name of one of the server
     .action(() => {}); // without a command the server runs
+  addExamples(program, EXAMPLES);
   describeKeyCommands(program, text, chosen);
   return program;
 }
 
-const FOLDER = `
-The configuration folder has the files below. SIGHUP reloads configs/ and server.yaml; the others are reloaded when they
-change.
+const EXAMPLES = [
+  "ciruela-server                       # run with /etc/ciruela",
+  "ciruela-server --check-config        # validate the configuration",
+  "ciruela-server -c etc --db-dir db    # run with other directories",
+  "ciruela-server keygen cluster.key    # generate a cluster key",
+];
 
-SIGUSR2 writes a recording of the last minutes to the folder recordings of the database, for a bug report. A server that ends
-on a bug does the same.
+const FOLDER = `
+The server reads the files below from its configuration directory. Send SIGHUP
+to reload configs/ and server.yaml. The other files are reloaded automatically
+when they change.
+
+For a bug report, send SIGUSR2: the server writes a recording of the last few
+minutes to recordings/ in the database directory. It also writes one when it
+crashes.
 
 Files:
-  configs/NAME.yaml  directory of the images below /NAME
-  peers.txt          the other servers, one a line
-  server.yaml        the zone of this server, its bounds of bandwidth, its mode and its certificate
-  cluster.key        secret of the cluster, with which its servers speak TLS
-  page-tokens.txt    digests of the named tokens for the pages of a closed cluster
-  master.key         public keys that may upload everywhere
-  keys/KEY.key       public keys that may upload where upload-keys names KEY
+  configs/NAME.yaml  the base directory /NAME: where it is stored, which keys
+                     may deploy to it, and when old paths are removed
+  peers.txt          the servers in the cluster, one per line
+  master.key         public deploy keys that may deploy to every path
+  keys/KEY.key       public deploy keys for the base directories that list KEY
+                     in upload-keys
+  server.yaml        hooks (check, after), keep-versions for rollbacks, the
+                     security mode, zone, bandwidth limits and TLS certificate
+  cluster.key        the shared secret that encrypts and authenticates traffic
+  page-tokens.txt    digests of the named tokens for the dashboard and metrics
+                     of a closed cluster
 
 Exit status:
-  0   stopped by SIGTERM or SIGINT
-  64  an option is wrong
-  70  a bug in the server
-  74  the address cannot be used, or the disk has failed
-  75  another server uses the database
-  78  the configuration is wrong, or the database is not writable`;
+  0   the server was stopped by SIGTERM or SIGINT
+  64  an option is invalid
+  70  the server crashed because of a bug
+  74  the server cannot listen on the address, or a disk has failed
+  75  another server is using the database
+  78  the configuration is invalid, or the database is not writable`;
 
 type Parsed = Omit<ServerOptions, "machineId" | "hostname"> & {
   readonly overrideMachineId?: MachineId;
@@ -227,7 +246,7 @@ function ownName(): string {
 function text(what: string): (value: string) => string {
   return (value) => {
     if (value === "" || value.includes("\0"))
-      throw new InvalidArgumentError(`${what} is empty or contains a zero byte.`);
+      throw new InvalidArgumentError(`${what} is empty or contains a NUL byte.`);
     return value;
   };
 }
@@ -247,14 +266,14 @@ function number(min: number, max: number): (value: string) => number {
 
 function onlyOpen(value: string): "open" {
   if (value === "open") return value;
-  const mend = value === "mixed" || value === "closed" ? ` Write mode: ${value} into server.yaml.` : "";
-  throw new InvalidArgumentError(`${shown(value)} is not open.${mend}`);
+  const mend = value === "mixed" || value === "closed" ? ` Set mode: ${value} in server.yaml instead.` : "";
+  throw new InvalidArgumentError(`${shown(value)} is not allowed: the only value is open.${mend}`);
 }
 
 /** In milliseconds, from a second on. */
 function duration(value: string): number {
   const parsed = parseDuration(value);
-  if (!parsed.ok) throw new InvalidArgumentError(`${shown(value)} is not a time: ${parsed.detail}.`);
+  if (!parsed.ok) throw new InvalidArgumentError(`${shown(value)} is not a duration: ${parsed.detail}.`);
   if (parsed.value < SCRUB_MS_MIN) throw new InvalidArgumentError(`${shown(value)} is less than a second.`);
   return parsed.value;
 }
@@ -262,7 +281,7 @@ function duration(value: string): number {
 function keepReplaced(value: string): number {
   const ms = duration(value);
   if (ms < KEEP_REPLACED_MS_MIN || ms > KEEP_REPLACED_MS_MAX)
-    throw new InvalidArgumentError(`${shown(value)} is not from 2 seconds to 1 day.`);
+    throw new InvalidArgumentError(`${shown(value)} is not between 2 seconds and 1 day.`);
   return ms;
 }
 

@@ -20,7 +20,7 @@ export function parseSize(text: string): Result<number, SizeRefusal> {
   const digits = match?.[1]?.replaceAll("_", "") ?? "";
   const factor = FACTORS.get(match?.[2] ?? "");
   if (match === null || factor === undefined || /^(0[xob])?$/.test(digits)) {
-    return refused("bad_integer", "write a whole number, such as 2, 10_000, 0x10 or 4ki");
+    return refused("bad_integer", "use a whole number, such as 2, 10_000, 0x10 or 4ki");
   }
   const value = BigInt(digits) * factor;
   if (value > BigInt(Number.MAX_SAFE_INTEGER)) return refused("bad_integer", "use a smaller number");

@@ -24,8 +24,8 @@ export function readTextFile(path: string, inside: string | null = null): ReadFi
       if (!realpathSync(path).startsWith(folder.endsWith(sep) ? folder : folder + sep)) {
         return {
           kind: "wrong",
-          what: "a link to a file outside of its folder",
-          mend: "copy the file into the folder",
+          what: "a symbolic link to a file outside its directory",
+          mend: "copy the file into the directory",
         };
       }
     }
@@ -35,15 +35,16 @@ export function readTextFile(path: string, inside: string | null = null): ReadFi
   }
   try {
     const stat = fstatSync(fd);
-    if (!stat.isFile()) return { kind: "wrong", what: "not a plain file", mend: "put a plain file here" };
+    if (!stat.isFile())
+      return { kind: "wrong", what: "not a regular file", mend: "replace it with a regular file" };
     if (stat.size > FILE_BYTES_MAX) {
-      return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, mend: "make it shorter" };
+      return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, mend: "reduce its size" };
     }
     // A file that has grown meanwhile, or whose size the system does not tell, needs the second room.
     let bytes = readUpTo(fd, stat.size + 1);
     if (bytes.length > stat.size) bytes = readUpTo(fd, FILE_BYTES_MAX + 1);
     if (bytes.length > FILE_BYTES_MAX) {
-      return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, mend: "make it shorter" };
+      return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, mend: "reduce its size" };
     }
     return { kind: "read", bytes, mode: stat.mode & 0o7777 };
   } catch (error) {
@@ -61,8 +62,8 @@ export function namesIn(folder: string, problems: Problem[]): readonly string[] 
   } catch (error) {
     const code = errnoOf(error);
     if (code === "ENOENT") return null;
-    const what = code === "ENOTDIR" ? "not a folder" : `not readable (${code})`;
-    problems.push(wholeFile(folder, what, "create a folder that the user of the server can read"));
+    const what = code === "ENOTDIR" ? "not a directory" : `not readable (${code})`;
+    problems.push(wholeFile(folder, what, "create a directory that the server's user can read"));
     return [];
   }
   const names: string[] = [];
@@ -70,7 +71,9 @@ export function namesIn(folder: string, problems: Problem[]): readonly string[] 
     const name = utf8Decode(bytes);
     if (name !== null) names.push(name);
     else
-      problems.push(wholeFile(join(folder, bytes.toString()), "a name that is not UTF-8", "rename the file"));
+      problems.push(
+        wholeFile(join(folder, bytes.toString()), "the file name is not valid UTF-8", "rename the file"),
+      );
   }
   return names.sort(compareText);
 }
@@ -94,14 +97,14 @@ export function decodeText(file: string, bytes: Uint8Array): string | Problem {
   // In Latin-1 every byte is a character, and the ends of lines are those of UTF-8.
   const lines = linesOf(Buffer.from(bytes).toString("latin1"));
   const at = lines.findIndex((line) => utf8Decode(Buffer.from(line, "latin1")) === null);
-  return { file, line: at + 1, col: 1, what: "a line that is not UTF-8", mend: "save the file as UTF-8" };
+  return { file, line: at + 1, col: 1, what: "the line is not valid UTF-8", mend: "save the file as UTF-8" };
 }
 
 /** A file whose bytes are no letters at all: what is left for one that may have comments in any encoding. */
 export function foreignEncoding(file: string, bytes: Uint8Array): Problem | null {
   const wide = wideEncoding(file, bytes);
   if (wide !== null || !bytes.includes(0)) return wide;
-  return wholeFile(file, "a binary file, with zero bytes", "replace it with a text file");
+  return wholeFile(file, "a binary file (it contains NUL bytes)", "replace it with a text file");
 }
 
 /** The problem of a file that was saved as UTF-16. */
@@ -110,7 +113,7 @@ export function wideEncoding(file: string, bytes: Uint8Array): Problem | null {
   const mark = first * 256 + second;
   if (mark !== 0xfffe && mark !== 0xfeff && !(bytes.includes(0) && hasZerosBetween(bytes))) return null;
   const mend = "save it as UTF-8 (in PowerShell: Out-File -Encoding utf8)";
-  return wholeFile(file, "not UTF-8 but UTF-16, which Windows calls Unicode", mend);
+  return wholeFile(file, "encoded as UTF-16 (which Windows calls Unicode), not UTF-8", mend);
 }
 
 /** UTF-16 without a mark: every letter of Latin languages has a zero beside it, always on the same side. */
@@ -138,13 +141,13 @@ export function strangeBlank(file: string, line: number, offset: number, piece: 
   const at = piece.search(STRANGE_BLANK);
   if (at < 0) return null;
   const code = piece.charCodeAt(at).toString(16).toUpperCase().padStart(4, "0");
-  const name = code === "00A0" ? "U+00A0, a no-break space," : `U+${code}, a blank of another kind,`;
+  const name = code === "00A0" ? "U+00A0, a no-break space," : `U+${code}, a Unicode whitespace character,`;
   return {
     file,
     line,
     col: offset + at + 1,
-    what: `${name} where a space belongs`,
-    mend: "type a space here",
+    what: `${name} where a space is expected`,
+    mend: "replace it with an ordinary space",
   };
 }
 
@@ -152,12 +155,13 @@ function ofErrno(error: unknown, path: string): ReadFile {
   const code = errnoOf(error);
   if (code === "ENOENT" && !isLink(path)) return { kind: "missing" };
   if (code === "ENOENT")
-    return { kind: "wrong", what: "a link to a missing file", mend: "remove it, or fix its target" };
-  if (code === "ELOOP") return { kind: "wrong", what: "a link to itself", mend: "put a plain file here" };
+    return { kind: "wrong", what: "a symbolic link to a missing file", mend: "remove it, or fix its target" };
+  if (code === "ELOOP")
+    return { kind: "wrong", what: "a symbolic link loop", mend: "replace it with a regular file" };
   if (code === "EACCES") {
-    return { kind: "wrong", what: "not readable", mend: "give the user of this program read access" };
+    return { kind: "wrong", what: "not readable", mend: "give the user that runs this program read access" };
   }
-  return { kind: "wrong", what: `not readable (${code})`, mend: "put a plain file here" };
+  return { kind: "wrong", what: `not readable (${code})`, mend: "replace it with a regular file" };
 }
 
 function isLink(path: string): boolean {

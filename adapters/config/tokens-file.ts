@@ -37,8 +37,8 @@ export function readTokens(folder: string): Tokens {
   return { tokens, problems };
 }
 
-const WRONG_LINE = `this line opens nothing, since it is not NAME ${TOKEN_KINDS.join("|")} SHA256:DIGEST`;
-const REMEDY = "remove it, and make a token with `ciruela-server token --add NAME`";
+const WRONG_LINE = `line ignored, because it does not have the form NAME ${TOKEN_KINDS.join("|")} SHA256:DIGEST`;
+const REMEDY = "remove it, and create a token with `ciruela-server token --add NAME`";
 
 export function printToken({ name, kind, digest }: NamedToken): string {
   return `${name} ${kind} ${digest}`;

@@ -73,11 +73,14 @@ function adviceAtTop(path: string, name: string): string | null {
   // Beside the key such a file has its fingerprint, or a certificate.
   const isKey = !isFolder && /^cluster(\.pem|\.pub)?$/.test(plain) && !existsSync(join(path, CLUSTER_KEY));
   const meant = isKey ? CLUSTER_KEY : meantBy(plain, isFolder ? FOLDERS : FILES);
-  if (meant !== null) return `only ${meant} is read: rename it to ${meant}, or move what it holds there`;
+  if (meant !== null)
+    return `the server reads only ${meant}: rename it to ${meant}, or move its contents there`;
   if (isFolder) return null;
   if (YAML.test(plain))
-    return `only server.yaml is read here: if it describes a directory, move it to configs/${stemOf(name)}.yaml`;
-  return plain.endsWith(".pub") ? `put its line into ${MASTER} or keys/NAME.key, and remove it` : null;
+    return `the only YAML file read here is server.yaml: if this file describes a base directory, move it to configs/${stemOf(name)}.yaml`;
+  return plain.endsWith(".pub")
+    ? `copy the public key into ${MASTER} or keys/NAME.key, and remove this file`
+    : null;
 }
 
 function adviceInConfigs(name: string, hasDirectories: boolean): string | null {
@@ -109,7 +112,7 @@ function adviceInRetired(name: string, keyNames: ReadonlySet<string>): string | 
   if (!name.endsWith(KEY_END)) return otherEnding(name, keyNames);
   const stem = name.slice(0, -KEY_END.length);
   if (keyNames.has(stem)) return null;
-  return `no upload-keys names ${shown(stem)}, so its keys count for nothing: give it the name of the file that had them, such as ${MASTER}`;
+  return `no upload-keys setting lists ${shown(stem)}, so these keys have no effect: name the file after the key file that they came from, such as ${MASTER}`;
 }
 
 function otherEnding(name: string, keyNames: ReadonlySet<string>): string | null {
@@ -121,12 +124,13 @@ function otherEnding(name: string, keyNames: ReadonlySet<string>): string | null
 function nearKey(stem: string, keyNames: ReadonlySet<string>): string | null {
   const plain = plainName(stem);
   for (const name of keyNames)
-    if (plainName(name) === plain) return `directories name the key ${shown(name)}: rename it to ${name}.key`;
+    if (plainName(name) === plain)
+      return `the configuration refers to the key ${shown(name)}: rename the file to ${name}.key`;
   return null;
 }
 
 function above(meant: string): string {
-  return `${meant} counts only in the folder above: move it there`;
+  return `${meant} is read only from the parent directory: move it there`;
 }
 
 function meantBy(plain: string, names: typeof FILES): string | null {

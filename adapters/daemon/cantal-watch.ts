@@ -59,10 +59,12 @@ export function createCantalWatch(options: CantalWatchOptions): { close(): void 
   function troubles(knowsNobody: boolean): readonly NameTrouble[] {
     const whats = [
       ...(unanswered >= SILENT_MAX
-        ? [`no answer at ${cantal}: check that cantal runs; the previous peers stay`]
+        ? [`no response from ${cantal}: check that Cantal is running; the previous peers stay active`]
         : []),
-      ...(knowsNobody ? ["it names no peers any more: the previous ones stay for ten minutes"] : []),
-      ...(leftOut > 0 ? [`it names ${leftOut} more peers than the server can use`] : []),
+      ...(knowsNobody
+        ? ["Cantal no longer lists any peers: the previous peers stay active for ten minutes"]
+        : []),
+      ...(leftOut > 0 ? [`Cantal lists ${leftOut} more peers than the server can use`] : []),
     ];
     return whats.length === 0 ? [] : [{ name: "cantal", what: whats.join("; ") }];
   }

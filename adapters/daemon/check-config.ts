@@ -66,7 +66,7 @@ export function checkConfig(
     ...directories.flatMap((each) => linesOfDirectory(each, settings)),
     ...linesOfKeys(keys, keyNamesOf(directories)),
     ...linesOfWrongKeys(path),
-    ...(cantal ? ["peers: those that the local cantal names"] : peers.map(({ text }) => `peer ${text}`)),
+    ...(cantal ? ["peers: provided by the local Cantal agent"] : peers.map(({ text }) => `peer ${text}`)),
     ...(settings.zone === null ? [] : [`zone ${settings.zone}`]),
     ...linesOfRates(settings),
     ...linesOfTrust(trusted),
@@ -81,9 +81,9 @@ function linesOfTrust({ mode, follows, keys, certificate }: Trusted): readonly s
   const [first, ...others] = keys.map(({ id }) => id);
   return [
     `mode ${mode}`,
-    ...(follows === true ? ["a new server: it becomes closed if a listed server is"] : []),
+    ...(follows === true ? ["new server: it switches to closed mode if a listed server is closed"] : []),
     ...(first === undefined ? [] : [`cluster key ${first}`]),
-    ...others.map((id) => `cluster key ${id}, accepted beside the first`),
+    ...others.map((id) => `cluster key ${id}, also accepted`),
     ...(certificate === null ? [] : [`certificate ${subjectOf(certificate.chain)}`]),
   ];
 }
@@ -96,8 +96,8 @@ function subjectOf(chain: string): string {
 
 function linesOfRates({ uploadRate, downloadRate }: ServerSettings): readonly string[] {
   return [
-    ...(uploadRate === null ? [] : [`uploads at most ${uploadRate} bytes a second`]),
-    ...(downloadRate === null ? [] : [`downloads at most ${downloadRate} bytes a second`]),
+    ...(uploadRate === null ? [] : [`upload rate limit: ${uploadRate} bytes per second`]),
+    ...(downloadRate === null ? [] : [`download rate limit: ${downloadRate} bytes per second`]),
   ];
 }
 
@@ -114,17 +114,17 @@ function linesOfDirectory(directory: DirectoryConfig, settings: ServerSettings):
   const { enforceDownloadKeys } = settings;
   const { key, root, appendOnly, numLevels, uploadKeys, autoClean, keepListFile } = directory;
   const names = "/NAME".repeat(numLevels);
-  const change = appendOnly ? "append-only" : "may be replaced";
+  const change = appendOnly ? "append-only" : "replaceable";
   const who = ["master.key", ...uploadKeys.map((name) => `keys/${name}.key`)].join(", ");
-  const rules = `at least ${directory.keepMin} stay, and of those younger than ${printMs(directory.keepRecentMs)} at most ${directory.keepMax}`;
-  const list = keepListFile === null ? "" : `, and those in ${keepListFile}`;
+  const rules = `keeps at least ${directory.keepMin}, and up to ${directory.keepMax} if newer than ${printMs(directory.keepRecentMs)}`;
+  const list = keepListFile === null ? "" : `, plus those listed in ${keepListFile}`;
   return [
-    `/${key}: images at /${key}${names} in ${root}, ${change}, uploads by ${who}`,
+    `/${key}: paths /${key}${names} are stored in ${root}, ${change}, deploy keys in ${who}`,
     ...(enforceDownloadKeys.includes(key)
-      ? [`/${key}: in a closed cluster read only by ${readersOf(directory)}`]
+      ? [`/${key}: in a closed cluster, readable only by ${readersOf(directory)}`]
       : []),
     ...linesOfVersions(key, settings),
-    `/${key}: ${autoClean ? `old images are removed: ${rules}${list}` : "images are never removed"}`,
+    `/${key}: ${autoClean ? `auto-clean ${rules}${list}` : "auto-clean is off, so paths are never removed"}`,
   ];
 }
 
@@ -135,16 +135,18 @@ function linesOfVersions(key: string, settings: ServerSettings): readonly string
     const { command, timeoutMs, directory } = hooks[event];
     const { when } = wordsOfEvent(event);
     const where = directory === undefined ? "" : ` in ${directory}`;
-    return [`/${key}: ${when} \`${command.join(" ")}\` runs${where}, for at most ${printMs(timeoutMs)}`];
+    return [
+      `/${key}: ${when}, \`${command.join(" ")}\` runs${where} with a timeout of ${printMs(timeoutMs)}`,
+    ];
   };
   return [
     ...HOOK_EVENTS.flatMap(told),
     ...(Object.values(hooks).some((hook) => hook !== null && hook.directory === undefined)
       ? [
-          `/${key}: commands run in the upload: if one loads code from there, uploaders have the rights of the server (see hook-directory)`,
+          `/${key}: hooks run inside the deployed files: if a hook loads code from there, anyone who can deploy gains the server's privileges (see hook-directory)`,
         ]
       : []),
-    ...(keepVersions === 0 ? [] : [`/${key}: replaced versions that stay of each path: ${keepVersions}`]),
+    ...(keepVersions === 0 ? [] : [`/${key}: previous versions kept for each path: ${keepVersions}`]),
   ];
 }
 
@@ -178,7 +180,7 @@ function linesOfKeys(
 ): readonly string[] {
   const lineOf = (key: PublicKey, file: string, end = ""): string => {
     const comment = comments?.get(key);
-    return `key ${printFingerprint(key)}${comment === undefined ? "" : ` ${comment}`} of ${file}${end}`;
+    return `key ${printFingerprint(key)}${comment === undefined ? "" : ` ${comment}`} in ${file}${end}`;
   };
   return [
     ...master.map((key) => lineOf(key, "master.key")),
@@ -188,7 +190,7 @@ function linesOfKeys(
       const counts = uploads || name === null || names.has(name);
       const end = counts
         ? `${uploads ? ", until" : ", retired since"} ${new Date(until).toISOString()}`
-        : ", without effect: no upload-keys names it";
+        : ", unused: no upload-keys setting lists it";
       return lineOf(key, `${folder}${name ?? "master"}.key`, end);
     }),
   ];
@@ -199,7 +201,7 @@ function linesOfWrongKeys(path: string): readonly string[] {
   return Array.from(
     new Set(readKeyFiles(path).problems.map(({ file }) => relative(path, file))),
     (file) =>
-      `${file} is wrong: until it is fixed, a running server keeps the previous keys of it, also removed ones, and names these on its page /status/`,
+      `${file} is invalid: until you fix it, a running server keeps the file's previous keys, including removed ones, and lists them at /status/`,
   );
 }
 
@@ -215,23 +217,25 @@ function uploadersOf(
 }
 
 function nobodyUploads(path: string, key: string): Problem {
-  const mend = `put a public key into ${join(path, "master.key")}, or name one of keys/ in upload-keys`;
-  return wholeFile(join(path, "configs", `${key}.yaml`), "no key may upload there", mend);
+  const mend = `add a public key to ${join(path, "master.key")}, or list a file from keys/ in upload-keys`;
+  return wholeFile(join(path, "configs", `${key}.yaml`), "no key is allowed to deploy here", mend);
 }
 
 /** The server itself refuses to start there; a check may be made before the folder is. */
 function databaseTrouble(dbDir: string): readonly Problem[] {
-  const mend = "create it, give it to the user of the service, or name another with --db-dir DIR";
+  const mend =
+    "create it and make the server's user its owner, or specify another directory with --db-dir DIR";
   try {
-    if (!statSync(dbDir).isDirectory()) return [wholeFile(dbDir, "the database is not a folder", mend)];
+    if (!statSync(dbDir).isDirectory())
+      return [wholeFile(dbDir, "the database path is not a directory", mend)];
     accessSync(dbDir, constants.R_OK | constants.W_OK | constants.X_OK);
     return [];
   } catch (error) {
     const code = errnoOf(error);
     const what =
       code === "ENOENT"
-        ? "the database folder does not exist"
-        : `the database folder cannot be written (${code})`;
+        ? "the database directory does not exist"
+        : `the database directory is not writable (${code})`;
     return [wholeFile(dbDir, what, mend)];
   }
 }

@@ -23,7 +23,7 @@ import { guardLock } from "./database-folder.ts";
 import { createServiceManager } from "./service-manager.ts";
 import type { OnHangup } from "./signals.ts";
 
-/** sysexits(3); `docs/scripting.md` has the whole table. */
+/** sysexits(3); `docs/reference/cli.md` has the whole table. */
 export const EXIT = { ok: 0, usage: 64, software: 70, io: 74, tryAgain: 75, config: 78 } as const;
 
 const STDERR = 2;
@@ -156,7 +156,7 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
     const detail =
       (error as NodeJS.ErrnoException).syscall === "bind" || code === "ENOTFOUND"
         ? `${settings.host}:${config.port}: ${adviceOf(code)}`
-        : `${describeOsError(error) ?? "no storage thread can be started"}: check the disks and limits of this machine`;
+        : `${describeOsError(error) ?? "cannot start a storage thread"}: check this machine's disks and resource limits`;
     log.trace("start_failed", { code, detail });
     return EXIT.io;
   }
@@ -183,11 +183,11 @@ function adviceOf(errno: string): string {
     case "EADDRINUSE":
       return "the address is in use: stop the other server, or choose another --host or --port";
     case "EADDRNOTAVAIL":
-      return "this machine does not have the address: choose another --host";
+      return "the address does not belong to this machine: choose another --host";
     case "EACCES":
-      return "the port needs privileges: choose a --port above 1023";
+      return "the port requires privileges: choose a --port above 1023";
     default:
-      return `the address cannot be used (${errno}): choose another --host or --port`;
+      return `cannot listen on the address (${errno}): choose another --host or --port`;
   }
 }
 

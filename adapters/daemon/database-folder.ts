@@ -20,7 +20,7 @@ const HOLD = constants.O_RDONLY | constants.O_DIRECTORY;
 export function databaseProblems(path: string): readonly Problem[] {
   const barred = isBarred(path) ? path : barredBelow(path);
   if (barred === null) return [];
-  const mend = `give the database to the user of the server: chown -R USER ${path}`;
+  const mend = `make the server's user the owner of the database: chown -R USER ${path}`;
   return [wholeFile(barred, "cannot be written (EACCES)", mend)];
 }
 

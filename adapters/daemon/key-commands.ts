@@ -43,7 +43,8 @@ function showToken(folder: string): Printed {
   const { value, problems } = readClusterKeys(folder);
   const [first] = value;
   if (first !== undefined) return { out: `${pageToken(first)}\n`, err: "", exit: 0 };
-  const mend = "name the configuration folder with -c DIR, or make a key with `ciruela-server keygen FILE`";
+  const mend =
+    "specify the configuration directory with -c DIR, or generate a key with `ciruela-server keygen FILE`";
   return refused(
     78,
     ...(problems.length > 0 ? problems : [wholeFile(`${folder}/${CLUSTER_KEY}`, "no such file", mend)]),
@@ -62,7 +63,7 @@ function addToken({
   if (readTokens(configBaseDir).tokens.some((each) => each.name === name))
     return refused(
       74,
-      wholeFile(file, `has a token ${name} already`, "remove its line, or choose another name"),
+      wholeFile(file, `already has a token named ${name}`, "remove its line, or choose another name"),
     );
   const token = newToken();
   const line = printToken({ name, kind: isForMetrics ? "metrics" : "pages", digest: digestOfToken(token) });
@@ -73,7 +74,7 @@ function addToken({
   } catch (error) {
     return refused(74, unwritten(file, errnoOf(error)));
   }
-  const next = `This token is shown only now. Copy ${file} to all servers: each takes it within 5 seconds.\nTo end the token, remove the line of ${name} there.\n`;
+  const next = `This token is shown only once. Copy ${file} to all servers, which reload it within 5 seconds.\nTo revoke the token, remove the line for ${name} from that file.\n`;
   return { out: `${token}\n`, err: next, exit: 0 };
 }
 
@@ -84,7 +85,7 @@ function makeKey(file: string): Printed {
   } catch (error) {
     const code = errnoOf(error);
     const mend = "choose another name, or add a second key to the file with --add";
-    if (code === "EEXIST") return refused(74, wholeFile(file, "exists already", mend));
+    if (code === "EEXIST") return refused(74, wholeFile(file, "already exists", mend));
     return refused(74, unwritten(file, code));
   }
   return { out: `${id}\n`, err: NEXT, exit: 0 };
@@ -95,13 +96,18 @@ function addKey(link: string): Printed {
   const read = readTextFile(link);
   if (read.kind !== "read") {
     const [what, mend] =
-      read.kind === "missing" ? ["no such file", "make the first key without --add"] : [read.what, read.mend];
+      read.kind === "missing"
+        ? ["no such file", "generate the first key without --add"]
+        : [read.what, read.mend];
     return refused(78, wholeFile(link, what, mend));
   }
   const { keys, problems } = parseClusterKeys(link, read.bytes);
   if (problems.length > 0) return refused(78, ...problems);
   if (keys.length >= CLUSTER_KEYS_MAX)
-    return refused(78, wholeFile(link, `${keys.length} keys`, "remove those that no server uses any more"));
+    return refused(
+      78,
+      wholeFile(link, `${keys.length} keys`, "remove the keys that no server uses any more"),
+    );
   const { line, id } = newClusterKey();
   const lines = linesOf(read.bytes.toString("utf8"));
   const first = lines.findIndex((each) => parseClusterKeys(link, Buffer.from(each)).keys.length > 0);
@@ -138,7 +144,7 @@ function writeWhole(file: string, text: string, flag: "wx" | "a"): void {
 }
 
 function unwritten(file: string, code: string): Problem {
-  return wholeFile(file, `cannot be written (${code})`, "choose a folder in which you may write");
+  return wholeFile(file, `cannot be written (${code})`, "choose a directory that you can write to");
 }
 
 function refused(exit: 74 | 78, ...problems: readonly Problem[]): Printed {
@@ -146,20 +152,25 @@ function refused(exit: 74 | 78, ...problems: readonly Problem[]): Printed {
 }
 
 const NEXT = `
-This is the fingerprint of the new key. Keep the file secret: each server that has it belongs to the cluster.
+This is the fingerprint of the new cluster key. Keep the file secret: any host
+that has it can join the cluster.
 
-1. Copy the file to all servers, as cluster.key in their configuration folder, for the user of the server alone:
-   install -o ciruela -g ciruela -m 0600 FILE /etc/ciruela/cluster.key
-   A running server takes it within 5 seconds. It then speaks TLS, and still in plain.
-2. When next_step of security on the status page says so, write \`mode: closed\` into server.yaml of each server, and reload it:
-   nothing is spoken in plain any more.
+1. Copy the file to every server as cluster.key in the configuration directory,
+   readable only by the server's user:
+     install -o ciruela -g ciruela -m 0600 FILE /etc/ciruela/cluster.key
+   A running server loads it within 5 seconds. It then uses TLS, but still
+   accepts unencrypted traffic.
+2. When security.next_step at /status/ tells you to, set \`mode: closed\` in
+   server.yaml on every server and reload it. All traffic is then encrypted.
 `;
 
 const NEXT_OF_ROTATION = `
-This is the fingerprint of the new key, which is now the second one in the file. Do each step on all servers before the next;
-next_step of security on the status page says when it is complete:
+This is the fingerprint of the new cluster key, which is now the second key in
+the file. Complete each step on all servers before you start the next one.
+security.next_step at /status/ shows when a step is complete.
 
-1. Copy the file to all servers: they accept both keys, and use the first.
-2. Move the line of the new key to the top, and copy the file again: they use the new key.
-3. Remove the line of the old key, and copy the file again.
+1. Copy the file to all servers. They accept both keys and use the first.
+2. Move the new key to the first line and copy the file again. The servers now
+   use the new key.
+3. Remove the old key and copy the file again.
 `;

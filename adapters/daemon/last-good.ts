@@ -28,13 +28,13 @@ const KEPT = {
 
 const STAYS = {
   configuration:
-    "the previous configuration stays active, and new keys and peers wait: fix the file, then send SIGHUP",
-  keys: "in a wrong file the previous keys stay active, and its changes wait until it is fixed",
+    "the previous configuration stays active, and changes to keys and peers are postponed: fix the file, then send SIGHUP",
+  keys: "the previous keys of an invalid file stay active until you fix it",
   peers: "the previous peers stay active",
   // The first file may be the wrong one.
-  "cluster key": "the server goes on with its previous keys, or in plain if it has none",
-  "page tokens": "only the named tokens of sound lines count",
-  certificate: "browsers get the previous certificate, or one that the server makes from the cluster key",
+  "cluster key": "the server keeps its previous cluster keys, or stays unencrypted if it had none",
+  "page tokens": "only the tokens on valid lines are accepted",
+  certificate: "browsers get the previous certificate, or one derived from the cluster key",
 } as const satisfies Readonly<Record<OperatorFiles, string>>;
 
 /** Errors in some files: each change goes into the log and to the status page. */
@@ -106,6 +106,6 @@ function briefly(files: OperatorFiles, problems: readonly Problem[], effects: Ef
       const effect = effects.get(file);
       return `${printProblem(first)}${rest}${effect === undefined ? "" : `; ${escaped(effect)}`}`;
     });
-  const others = byFile.size > LISTED_MAX ? [`${byFile.size - LISTED_MAX} more files are wrong`] : [];
+  const others = byFile.size > LISTED_MAX ? [`${byFile.size - LISTED_MAX} more files are invalid`] : [];
   return [...told, ...others, STAYS[files]].join("; ");
 }

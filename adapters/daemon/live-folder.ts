@@ -102,7 +102,7 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
     const wanted = [...now, ...stay].slice(0, PEER_ENTRIES_MAX);
     return {
       wanted,
-      skipped: skipped.map((each) => ({ ...each, what: `${each.what}, and the previous peers stay` })),
+      skipped: skipped.map((each) => ({ ...each, what: `${each.what}, and the previous peers stay active` })),
     };
   }
 
@@ -110,7 +110,7 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   function isSound(log: Log): boolean {
     const read = readAgain();
     isAwaited = !read.ok || loadedTextOf(read.folder, read.security) !== served;
-    const fixed = wholeFile(join(path, "configs"), "fixed, but not loaded", "send SIGHUP");
+    const fixed = wholeFile(join(path, "configs"), "fixed, but not reloaded yet", "send SIGHUP");
     if (read.ok) configuration.hear([], log, [...(isAwaited ? [fixed] : []), ...doubts()]);
     else configuration.hear(read.problems, log);
     return read.ok;
@@ -189,8 +189,10 @@ function folderLoss(folder: string): readonly Problem[] {
     return [];
   } catch (error) {
     const code = errnoOf(error);
-    const what = code === "ENOENT" ? "the folder is missing" : `the folder cannot be read (${code})`;
-    return [wholeFile(folder, what, "restore it; if nothing is to be served, create it empty")];
+    const what = code === "ENOENT" ? "the directory is missing" : `cannot read the directory (${code})`;
+    return [
+      wholeFile(folder, what, "restore it, or create an empty directory if the server should serve nothing"),
+    ];
   }
 }
 
@@ -201,7 +203,7 @@ type WatchedList = {
   readonly file: string;
   told: string;
 };
-const UNREAD = "nothing is removed until that is fixed";
+const UNREAD = "nothing is removed until you fix this";
 
 /** A list that is known is not reported again, as long as its directory stays in its place. */
 function keepListsOf(

@@ -119,7 +119,7 @@ function outlastingIn(
       const rest = all.length > NAMED_MAX ? ` and ${all.length - NAMED_MAX} more` : "";
       return [
         cause,
-        `keys that still count only because of this error: ${all.slice(0, NAMED_MAX).join(", ")}${rest}`,
+        `keys that remain valid only because of this error: ${all.slice(0, NAMED_MAX).join(", ")}${rest}`,
       ];
     }),
   );

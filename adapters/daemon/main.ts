@@ -99,7 +99,7 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
   const fewer =
     connectionsMax < options.maxConnections
       ? [
-          `only ${connectionsMax} connections at once are allowed, because the process may open only ${files} files: raise that limit (LimitNOFILE= of the unit)`,
+          `connections are limited to ${connectionsMax} because the process can open only ${files} files: raise that limit (LimitNOFILE= in the systemd unit)`,
         ]
       : [];
   return runDaemon({
@@ -152,11 +152,11 @@ function refuse(problems: readonly Problem[]): number {
 function folderProblems(path: string, option: string): readonly Problem[] {
   try {
     if (statSync(path).isDirectory()) return [];
-    return [wholeFile(path, "not a folder", `name a folder with ${option}`)];
+    return [wholeFile(path, "not a directory", `specify a directory with ${option}`)];
   } catch (error) {
     const code = errnoOf(error);
-    const what = code === "ENOENT" ? "no such folder" : `cannot be read (${code})`;
-    return [wholeFile(path, what, `create it, or name another with ${option}`)];
+    const what = code === "ENOENT" ? "no such directory" : `cannot be read (${code})`;
+    return [wholeFile(path, what, `create it, or specify another directory with ${option}`)];
   }
 }
 
@@ -179,7 +179,7 @@ function print(fd: number, text: string): void {
 function failStart(error: unknown): number {
   const failure = describeOsError(error);
   if (failure === null) throw error;
-  print(STDERR, `cannot start: ${failure}: check the disks and limits of this machine\n`);
+  print(STDERR, `cannot start: ${failure}: check this machine's disks and resource limits\n`);
   return EXIT_IO;
 }
 

@@ -54,7 +54,7 @@ export function writeMode(db: string, mode: SavedMode): Problem | null {
     return null;
   } catch (error) {
     const mend =
-      "make room, or give the database to the user of the server; until then a restart may forget it";
-    return wholeFile(join(db, MODE), `the mode ${word} cannot be saved (${errnoOf(error)})`, mend);
+      "free up disk space, or make the server's user the owner of the database; until then, a restart may lose the mode";
+    return wholeFile(join(db, MODE), `cannot save the mode ${word} (${errnoOf(error)})`, mend);
   }
 }

@@ -18,19 +18,27 @@ export function processMetrics(version: string): readonly Metric[] {
   const memory = memoryBytes();
   const startedAt = (Date.now() - process.uptime() * 1_000) / 1_000;
   return [
-    metric("ciruela_build_info", "Version of the program and of Node, as labels.", 1, {
+    metric("ciruela_build_info", "Ciruela and Node.js versions, as labels.", 1, {
       version,
       node: process.version,
     }),
     {
-      ...metric("process_cpu_seconds_total", "Processor time of the process.", (user + system) / 1e6),
+      ...metric(
+        "process_cpu_seconds_total",
+        "Total CPU time of the process in seconds.",
+        (user + system) / 1e6,
+      ),
       type: "counter",
     },
-    metric("process_resident_memory_bytes", "Memory of the process.", memory.get("VmRSS")),
-    metric("process_virtual_memory_bytes", "Address space of the process.", memory.get("VmSize")),
-    metric("process_start_time_seconds", "Start of the process, since 1970.", Math.round(startedAt)),
+    metric("process_resident_memory_bytes", "Resident memory size in bytes.", memory.get("VmRSS")),
+    metric("process_virtual_memory_bytes", "Virtual memory size in bytes.", memory.get("VmSize")),
+    metric(
+      "process_start_time_seconds",
+      "Start time of the process in seconds since the Unix epoch.",
+      Math.round(startedAt),
+    ),
     metric("process_open_fds", "Open file descriptors.", openFiles()),
-    metric("process_max_fds", "File descriptors that the process may have.", filesMax()),
+    metric("process_max_fds", "Maximum number of open file descriptors.", filesMax()),
   ];
 }
 

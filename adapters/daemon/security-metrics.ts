@@ -16,13 +16,13 @@ export function securityMetrics({ mode, certificate }: Trusted, made: string | n
     {
       name: "ciruela_closed",
       type: "gauge",
-      help: "Whether the server answers only over TLS: 1 or 0.",
+      help: "1 if the server accepts only TLS connections (closed mode), otherwise 0.",
       samples: [{ labels: {}, value: mode === "closed" ? 1 : 0 }],
     },
     {
       name: "ciruela_certificate_expiry_timestamp_seconds",
       type: "gauge",
-      help: "When the certificate that browsers get ends, or an issuer of it.",
+      help: "Earliest expiry time in the certificate chain that browsers receive.",
       samples: end === null ? [] : [{ labels: { source }, value: end / 1_000 }],
     },
   ];

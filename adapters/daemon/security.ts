@@ -84,19 +84,21 @@ function missingKey(path: string, wanted: WantedMode | null, before: ModeBefore)
   const file = join(path, CLUSTER_KEY);
   if (before !== "open" && before !== "new") {
     const was = before === "unreadable" ? "mixed or closed" : before === "following" ? "mixed" : before;
-    const back = "copy it from another server, or start with --mode open to speak in plain again";
-    return wholeFile(file, `no such file, and this server has been ${was}`, back);
+    const back = "copy it from another server, or start with --mode open to disable encryption";
+    return wholeFile(file, `no such file, but this server was last in ${was} mode`, back);
   }
-  return wanted === null ? null : wholeFile(file, `no such file, and server.yaml has mode: ${wanted}`, FIRST);
+  return wanted === null
+    ? null
+    : wholeFile(file, `no such file, but server.yaml sets mode: ${wanted}`, FIRST);
 }
 
-const FIRST = "make a key for the cluster with `ciruela-server keygen FILE`, or remove the option";
+const FIRST = "generate a cluster key with `ciruela-server keygen FILE`, or remove the option";
 
 function unusedCertificate(path: string): Problem {
-  return wholeFile(join(path, CLUSTER_KEY), "no such file, so that tls-certificate has no effect", FIRST);
+  return wholeFile(join(path, CLUSTER_KEY), "no such file, so tls-certificate has no effect", FIRST);
 }
 
 function unknownMode(path: string): Problem {
-  const what = "no mode, and the file `mode` of the database, which had it, is damaged";
+  const what = "mode is not set, and the `mode` file in the database directory is damaged";
   return wholeFile(join(path, "server.yaml"), what, "add the line mode: mixed or mode: closed");
 }

@@ -72,8 +72,8 @@ export async function createCluster(servers: number): Promise<Cluster> {
     const deadline = performance.now() + START_MS_MAX;
     while (!(await answers(addressOf(number), port))) {
       if (child.exitCode !== null)
-        throw new Error(`server ${number} ended with status ${child.exitCode}:\n${said}`);
-      if (performance.now() > deadline) throw new Error(`server ${number} does not answer:\n${said}`);
+        throw new Error(`server ${number} exited with status ${child.exitCode}:\n${said}`);
+      if (performance.now() > deadline) throw new Error(`server ${number} is not responding:\n${said}`);
       await pause(20);
     }
   }

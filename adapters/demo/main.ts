@@ -21,8 +21,12 @@ const CATCH_UP_MS_MAX = 20_000;
 const DEFAULT_SOURCE = fileURLToPath(new URL("../../../docs", import.meta.url)); // of the package
 const USAGE = `Usage: npm start [-- [--once] [DIRECTORY]]
 
-Shows a cluster of three servers on 127.0.0.1, .2 and .3 that gets DIRECTORY (by default one of this project), a fourth
-server that catches up, and an atomic replace. Ends by itself with --once or without a terminal.
+Starts three servers on 127.0.0.1, 127.0.0.2 and 127.0.0.3, and deploys DIRECTORY
+(by default, this project's docs) to them. A fourth server then joins and catches
+up, and a second deployment shows that the switch between versions is atomic.
+
+The cluster runs until you press Ctrl-C. With --once, or without a terminal, the
+demo exits when it has finished.
 `;
 
 type Row = { readonly what: string; readonly ms: number; readonly note: string };
@@ -40,7 +44,7 @@ async function main(args: readonly string[]): Promise<number> {
   }
   const source = resolve(named ?? DEFAULT_SOURCE);
   if (!existsSync(source) || !statSync(source).isDirectory()) {
-    process.stderr.write(`npm start: ${source} is not a directory: name one that exists\n`);
+    process.stderr.write(`npm start: ${source} is not a directory: specify an existing directory\n`);
     return 64;
   }
   const cluster = await createCluster(4);
@@ -53,7 +57,7 @@ async function main(args: readonly string[]): Promise<number> {
     if (shown === null) return 130;
     if (!shown) return 1;
     if (!once) {
-      say("\nThe cluster runs until Ctrl-C.");
+      say("\nThe cluster keeps running until you press Ctrl-C.");
       await interrupted;
     }
     return 0;
@@ -87,39 +91,40 @@ async function show(cluster: Cluster, original: string, once: boolean): Promise<
     cluster.addressOf(1),
   ];
 
-  say(`Three servers start on 127.0.0.1, .2 and .3, port ${cluster.port}.`);
-  await timed("three servers start", "", () => Promise.all([1, 2, 3].map((each) => cluster.start(each))));
+  say(`Starting three servers on 127.0.0.1, 127.0.0.2 and 127.0.0.3, port ${cluster.port}.`);
+  await timed("Start three servers", "", () => Promise.all([1, 2, 3].map((each) => cluster.start(each))));
 
   say(`\n$ ciruela sync --replace ${basename(original)}:/site/current 127.0.0.1\n`);
   const note = `${tree.files} files, ${tree.bytes} bytes`;
-  const status = await timed("upload to three servers", note, () => cluster.client(upload, "inherit"));
-  if (status !== 0) return complain(`the upload ended with status ${status}`);
-  if (!equalEverywhere(cluster, [1, 2, 3], tree.digest)) return complain("a server has another content");
-  say("\nAll three trees have the same content as the source.");
+  const status = await timed("Deploy to three servers", note, () => cluster.client(upload, "inherit"));
+  if (status !== 0) return complain(`the deployment failed with exit status ${status}`);
+  if (!equalEverywhere(cluster, [1, 2, 3], tree.digest))
+    return complain("the files on a server differ from the source");
+  say("\nVerified: all three servers have the same files as the source.");
 
-  say("\nThe client is gone. A fourth, empty server starts, which is in nobody's list.");
-  const caught = await timed("a fourth server catches up", "from its neighbours", async () => {
+  say("\nThe client has exited. Starting a fourth, empty server that no other server lists.");
+  const caught = await timed("Fourth server catches up", "downloaded from its peers", async () => {
     await cluster.start(4);
     return waitFor(() => hasTree(cluster, 4, tree.digest));
   });
   if (!caught) return complain("the fourth server did not catch up");
 
-  say("\nOne file changes; a reader polls while the directory is replaced.");
+  say("\nChanging one file and deploying again, while a reader continuously reads the directory.");
   appendFileSync(join(source, "CHANGED.txt"), `changed\n`);
   const changed = readTree(source);
   const reader = startReader(join(cluster.siteOf(1), "current"), [tree.digest, changed.digest]);
-  const again = await timed("replace after a change", "unchanged files are linked", () =>
+  const again = await timed("Deploy the change", "unchanged files are hard-linked", () =>
     cluster.client(upload, "ignore"),
   );
-  if (again !== 0) return complain(`the second upload ended with status ${again}`);
-  await timed("the fourth has it as well", "it asks, since nobody tells it", () =>
+  if (again !== 0) return complain(`the second deployment failed with exit status ${again}`);
+  await timed("Fourth server gets the change", "it polls its peers, because they do not list it", () =>
     waitFor(() => equalEverywhere(cluster, [1, 2, 3, 4], changed.digest)),
   );
   const read = await reader.stop();
   if (!equalEverywhere(cluster, [1, 2, 3, 4], changed.digest))
-    return complain("a server has not the changed content");
-  if (read.torn > 0) return complain(`a reader saw ${read.torn} times something between the two versions`);
-  say(`${read.reads} whole reads meanwhile: each saw the old or the new version, none a mixture.\n`);
+    return complain("a server does not have the new version");
+  if (read.torn > 0) return complain(`${read.torn} reads saw a mixture of the two versions`);
+  say(`Verified: each of ${read.reads} reads saw either the old version or the new one, never a mixture.\n`);
 
   printTable(rows);
   await printServers(cluster);
@@ -214,21 +219,22 @@ async function printServers(cluster: Cluster): Promise<void> {
 
 function printNext(cluster: Cluster, source: string, once: boolean): void {
   const file = join(cluster.siteOf(1), "current", "CHANGED.txt");
-  say(`\nAn application reads a plain file: ${file} says "${readFileSync(file, "utf8").trim()}".`);
+  say(`\nApplications read ordinary files: ${file} contains "${readFileSync(file, "utf8").trim()}".`);
   if (once) {
-    say("\nTo try next: `npm start` at a terminal, which keeps the cluster and shows what to type, or");
-    say("  npm start -- DIRECTORY      the same with a directory of yours");
-    say("  npx ciruela sync --help     the client;  npx ciruela-server --help  the server");
-    say("  npm run sim -- --seed 1     the same code under partitions and power cuts");
+    say("\nNext, run `npm start` in a terminal to keep the cluster running, or try:");
+    say("  npm start -- DIRECTORY      deploy your own directory");
+    say("  npx ciruela help            list the client's commands");
+    say("  npm run sim -- --seed 1     simulate network partitions and power failures");
     return;
   }
-  say("\nTo try next, in another terminal:");
+  say("\nTry these commands in another terminal:");
   say(`  echo hello > ${join(source, "hello.txt")}`);
   say(
     `  npx ciruela --port ${cluster.port} sync -i ${cluster.keyFile} --replace ${source}:/site/current 127.0.0.1`,
   );
   say(`  cat ${join(cluster.siteOf(3), "current", "hello.txt")}`);
-  say(`  curl http://127.0.0.2:${cluster.port}/status/`);
+  say(`  npx ciruela --port ${cluster.port} status 127.0.0.1`);
+  say(`\nThe dashboard is at http://127.0.0.1:${cluster.port}/`);
 }
 
 main(process.argv.slice(2)).then(

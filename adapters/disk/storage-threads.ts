@@ -126,7 +126,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       });
       worker.on("messageerror", fail);
       worker.on("error", fail);
-      worker.on("exit", (code) => fail(new Error(`storage thread ${at} ended with ${code}`)));
+      worker.on("exit", (code) => fail(new Error(`storage thread ${at} exited with status ${code}`)));
     });
   }
 

@@ -40,7 +40,7 @@ export function createHookRunner(patienceMs = PATIENCE_MS): Hooks {
       });
     },
     end(op) {
-      running.get(op)?.abort("the server does not need it any more");
+      running.get(op)?.abort("cancelled by the server");
     },
     close() {
       isClosed = true;
@@ -55,7 +55,7 @@ async function runHook(run: HookRun, stop: AbortController, patienceMs: number):
   const { command, timeoutMs, directory } = run.hook;
   const folder = folderOf(run);
   const words = command.map((word) => word.replaceAll(PLACEHOLDER, folder));
-  const timer = setTimeout(() => stop.abort(`no end within ${timeoutMs / 1_000} s`), timeoutMs);
+  const timer = setTimeout(() => stop.abort(`timed out after ${timeoutMs / 1_000} s`), timeoutMs);
   const options = {
     cwd: directory ?? folder,
     env: { ...process.env, ...(directory === undefined ? uploadLast() : {}), ...environmentOf(run, folder) },
@@ -102,7 +102,7 @@ function endOf(child: Running, changes: Uint8Array, stop: AbortSignal, patienceM
 /** Empty for an end without trouble. */
 function howEnded(code: number | null, signal: string | null): string {
   if (code === 0) return "";
-  return code === null ? `ended by ${signal ?? "a signal"}` : `exit code ${code}`;
+  return code === null ? `killed by ${signal ?? "a signal"}` : `exit code ${code}`;
 }
 
 /** Also what outlives the first process. Looks at the group until it has gone: its number may soon be that of another one. */

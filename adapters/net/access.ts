@@ -55,14 +55,14 @@ const NEEDS_TLS: Refusal = {
   status: 426,
   reason: "Upgrade Required",
   headers: { Upgrade: "TLS/1.3, HTTP/1.1", Connection: "Upgrade, close" },
-  body: "Ask with https.\n",
+  body: "This cluster requires HTTPS. Use https:// with the same host and port.\n",
 };
 /** RFC 7617. The realm is what browsers show. */
 const NEEDS_PROOF: Refusal = {
   status: 401,
   reason: "Unauthorized",
   headers: { "WWW-Authenticate": 'Basic realm="any user name, and the page token as password"' },
-  body: "Sign in with any user name, and the page token as password.\n",
+  body: "Sign in with any user name, and use the page token as the password. Run `ciruela-server token` on a server to print it.\n",
 };
 
 /** To a client whose keys the cluster knows. */
@@ -70,10 +70,10 @@ const NOT_READABLE: Refusal = {
   status: 403,
   reason: "Forbidden",
   headers: {},
-  body: "None of your keys may read this.\n",
+  body: "None of your keys is allowed to read this path.\n",
 };
 
-const METRICS_ALONE: Refusal = { ...NOT_READABLE, body: "This token is for /metrics alone.\n" };
+const METRICS_ALONE: Refusal = { ...NOT_READABLE, body: "This token grants access only to /metrics.\n" };
 
 export function createAccess(options: AccessOptions): Access {
   const { keyring, verifier, mayOpen, pageFor, readElsewhere = (_, __, done) => done([]) } = options;

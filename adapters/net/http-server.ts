@@ -209,7 +209,7 @@ function keepShort(socket: Socket): void {
 }
 
 const FOREIGN_HOST =
-  "Not a name of this server: ask by its address, or add the name to page-names in server.yaml and reload the server\n";
+  "Unknown host name. Use the server's IP address, or add the name to page-names in server.yaml and reload the server.\n";
 
 /** Peers read pages of each other, and wait for no stranger's. */
 type Desks = { readonly peers: PageDesk; readonly strangers: PageDesk };

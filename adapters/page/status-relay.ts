@@ -21,7 +21,7 @@ const REQUESTS_PER_PEER_MAX = 64;
 const BUFFERED_BYTES_MAX = 32 * 1024 * 1024;
 
 const STATUS_OF = { not_relayable: 400, not_listed: 403 } as const;
-const BUSY: RelayReply = { status: 503, body: "Too many relayed requests; try again.\n" };
+const BUSY: RelayReply = { status: 503, body: "Too many relayed requests. Try again later.\n" };
 
 /** `body` is JSON if the status is 200, and plain text otherwise. */
 export type RelayReply = { readonly status: number; readonly body: string };

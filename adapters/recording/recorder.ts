@@ -90,7 +90,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
     cut();
     const { images } = node.catalog;
     if (images > IMAGES_MAX)
-      throw new TooLarge(`the server has ${images} images, and a recording holds ${IMAGES_MAX}`);
+      throw new TooLarge(`the server has ${images} paths, but a recording can hold only ${IMAGES_MAX}`);
     segments = [...segments.slice(-1), { parts: [], indexes: new Map() }];
     writer.snapshot(node, now, ITEM_BYTES_MAX);
     cut();

@@ -45,7 +45,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
 
   function fail(why: string): void {
     close();
-    failed(`${file} ends here: ${why}`);
+    failed(`${file} is incomplete: ${why}`);
   }
 
   /** One write at a time, each at its place: the last one may be done again at the end. */
@@ -69,7 +69,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
     part(bytes) {
       if (!isOpen) return;
       const length = waiting.reduce((sum, each) => sum + each.length, bytes.length);
-      if (length > WAITING_BYTES_MAX && waiting.length > 1) return fail("the disk is too slow for it");
+      if (length > WAITING_BYTES_MAX && waiting.length > 1) return fail("the disk is too slow to keep up");
       waiting.push(...partOf(bytes));
       push();
     },
@@ -95,7 +95,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
 function troubleOf(file: string): string | null {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found === undefined || (found.isFile() && found.size === 0)) return null;
-  if (!found.isFile()) return `${file} is no plain file: name another one`;
+  if (!found.isFile()) return `${file} is not a regular file: specify another file`;
   const begin = Buffer.alloc(FIRST.length);
   const fd = openSync(file, "r");
   try {
@@ -105,5 +105,5 @@ function troubleOf(file: string): string | null {
   }
   return begin.toString("latin1") === FIRST
     ? null
-    : `${file} is no recording: remove it, or name another one`;
+    : `${file} exists and is not a recording: remove it, or specify another file`;
 }

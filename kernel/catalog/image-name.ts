@@ -19,13 +19,17 @@ export type NameRefusal =
  */
 export function checkImageName(path: VPath): Result<true, NameRefusal> {
   const parts = suffixOf(path);
-  if (parts.some((part) => part.startsWith("."))) return refused("reserved_name", "a part starts with a dot");
+  if (parts.some((part) => part.startsWith(".")))
+    return refused("reserved_name", "a path component starts with a dot");
   if (parts.some((part) => /\.(state|floor)$/.test(part)) || /\.(new|backup)$/.test(nameOf(path)))
-    return refused("reserved_name", "a part ends like a state file");
+    return refused("reserved_name", "a path component ends with the suffix of a state file");
   for (const part of path.slice(1).split("/")) {
     const bytes = byteStringOfText(part).length;
     if (bytes > IMAGE_NAME_BYTES_MAX)
-      return refused("name_too_long", `a part has ${bytes} bytes, and may have ${IMAGE_NAME_BYTES_MAX}`);
+      return refused(
+        "name_too_long",
+        `a path component is ${bytes} bytes long, and the limit is ${IMAGE_NAME_BYTES_MAX}`,
+      );
   }
   return accepted(true);
 }

@@ -63,8 +63,9 @@ function reportCleanups(node: NodeState, path: VPath): void {
   if (first === undefined) return problem(node, aboutCleanup(path), null);
   const others = failures.slice(1, NAMED_TREES_MAX).map(({ detail }) => detail);
   if (failures.length > NAMED_TREES_MAX) others.push(`and ${failures.length - NAMED_TREES_MAX} more`);
-  const more = others.length === 0 ? "" : `; other trees of this path remain too (${others.join("; ")})`;
-  problem(node, aboutCleanup(path), `${wordsOfDisk(first)}; the server retries until it is deleted${more}`);
+  const more =
+    others.length === 0 ? "" : `; other old directories of this path also remain (${others.join("; ")})`;
+  problem(node, aboutCleanup(path), `${wordsOfDisk(first)}; the server keeps trying to delete it${more}`);
 }
 const NAMED_TREES_MAX = 3;
 

@@ -166,8 +166,8 @@ export function grant(node: NodeState, download: Download, stage: Stage): "now" 
     bytes,
     at: node.now.mono,
   });
-  const needs = `the image needs ${Math.ceil(bytes / 2 ** 20)} MiB, and ${Math.floor(spare / 2 ** 20)} MiB are free beyond the reserve`;
-  const remedy = "make room; the server then fetches the image, if another server has it";
+  const needs = `the version needs ${Math.ceil(bytes / 2 ** 20)} MiB, but only ${Math.floor(spare / 2 ** 20)} MiB are free above the reserve`;
+  const remedy = "free up disk space; the server then downloads the version if another server has it";
   endSeen(node, `download ${path}`);
   tellSeen(node, `download ${path}`, `${needs} (no_space): ${remedy}`);
   return "never";

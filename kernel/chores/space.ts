@@ -32,7 +32,7 @@ export function spaceFound(node: NodeState, places: readonly Space[]): void {
   for (const { root, totalBytes } of places) {
     if (!node.chores.fullRoots.has(root)) continue;
     const mib = Math.ceil(reserveOf(totalBytes) / 2 ** 20);
-    const what = `less than ${mib} MiB are free, so that uploads are refused unless they free room: make room`;
+    const what = `less than ${mib} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`;
     problem(node, aboutSpace(root), what);
   }
 }

@@ -12,7 +12,7 @@ export function writingTried(node: NodeState, places: readonly Space[]): void {
   const barred = new Map<About, string>();
   for (const { root, refusal } of places) {
     if (refusal === undefined || (root !== null && !served.has(root))) continue; // that is a problem of its own
-    barred.set(aboutDisk(root), `new files cannot be written there: ${wordsOfDisk(refusal)}`);
+    barred.set(aboutDisk(root), `cannot write new files there: ${wordsOfDisk(refusal)}`);
     if (root !== null) directoryMended(node, root); // the start has found the same, and would not notice its end
   }
   for (const about of node.problems.list.keys())

@@ -172,7 +172,7 @@ export function adopted(node: NodeState, asked: DirectoryConfig, result: DiskRes
     const why = failureOf(result);
     refused.set(key, why);
     if (node.life.phase === "starting") return begin(node);
-    return problem(node, aboutDirectory(key), `${root} is not served: ${wordsOfDisk(why)}`);
+    return problem(node, aboutDirectory(key), `cannot serve ${root}: ${wordsOfDisk(why)}`);
   }
   const inventory = before === undefined ? after : mergeScans(before.inventory, after);
   const count = before?.scans ?? 0;
@@ -330,7 +330,7 @@ function aboutUploadKeys(key: string): About {
 function noKey(key: string, absent: readonly string[]): string {
   const whole = absent.find((name) => name.endsWith(".key"));
   if (whole !== undefined)
-    return `upload-keys in configs/${key}.yaml has ${whole}: write the name of that file without .key`;
+    return `upload-keys in configs/${key}.yaml lists ${whole}: write the name without the .key extension`;
   const files = absent.map((name) => `keys/${name}.key`).join(", ");
-  return `no such file: ${files}: add the public key there, or remove its name from upload-keys in configs/${key}.yaml`;
+  return `missing key file ${files}: add the public key there, or remove its name from upload-keys in configs/${key}.yaml`;
 }

@@ -73,8 +73,10 @@ export function takeAll(node: NodeState, all: readonly FoundImage[]): void {
     const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
     if (gone === 0) continue;
     const remedy =
-      gone === images ? "; if its file system is not mounted, stop the server, mount it, and start" : "";
-    const what = `${gone} of ${images} images are missing from ${root}: they are fetched again from other servers${remedy}`;
+      gone === images
+        ? "; if the file system is not mounted, stop the server, mount it and start the server again"
+        : "";
+    const what = `${gone} of ${images} paths are missing from ${root}: the server downloads them again from its peers${remedy}`;
     problem(node, aboutImages(key), what);
   }
 }
@@ -124,8 +126,8 @@ function takeFound(node: NodeState, found: FoundImage): void {
       isRemoved(rareAt(node.catalog.rare, found.path), committed, () => isListed(node.retention, found.path))
     ) {
       const isSame = found.floor !== null && compareVersions(committed, found.floor) === 0;
-      const which = isSame ? "a removed image" : "an image older than the removed one";
-      const what = `${found.path}: ${which} has reappeared on the disk: upload it again to keep it, or delete it`;
+      const which = isSame ? "a removed version" : "a version older than the removed one";
+      const what = `${found.path}: ${which} has reappeared on the disk: deploy it again to keep it, or delete it`;
       const base = { root: directory.root, names: imageFolders(found.path) };
       tellStart(node, found.path, what, {
         kind: "removed",
@@ -174,12 +176,12 @@ function readPublished(node: NodeState, { path, committed, promised, floor, publ
     by !== null && published !== null && compareVersions(by, published) >= 0;
   if (published === null || isSaid(here) || isSaid(floor)) return;
   putRare(node.catalog.rare, path, { published });
-  const newest = `${published.image.slice(0, 8)} of ${rfc3339(published.timestamp)}`;
+  const newest = `${published.image.slice(0, 8)} signed at ${rfc3339(published.timestamp)}`;
   const wrong =
     here === null
-      ? `the state of the last published image, ${newest}, is lost`
-      : `the image on the disk is older than the last published one, ${newest}`;
-  const what = `${path}: ${wrong}: another server brings that or a newer one; if none has it, upload it again`;
+      ? `the state file of the last deployed version, ${newest}, is missing`
+      : `the version on the disk is older than the last deployed version, ${newest}`;
+  const what = `${path}: ${wrong}: the server downloads that version or a newer one from a peer; if no peer has it, deploy it again`;
   const isTold = here === null ? promised === null : isPast(rareAt(node.catalog.rare, path), here);
   if (isTold) tellStart(node, path, what);
 }

@@ -83,7 +83,7 @@ const NOT_OF_THE_DISK: readonly string[] = [
   "copy_unreserved",
 ];
 
-const NO_ROOM = { ok: false, code: "no_space", detail: "the reserve would not stay free" } as const;
+const NO_ROOM = { ok: false, code: "no_space", detail: "free space would drop below the reserve" } as const;
 
 /** @param blocks  a download with a bound of bandwidth may have so many on the way; without it, it requests none now */
 export function fetchView(node: NodeState, blocks = 0): FetchView {
@@ -339,8 +339,8 @@ function tellOperator(node: NodeState, download: Download, purpose: DiskPurpose,
     if (isOver) problem(node, `download ${path}`, wordsOfNoText(node, path, result.detail));
   } else if (!result.ok && !NOT_OF_THE_DISK.includes(result.code)) {
     const next = isOver
-      ? "the download is given up, and tried again later"
-      : "then the download goes on automatically";
+      ? "the download was aborted and will be retried later"
+      : "the download then resumes automatically";
     problem(node, `download ${path}`, `${wordsOfDisk(result)}; ${next}`);
   } else if (result.ok && purpose.kind === "commit") problem(node, `download ${path}`, null);
 }

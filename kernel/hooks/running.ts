@@ -57,7 +57,11 @@ export function marksRead(
   if (!result.ok || result.value.kind !== "marks") {
     node.hooks.keys.delete(key); // the next round asks again
     const why = result.ok ? "" : `: ${result.detail}`;
-    return problem(node, about, `cannot read which commands have ended; new versions wait${why}`);
+    return problem(
+      node,
+      about,
+      `cannot read the hook results from the database, so new versions are on hold${why}`,
+    );
   }
   problem(node, about, null);
   node.hooks.keys.set(key, "known");

@@ -23,12 +23,12 @@ export function tellTrouble(node: NodeState, path: VPath): void {
 
 export function refusedSentence({ image, why }: Trouble): string {
   const words = why === undefined ? "" : `: ${why}`;
-  return `\`check\` has refused ${image.slice(0, 8)}${words}; when the version is wrong, upload a corrected one; when the server is mended, \`ciruela release retry\` tries it again`;
+  return `the \`check\` hook rejected ${image.slice(0, 8)}${words}; deploy a corrected version, or fix the server and run \`ciruela release retry\``;
 }
 
 function failedSentence({ image, why }: Trouble): string {
   const words = why === undefined ? "" : `: ${why}`;
-  return `\`after\` has failed for ${image.slice(0, 8)}${words}; when the version is wrong, upload a corrected one; when the server is mended, \`ciruela release retry\` runs it again`;
+  return `the \`after\` hook failed for ${image.slice(0, 8)}${words}; deploy a corrected version, or fix the server and run \`ciruela release retry\``;
 }
 
 /** How a command has ended, for a problem and a mark. */

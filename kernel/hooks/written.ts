@@ -32,7 +32,7 @@ export function treeLookedAt(
 }
 
 function refusedFor(names: readonly ByteString[], { how, output }: HookEnd): HookEnd {
-  const what = `it has written into the directory (${namesOf(names)})`;
+  const what = `the hook modified the version's files (${namesOf(names)})`;
   return { kind: "refused", how: how === "" ? what : `${how}, and ${what}`, output };
 }
 

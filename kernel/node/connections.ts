@@ -99,7 +99,7 @@ function notified(node: NodeState, conn: ConnId, notification: Notification): vo
   if (notification.type !== "PublishImage") return;
   const { image, part } = notification;
   if (!declareImage(node.watch, conn, image, node.config.limits, part)) {
-    trace(node, "frame_refused", { code: "too_many_watches", detail: "too many images on one connection" });
+    trace(node, "frame_refused", { code: "too_many_watches", detail: "too many uploads on one connection" });
     node.out.push({ kind: "close", conn });
     return;
   }

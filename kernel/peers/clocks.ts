@@ -66,10 +66,10 @@ function compare(node: NodeState): void {
   if (clocks.told !== null && Math.abs(clocks.told - middle) < APART_MS) return; // the same, with other times
   clocks.told = middle;
   const [own, theirs] = [node.now.wall, node.now.wall + middle].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
-  const what = `the clock of this server shows ${own}, but ${apart.length} of ${ahead.length} peers show about ${theirs}`;
+  const what = `this server's clock shows ${own}, but ${apart.length} of ${ahead.length} peers show about ${theirs}`;
   problem(
     node,
     "clocks of peers",
-    `${what}: correct this clock, and keep it synchronised, as with chrony or systemd-timesyncd`,
+    `${what}: correct this server's clock, and keep it synchronised with chrony or systemd-timesyncd`,
   );
 }

@@ -116,8 +116,8 @@ function hasShownSince({ peers: { dialects } }: NodeState, address: Address, at:
 /** For the operator: why an image with such a name does not come. */
 export function wordsOfNoText(node: NodeState, path: VPath, file: string): string {
   // The peer may have identified itself since the stage was refused.
-  const [first = "a server of peers.txt", ...others] = unshown(node);
+  const [first = "a server listed in peers.txt", ...others] = unshown(node);
   const who = others.length === 0 ? first : `${first} and ${others.length} other servers`;
-  const why = `the file name ${file} is not UTF-8, and ${who} may run ciruela 0.6.12, which crashes at such a name`;
-  return `${path}: ${why}: rename the file in the source, or upgrade all servers of peers.txt`;
+  const why = `the file name ${file} is not valid UTF-8, and ${who} may be running ciruela 0.6.12, which crashes on such names`;
+  return `${path}: ${why}: rename the file in the source directory, or upgrade every server in peers.txt`;
 }

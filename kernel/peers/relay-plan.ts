@@ -21,7 +21,7 @@ export function planRelay(
   url: string,
 ): Result<RelayPlan, "not_relayable" | "not_listed"> {
   const request = parseRelayRequest(url);
-  if (request === null) return refused("not_relayable", "Only status pages are relayed.");
+  if (request === null) return refused("not_relayable", "Only status endpoints can be relayed.");
   const address = listedAddressOf(node, request);
   if (address === null) return refused("not_listed", "That server is not in the peer list.");
   return accepted({

@@ -131,9 +131,9 @@ function ownFault(node: NodeState, silences: readonly Silence[]): OwnFault | nul
     ({ of, unanswered, since }) => of === "tcp" && unanswered > 0 && since > node.peers.pageAt,
   );
   if (closed.length < WITNESSES || closed.every(({ told }) => told === null)) return null;
-  const remedy = `open port ${node.config.port} for TCP in both directions, first in the firewall of this server`;
+  const remedy = `open port ${node.config.port} for TCP in both directions, starting with this server's firewall`;
   return {
-    what: `other servers are heard over UDP, and none answers over TCP: ${remedy}`,
+    what: `other servers are reachable over UDP, but none is reachable over TCP: ${remedy}`,
     explains: "udp_only",
   };
 }
@@ -266,7 +266,7 @@ export function namesTold(
   if (peers.length > peersMax)
     names.set(
       "list",
-      `the names of peers.txt lead to ${peers.length} addresses, of which ${peersMax} are used`,
+      `the names in peers.txt resolve to ${peers.length} addresses, but only ${peersMax} are used: remove some entries`,
     );
   for (const about of node.problems.list.keys()) {
     if (!about.startsWith(PEER)) continue;
@@ -287,20 +287,20 @@ function wordsOf(node: NodeState, place: ListedAddress, contact: Contact): strin
   const who = address.startsWith(name) ? address : `${name} (${address})`;
   const heardAt = heardThere(node.gossip.view, place);
   const heard =
-    heardAt === null ? "not heard since this server started" : `last heard ${wallTime(node, heardAt)}`;
+    heardAt === null ? "not seen since this server started" : `last seen ${wallTime(node, heardAt)}`;
   const words = `${who} ${contactWords(contact, address, contact === "udp_only" ? "" : heard)}`;
   if (contact === "udp_only") return words;
   const key =
     node.config.security.mode === "closed" ? ", and that both servers have the same cluster.key" : "";
   const newcomers = contact === "tcp_only" ? newcomersOf(node.gossip.view, node.life.clock.mono) : [];
-  const others = `; this server drops datagrams from ${newcomers.join(", ")}: if that is its address, add it to peers.txt`;
+  const others = `; this server is dropping datagrams from ${newcomers.join(", ")}: if that is the peer's address, add it to peers.txt`;
   return `${words}${key}${newcomers.length === 0 ? "" : others}`;
 }
 
 function wordsOfNobody(node: NodeState, heardAt: MonoMs | null): string {
-  const since = heardAt === null ? "since the start" : `since ${wallTime(node, heardAt)}`;
+  const since = heardAt === null ? "since start-up" : `since ${wallTime(node, heardAt)}`;
   const { port } = node.config;
-  return `no other server has been heard ${since}: check that UDP port ${port} of this server is open in both directions, and that the other servers list it in their peers.txt`;
+  return `no UDP traffic has arrived from any other server ${since}: check that UDP port ${port} on this server is open in both directions, and that the other servers list it in their peers.txt`;
 }
 
 /** Silent addresses of the list, sorted: never heard, or not for a while and without an answer. */

@@ -122,8 +122,8 @@ function tellTwins({ config, gossip: { view }, peers, problems, now }: NodeState
   const told = Array.from(byMachine.values(), (servers) => [...servers.values()]).filter(
     ({ length }) => length > 1,
   );
-  const what = told.map((servers) => `${servers.slice(0, TOLD_MAX).join(" and ")} have the same machine id`);
+  const what = told.map((servers) => `${servers.slice(0, TOLD_MAX).join(" and ")} have the same machine ID`);
   const remedy =
-    "give each its own /etc/machine-id, as with systemd-machine-id-setup, and restart it: until then they ignore each other";
+    "they ignore each other until you give each its own /etc/machine-id (run systemd-machine-id-setup) and restart it";
   problem({ problems }, "machine id", what.length === 0 ? null : `${what.join("; ")}: ${remedy}`);
 }

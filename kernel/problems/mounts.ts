@@ -42,8 +42,8 @@ export function refreshMounts(node: NodeState, path: VPath): void {
 function describeMounts(mounts: readonly string[]): string {
   const more = mounts.length > NAMED_MAX ? ` and ${mounts.length - NAMED_MAX} more` : "";
   const effect =
-    "the server leaves its files alone, but a mount stays with the old version when the image is replaced";
-  const remedy = "unmount it, mount it outside the image, and put a symbolic link to it into the image";
+    "the server does not touch its files, but the mount stays with the old version after the next deployment";
+  const remedy = "unmount it, mount it outside the path, and deploy a symbolic link to it";
   return `a volume is mounted at ${mounts.slice(0, NAMED_MAX).join(", ")}${more}; ${effect}: ${remedy}`;
 }
 

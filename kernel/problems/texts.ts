@@ -97,7 +97,7 @@ export function listingUnreadable(
   base: VPath,
   { address, code }: { readonly address: Address; readonly code: string },
 ): void {
-  const what = `${address} has sent an invalid list of its images (${code}): upgrade or restart that server`;
+  const what = `${address} sent an invalid listing (${code}): upgrade or restart that server`;
   tellSeen(node, `listing of ${base}`, what);
 }
 
@@ -107,8 +107,8 @@ export function levelsDiffer(
   { key, numLevels }: DirectoryConfig,
   { address, base }: { readonly address: Address; readonly base: VPath },
 ): void {
-  const theirs = `${address} has images there with num-levels ${levelOf(base) + 1}`;
-  const what = `${theirs}; they are not copied, because num-levels is ${numLevels} here: give all servers the same num-levels`;
+  const theirs = `${address} stores this base directory with num-levels ${levelOf(base) + 1}`;
+  const what = `${theirs}, but this server uses ${numLevels}, so its versions are not replicated: use the same num-levels on all servers`;
   tellSeen(node, `num-levels of ${key}`, what);
 }
 
@@ -164,7 +164,7 @@ export function offerRefused(node: NodeState, { path, version }: Upload, code: s
   if (isHere(node, path, version)) return avoid(REST_MS_MAX);
   const about: About = `download ${path}`;
   const why = wordsOfDisk({ code, detail: "" });
-  const what = `other servers have this image, but it cannot be stored here: ${why}; the server retries automatically`;
+  const what = `other servers have this version, but this server cannot store it: ${why}; the server retries automatically`;
   if (node.problems.list.get(about) !== what) problem(node, about, null); // only the last answer of a disk is true
   const since = tellSeen(node, about, what);
   avoid(since === null ? REST_MS_MAX : Math.min(Math.max(REST_MS, node.now.mono - since), REST_MS_MAX));
@@ -184,8 +184,8 @@ export function offerUnsigned(node: NodeState, { path, version }: Upload): void 
   const about: About = `upload-keys of ${keyOf(path)}`;
   if (node.problems.list.has(about) && !node.problems.sightings.has(about)) return; // it lacks a key, which may be the one
   const signed = rfc3339(version.timestamp).slice(0, 16).replace("T", " ");
-  const what = `${path}: another server has this image, signed on ${signed} UTC, but no key that was valid here at that time has signed it`;
-  const retired = `if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: ${lineOfRetired(version.timestamp, node.now)}`;
+  const what = `${path}: another server has a version signed on ${signed} UTC, but not by any key that was valid on this server at that time`;
+  const retired = `if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: ${lineOfRetired(version.timestamp, node.now)}`;
   tellSeen(node, about, `${what}: ${retired}; otherwise give all servers the same keys and upload-keys`);
 }
 

@@ -29,7 +29,7 @@ export function writeEvent(writer: Writer, event: Event, bytesMax: number): void
     case "frame": {
       const { conn, bytes } = event;
       const { from, to } = bulkIn(bytes) ?? { from: bytes.length, to: bytes.length };
-      if (bytes.length - (to - from) > bytesMax) throw new TooLarge("a frame has too many bytes");
+      if (bytes.length - (to - from) > bytesMax) throw new TooLarge("a frame is too large");
       writer.byte(FORM.frame);
       writer.whole(conn);
       writer.bytes(bytes, 0, from);
@@ -96,6 +96,6 @@ export function readEvent(reader: Reader): Event {
       return { kind: "disk_done", op, result: { ok: true, value: { kind, bytes } } };
     }
     default:
-      throw new Damaged(`an event of the form ${form}, which this version does not know`);
+      throw new Damaged(`unknown event format ${form}; the recording may be from a newer release`);
   }
 }

@@ -35,7 +35,7 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
 
   function byte(): number {
     const value = bytes[at++];
-    if (value === undefined) throw new Damaged("it ends within a value");
+    if (value === undefined) throw new Damaged("the data ends in the middle of a value");
     return value;
   }
 
@@ -52,7 +52,7 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
   /** How many follow, of which each takes so many bytes at least. */
   function count(size: number): number {
     const value = whole();
-    if (value * size > bytes.length - at) throw new Damaged("it ends within a value");
+    if (value * size > bytes.length - at) throw new Damaged("the data ends in the middle of a value");
     return value;
   }
 
@@ -66,13 +66,13 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
 
   function zeros(): number {
     const length = whole();
-    if (length > ZEROS_MAX) throw new Damaged("more bytes are left out than a message can have");
+    if (length > ZEROS_MAX) throw new Damaged("the omitted bytes exceed the maximum message size");
     return length;
   }
   function text(kind: number): string {
     if (kind === KIND.oldText) return known(texts, whole());
     if (kind !== KIND.text && kind !== KIND.wideText && kind !== KIND.hex)
-      throw new Damaged("a name is no text");
+      throw new Damaged("a name is not a string");
     const value = kind === KIND.hex ? hex() : units(kind === KIND.text ? 1 : 2);
     texts.push(value);
     return value;
@@ -80,7 +80,7 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
 
   function hex(): string {
     const length = byte();
-    if (length > bytes.length - at) throw new Damaged("it ends within a value");
+    if (length > bytes.length - at) throw new Damaged("the data ends in the middle of a value");
     at += length;
     return toHex(bytes.subarray(at - length, at));
   }
@@ -145,7 +145,7 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
         const type = NUMBERS[byte()];
         const content = raw();
         if (type === undefined || content.length % type.BYTES_PER_ELEMENT !== 0)
-          throw new Damaged("an array of numbers of an unknown kind");
+          throw new Damaged("unknown kind of numeric array");
         return begun(new type(content.buffer));
       }
       case KIND.zeros:
@@ -171,7 +171,7 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
   function record(names: readonly string[]): object {
     const value: Record<string, unknown> = begun({});
     for (const name of names) {
-      if (name === "__proto__") throw new Damaged("a member has a name that none has");
+      if (name === "__proto__") throw new Damaged("a field has an invalid name");
       value[name] = read();
     }
     return value;
@@ -194,11 +194,11 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
 
 function known<T>(all: readonly T[], number: number): T {
   const value = all[number];
-  if (value === undefined) throw new Damaged("a value refers to one that is not there");
+  if (value === undefined) throw new Damaged("a value refers to a missing value");
   return value;
 }
 
 function floatOf(bytes: Uint8Array<ArrayBuffer>): number {
-  if (bytes.length !== 8) throw new Damaged("a number has not 8 bytes");
+  if (bytes.length !== 8) throw new Damaged("a number is not 8 bytes long");
   return new Float64Array(bytes.buffer)[0] ?? 0;
 }

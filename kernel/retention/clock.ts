@@ -44,7 +44,7 @@ export function lastRunKnown(state: ClockState, ranUntil: LastRun["ranUntil"], n
   if (ranUntil === null) return null;
   if (ranUntil === "unknown") {
     state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
-    return `the time of the last run cannot be read: auto-clean removes nothing for ${PAUSE_MS / 60_000} minutes; check the clock`;
+    return `cannot read the time of the last run: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
   }
   if (now.wall < ranUntil - STEP_MS_MAX) {
     state.behind = ranUntil;
@@ -53,7 +53,7 @@ export function lastRunKnown(state: ClockState, ranUntil: LastRun["ranUntil"], n
   if (now.wall <= ranUntil + AWAY_MS_MAX) return null;
   state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
   const days = Math.floor((now.wall - ranUntil) / 86_400_000);
-  return `this server last ran ${days} days ago: auto-clean removes nothing for ${PAUSE_MS / 60_000} minutes; check the clock`;
+  return `this server last ran ${days} days ago: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
 }
 
 export type Judged =
@@ -71,7 +71,7 @@ export function judgeClock(state: ClockState, now: Now): Judged {
   if (Math.abs(step) > STEP_MS_MAX) {
     state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
     const seconds = Math.round(step / 1000);
-    const what = `the clock was set by ${seconds} s: auto-clean removes nothing for ${PAUSE_MS / 60_000} minutes; check the clock`;
+    const what = `the clock jumped by ${seconds} s: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
     return { kind: "set", what };
   }
   if (now.mono < state.heldUntil) return { kind: "paused", what: null };
@@ -103,5 +103,5 @@ function stepOf({ last }: ClockState, now: Now): number {
 
 function behindWords(ranUntil: UnixMs, now: Now): string {
   const seconds = Math.ceil((ranUntil - now.wall) / 1000);
-  return `the clock is ${seconds} s behind the last run of this server: auto-clean removes nothing until it has caught up; correct the clock, or, if it is right, stop the server, delete the file "time" in its database, and start it`;
+  return `the clock is ${seconds} s behind this server's last run: auto-clean is paused until the clock catches up; correct the clock or, if it is right, stop the server, delete the file "time" from its database directory and start it again`;
 }

@@ -5,7 +5,7 @@
  *   unread     a line, or the whole file: nothing is removed
  *   empty      the same, if it ever had names: a script that makes it anew empties it first, and may fail
  *
- * `docs/configuration.md` has these rules for operators, under "Keep lists".
+ * `docs/reference/configuration.md` has these rules for operators, under "Keep lists".
  */
 import { type MonoMs, type VPath, nameOf, parentOf } from "../ids.ts";
 import {
@@ -101,20 +101,22 @@ export function judgeList(listed: Listed, images: Images, hadNames: boolean, now
 
 const NOTHING = { paths: new Set<VPath>(), unread: [] };
 const EMPTY =
-  "the file is empty, and had names before: if a program is writing it, wait; if the list is to keep nothing, write a name that no image has, such as none";
+  "the file is empty, but previously listed names: if a program is still writing it, wait; to keep nothing, list a name that does not exist, such as none";
 
 function unreadWords([first, ...more]: readonly KeepLine[], { key, numLevels }: ListPlace): string {
   const rest = more.length === 0 ? "" : ` (and ${more.length} more)`;
   if (first !== undefined && isMarkdownFence(first.text))
     return `line ${first.line} is ${MARKDOWN_FENCE.what}${rest}: ${MARKDOWN_FENCE.mend}`;
   const what =
-    first === undefined ? "" : `line ${first.line}, ${quoted(first.text)}, names no image of ${key}${rest}`;
-  return `${what}: write ${formOf(numLevels)}, or # in front of the line`;
+    first === undefined
+      ? ""
+      : `line ${first.line}, ${quoted(first.text)}, is not a valid path under ${key}${rest}`;
+  return `${what}: write ${formOf(numLevels)}, or comment out the line with #`;
 }
 
 function cutWords(unended: KeepLine | null, cut: VPath): string {
   const line = unended === null ? "the last line" : `line ${unended.line}, ${quoted(unended.text)},`;
-  return `${line} has no line end, and may be the beginning of ${cut}: add a line end if the name is complete`;
+  return `${line} does not end with a newline, and may be a truncated form of ${cut}: add a newline if the name is complete`;
 }
 
 const SHOWN_MAX = 60; // characters

@@ -60,7 +60,7 @@ export function listTrouble(state: RetentionState, { key, keepListFile }: Direct
   const trouble = listed === undefined ? "the file has not been read yet" : listed.trouble;
   return trouble === null
     ? null
-    : `${keepListFile}: ${trouble}; until that is fixed, nothing is removed from ${key}`;
+    : `${keepListFile}: ${trouble}; nothing is removed from ${key} until you fix this`;
 }
 
 /** Names of the keep list that lie directly in a base directory. */

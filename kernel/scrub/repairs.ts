@@ -60,7 +60,7 @@ export function scrubAnswered(node: NodeState, asked: VPath, result: DiskResult)
   if (is.kind === "unread") {
     if (isMounted || isKnownWrong(node.scrub, path)) return;
     const why = result.ok ? "unexpected" : wordsOfDisk(result);
-    const what = `the stored image cannot be read: ${why}; the server retries later`;
+    const what = `cannot read the stored version: ${why}; the server retries later`;
     return problem(node, aboutDamage(path), what);
   }
   tellWrong(node, path, image, is, result);
@@ -79,10 +79,10 @@ export function writtenByCheck(
   files: readonly ByteString[],
 ): void {
   if (getEntry(node.catalog, path).committed?.image !== image) return;
-  const what = `the command \`check\` has written into ${namesOf(files)}`;
+  const what = `the \`check\` hook modified ${namesOf(files)}`;
   const { isNews } = foundWrong(node, path, what);
   if (isNews) trace(node, "image_damaged", { path, image, what, detail: "" });
-  tellDamage(node, path, what, "let the command write elsewhere");
+  tellDamage(node, path, what, "change the hook so that it writes elsewhere");
   if (restingAt(node, path) === image) repairInTurn(node, path);
   else scrubAgainAt(node.scrub, path, (node.now.mono + REPAIR_LATER_MS) as MonoMs);
 }
@@ -206,8 +206,8 @@ function tellWrong(
 }
 
 function tellDamage(node: NodeState, path: VPath, what: string, remedy: string): void {
-  const next = `it is fetched again as soon as another server has it; ${remedy}`;
-  problem(node, aboutDamage(path), `the stored image is damaged, ${what}: ${next}`);
+  const next = `the server downloads it again as soon as a peer has it; ${remedy}`;
+  problem(node, aboutDamage(path), `the stored version is damaged, ${what}: ${next}`);
 }
 
 function aboutDamage(path: VPath): About {

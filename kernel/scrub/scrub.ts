@@ -198,7 +198,7 @@ function restOf(node: NodeState, current: Reading, answer: ScrubAnswer): Reading
 }
 
 export function wrongIn(answer: Exclude<ScrubAnswer, { kind: "failed" }>): string | null {
-  return answer.kind === "no_index" ? "its index is lost" : answer.wrong;
+  return answer.kind === "no_index" ? "its index is missing" : answer.wrong;
 }
 
 /** Called after a reading, and by other code that has found damage. */

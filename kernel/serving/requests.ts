@@ -124,7 +124,10 @@ function refuse(node: NodeState, asker: Asker, message: Request): void {
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir")
     return answerError(node, asker, MAY_NOT_READ);
   const { type, path, image } = message;
-  const [reason, detail] = ["signature_mismatch", "the client has proved no key that may upload there"];
+  const [reason, detail] = [
+    "signature_mismatch",
+    "the client has not authenticated with a key that is allowed to deploy to this path",
+  ];
   const client = node.links.conns.get(asker.conn)?.address;
   trace(node, "upload_refused", { path, image, reason, detail, ...(client === undefined ? {} : { client }) });
   answer(node, asker, { type, accepted: false, reason, hosts: new Map() });

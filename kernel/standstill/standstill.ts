@@ -44,7 +44,7 @@ export function lookForStandstill(node: NodeState): void {
   const found = new Map<About, string>();
   const still = stillDisk(standstill.disks, Math.min(FROZEN_MS, node.config.limits.stillMs));
   for (const disk of [...standstill.disks.frozen, ...(still === null ? [] : [still])])
-    found.set(`frozen disk ${disk}`, `it has not answered for a minute or more: ${FROZEN}`);
+    found.set(`frozen disk ${disk}`, `the disk has not responded for at least a minute: ${FROZEN}`);
   for (const address of standstill.lines.keys()) {
     const fault = faultOf(node, address, node.now.mono);
     const isTold = node.problems.list.has(`peer ${address}`) || node.peers.excused.has(address); // that it does not answer at all
@@ -63,7 +63,7 @@ function whatOf(node: NodeState, path: VPath): string | null {
   // While it is given up for a moment, what was told of it stays.
   if (download === undefined) return node.standstill.told.get(`${DOWNLOAD}${path}`) ?? null;
   const cause = causeFor(node, download, node.now.mono);
-  return cause === null ? null : `nothing has arrived for minutes: ${wordsOf(cause, node)}`;
+  return cause === null ? null : `no data has arrived for several minutes: ${wordsOf(cause, node)}`;
 }
 
 /** What another room has told under the same name says more, and stays. */
@@ -84,35 +84,35 @@ function tell(node: NodeState, found: ReadonlyMap<About, string>): void {
 }
 
 const FROZEN =
-  "check the kernel's log (dmesg), and whether a backup has frozen this file system (fsfreeze --unfreeze thaws it)";
+  "check the kernel log (dmesg), and whether a backup has frozen the file system (fsfreeze --unfreeze thaws it)";
 
 function wordsOfLine(node: NodeState, address: Address, fault: Fault): string {
   const name = node.gossip.view.listed.get(address)?.name ?? address;
   const server = address.startsWith(name) ? address : `${name} (${address})`;
   if (fault === "closed") return `${server} ${contactWords("udp_only", address)}`;
   const port = address.slice(address.lastIndexOf(":") + 1);
-  return `${server} is heard over UDP, but ${FAULTS[fault].replace("PORT", `port ${port}`)}`;
+  return `${server} is reachable over UDP, but ${FAULTS[fault].replace("PORT", `port ${port}`)}`;
 }
 
 const FAULTS: { readonly [Each in Exclude<Fault, "closed">]: string } = {
   narrow:
-    "its large packets are lost over TCP on the way to this server: let ICMP pass, or set a smaller MTU at both ends of the tunnel",
+    "its large packets are lost over TCP before they reach this server: allow ICMP, or lower the MTU at both ends of the tunnel",
   barred:
-    "gives this server only its pages, and no connection for images: let proxies and firewalls between them pass WebSocket at PORT",
+    "WebSocket connections to it fail although HTTP works: allow WebSocket on PORT in the proxies and firewalls between the two servers",
 };
 
 function wordsOf(cause: Cause, node: NodeState): string {
   switch (cause.kind) {
     case "disk":
-      return `the disk of ${cause.disk ?? "this server"} does not answer: ${FROZEN}`;
+      return `the disk of ${cause.disk ?? "this server"} is not responding: ${FROZEN}`;
     case "line": {
       const own = node.peers.excused.has(cause.address) ? node.problems.list.get("network") : undefined;
       return own ?? wordsOfLine(node, cause.address, cause.fault);
     }
     case "gone":
-      return "no server and no client has the rest: repeat the upload";
+      return "no server or client has the remaining data: deploy the version again";
     case "unknown":
-      return "the servers that have the image do not send it: look at their problems";
+      return "the servers that have the version are not sending it: check their problems with `ciruela status`";
     default:
       return unreachable(cause);
   }

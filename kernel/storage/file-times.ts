@@ -70,7 +70,7 @@ export function timesOf(signedMs: number, wallMs: number, seen: number): FileTim
   const later = Math.max(Math.min(Math.floor(signedMs / 1_000), near), seen + 1);
   const ahead = later - near;
   if (ahead > 0 && ahead <= WAIT_SECONDS_MAX)
-    refuse("clock_behind", `${ahead} s until files can be later than those of the version before`);
+    refuse("clock_behind", `${ahead} s until new files can have later times than the previous version`);
   const fresh = ahead > SET_BACK_SECONDS_MAX ? near : later;
   return { signedMs, seen, fresh, bound: Math.max(fresh, near), latest: fresh, linkedMs: 0 };
 }

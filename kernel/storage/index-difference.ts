@@ -27,7 +27,7 @@ export function cutIndex(text: Uint8Array, sums: Uint8Array | undefined): DiskVa
   return difference === null ? { kind: "bytes", bytes: text } : { kind: "difference", bytes: difference };
 }
 
-export const OLDER_GONE = "the older index cannot be read any more";
+export const OLDER_GONE = "the older index is no longer readable";
 
 /** Refuses: `index_invalid`. */
 export function* joinIndex(
@@ -38,6 +38,6 @@ export function* joinIndex(
   if (before === null) return refuse("index_invalid", OLDER_GONE);
   return (
     applyDifference(before, difference) ??
-    refuse("index_invalid", "the difference does not fit the older index")
+    refuse("index_invalid", "the delta does not apply to the older index")
   );
 }

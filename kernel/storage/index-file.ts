@@ -168,7 +168,7 @@ function* readIn(dir: Handle, image: ImageId): StorageProgram<Verified | null> {
     if (parsed.ok) return { text: own.bytes, index: parsed.value };
   }
   const backup = yield* setAside(dir, indexFile(image), TAG);
-  return refuse("index_missing", `was not what its name says, now ${backup}`);
+  return refuse("index_missing", `the index did not match its ID, and was renamed to ${backup}`);
 }
 
 export function* sealIndex(tree: IndexBody, older?: Printed): StorageProgram<Verified> {

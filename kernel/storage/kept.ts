@@ -31,7 +31,7 @@ export function* keepVersion(db: RootName, request: DiskRequest<"keep_version">)
   const { place, state, stage, isTakenBack, hasFailed } = request;
   const { path } = place;
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
-    refuse("stage_incomplete", `${path} has no replaced version of the stage ${stage}`);
+    refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
   // No commit has synced the name of a tree that a check has refused.
   if (isTakenBack) yield* usingBase(place, sync);
   const mode = isTakenBack ? TAKEN_BACK : hasFailed === true ? AFTER_FAILED : "replace";

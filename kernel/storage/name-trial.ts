@@ -55,11 +55,15 @@ export function* tryNames(
   const around = foreignName(nameOf(path), stage); // the longest of those that are made of it
   const { long, alike } = doubtsOf(index, top, ages);
   if (around.length > SHORT_NAME_BYTES && !(yield* isTaken(base, around)))
-    throw new FsFailure("name_too_long", "stat_name", `no name of ${around.length} bytes, as ${around}`);
+    throw new FsFailure(
+      "name_too_long",
+      "stat_name",
+      `cannot create a name of ${around.length} bytes, such as ${around}`,
+    );
   if (long !== null && !(yield* isTaken(base, long.name)))
     refuse(
       "index_name_too_long",
-      `no name of ${long.name.length} bytes, as ${shown(long.prefix, long.name)}`,
+      `cannot create a name of ${long.name.length} bytes, such as ${shown(long.prefix, long.name)}`,
     );
   if (alike.size === 0) return;
   const trial = probeName(stage, "names");
@@ -96,7 +100,7 @@ function* tryGroup(dir: Handle, { prefix, names }: Group): StorageProgram<void> 
     if (at % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
     if ((yield* unless("exists", make(dir, name))) !== null) continue;
     const other = yield* otherOf(dir, name, names.slice(0, at));
-    refuse("index_conflict", `${shown(prefix, other)} and ${shown(prefix, name)} are one name`);
+    refuse("index_conflict", `${shown(prefix, other)} and ${shown(prefix, name)} collide`);
   }
   for (const [at, name] of names.entries()) {
     if (at % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();

@@ -182,7 +182,11 @@ function component(text: string): FileName {
 /** Fails with `name_too_long`, as the disk would: what a start finds may have a name without room for the others. */
 function ofBytes(bytes: string): FileName {
   if (bytes.length > FILE_NAME_BYTES_MAX)
-    throw new FsFailure("name_too_long", "stat_name", `no name of ${bytes.length} bytes, as ${bytes}`);
+    throw new FsFailure(
+      "name_too_long",
+      "stat_name",
+      `cannot create a name of ${bytes.length} bytes, such as ${bytes}`,
+    );
   const name = parseFileName(bytes as ByteString);
   if (name === null) throw new Error(`invariant broken: ${JSON.stringify(bytes)} is one component`);
   return name;

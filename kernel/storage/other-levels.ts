@@ -100,5 +100,5 @@ function* isPromised(dir: Handle, name: string): StorageProgram<boolean> {
 }
 
 function refuseFor(path: string): never {
-  refuse("images_of_other_levels", `${path} is from before num-levels was changed`);
+  refuse("images_of_other_levels", `${path} was stored before num-levels was changed`);
 }

@@ -132,7 +132,7 @@ function* refuseOlder(dir: Handle, name: string, offered: SignedState): StorageP
   const state = own.kind === "bytes" ? decodeState(own.bytes) : null;
   const [here, coming] = [state?.ok === true ? versionOf(state.value) : null, versionOf(offered)];
   if (here !== null && coming !== null && compareVersions(coming, here) < 0)
-    refuse("older_than_present", `the stored image is of ${here.timestamp}`);
+    refuse("older_than_present", `the stored version has the timestamp ${here.timestamp}`);
 }
 
 function* standsAt(place: Place): StorageProgram<boolean> {

@@ -76,7 +76,7 @@ function* judge(states: Handle, path: VPath, { timestamp, image }: Floor): Stora
   const state = own.kind === "bytes" ? decodeState(own.bytes) : null;
   const version = state !== null && state.ok ? versionOf(state.value) : null;
   if (version?.image !== image || version.timestamp !== timestamp)
-    refuse("state_changed", `${path} is not what was to be removed`);
+    refuse("state_changed", `${path} is no longer the version that was to be removed`);
   yield* spareBelow(states, path);
   if ((yield* readPromise(states, name)) !== null) refuse("state_changed", `${path} is about to be replaced`);
 }

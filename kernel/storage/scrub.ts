@@ -76,7 +76,7 @@ function* differenceOfBlocks(
       continue;
     }
     for (let block = 0; block < digests.length / 32; block++, expected++)
-      if (!sameHash(digests, block, hashes, expected)) return `${file} has other bytes`;
+      if (!sameHash(digests, block, hashes, expected)) return `${file} has different content`;
   }
   return null;
 }

@@ -261,7 +261,10 @@ function checkEntries(count: number): void {
 /** Before there is room made for its digests: a sparse file may tell any size. */
 function checkSize({ blockCount, blockBytes }: IndexBuilder, path: ByteString, size: number): void {
   if (blockCount + blocksOf(size, blockBytes) <= BLOCKS_MAX) return;
-  refuse("index_too_large", `${path} has ${size} bytes, and all files at most ${BLOCKS_MAX * blockBytes}`);
+  refuse(
+    "index_too_large",
+    `${path} is ${size} bytes, and the limit for all files together is ${BLOCKS_MAX * blockBytes}`,
+  );
 }
 
 /** Runs calls on an entry that was seen before. If it is gone or has another type, the source has changed; other errors get its path. */

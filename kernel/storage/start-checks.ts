@@ -30,5 +30,5 @@ export type StartCheck =
 export type CheckedProblem = { readonly what: string; readonly check: StartCheck };
 
 export function describeLeftover(failure: { readonly code: string; readonly detail: string }): string {
-  return `a leftover cannot be deleted: ${wordsOfDisk(failure)}; the server retries until it is deleted`;
+  return `cannot delete a leftover file or directory: ${wordsOfDisk(failure)}; the server keeps trying to delete it`;
 }

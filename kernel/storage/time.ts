@@ -39,7 +39,7 @@ export function* loadTime(
   const read = own.kind === "bytes" ? decodeTime(own.bytes) : null;
   if (read !== null) return read;
   const backup = yield* setAside(db, TIME_FILE, tag);
-  report(`when this server last ran is unreadable: kept as ${backup}`, backup);
+  report(`cannot read the time of the last run; the file was kept as ${backup}`, backup);
   return null;
 }
 

@@ -36,7 +36,7 @@ export function* loadTransfer(
   const transfer = own.kind === "bytes" ? decodeTransfer(own.bytes) : null;
   if (transfer !== null) return transfer;
   const backup = yield* setAside(db, TRANSFER_FILE, tag);
-  report(`transfer counters unreadable, start at 0; kept as ${backup}`, backup);
+  report(`cannot read the transfer counters, so they restart at 0; the file was kept as ${backup}`, backup);
   return NO_TRANSFER;
 }
 

@@ -4,63 +4,66 @@ import { type ByteString, textOfByteString } from "../text.ts";
 
 type Words = readonly [what: string, remedy: string];
 
-const DISK_MAY_FAIL = "check the kernel's log (dmesg): the disk may be failing";
+const DISK_MAY_FAIL = "check the kernel log (dmesg): the disk may be failing";
 const MOUNTED: Words = [
   "a mount point or an overlay is in the way",
-  "unmount it; to keep images on a volume of their own, mount that at the directory above them",
+  "unmount it; to store versions on a separate volume, mount it at the base directory",
 ];
 
-/** `docs/operations.md` has the same table. */
+/** `docs/reference/server.md` has the same table. */
 export const DISK_WORDS = {
-  no_space: ["the disk is full", "make room, in bytes, inodes or quota"],
-  read_only: ["the file system is read-only", "check the kernel's log (dmesg), then mount it writable"],
-  not_permitted: ["permission denied", "give the user of the server the right to read and write there"],
-  too_many_open: ["the server has too many open files", "raise its limit (LimitNOFILE= of the unit)"],
+  no_space: ["the disk is full", "free up disk space, inodes or quota"],
+  read_only: ["the file system is read-only", "check the kernel log (dmesg), then remount it read-write"],
+  not_permitted: ["permission denied", "give the server's user read and write access"],
+  too_many_open: ["the server has too many open files", "raise its limit (LimitNOFILE= in the systemd unit)"],
   too_many_links: [
-    "a file has as many hard links as the file system allows",
-    "keep the directory on another file system",
+    "a file has reached the file system's hard link limit",
+    "move the base directory to another file system",
   ],
-  missing: ["the file or directory does not exist", "bring it back, or mount its file system"],
+  missing: ["the file or directory does not exist", "restore it, or mount its file system"],
   already_exists: [
-    "a directory without an upload record is in the place of the image",
+    "a directory that Ciruela did not create already exists at the path",
     "move it away, or unmount it if it is a mount point",
   ],
-  not_a_directory: ["a file or link is in the place of a directory", "move it away"],
-  is_a_link: ["a link is in the place of a directory", "move it away"],
+  not_a_directory: ["found a file or symbolic link where a directory is expected", "move it away"],
+  is_a_link: ["found a symbolic link where a directory is expected", "move it away"],
   images_of_other_levels: [
-    "images from before num-levels was changed are in the place of this one, and are kept",
-    "set num-levels back, or move their states out of the database",
+    "versions stored before num-levels was changed occupy this path",
+    "restore the previous num-levels, or move their state files out of the database",
   ],
   busy: MOUNTED,
   other_device: MOUNTED,
-  catalog_full: ["the server has as many images as it can announce", "remove some, or use another directory"],
+  catalog_full: [
+    "the server has reached the maximum number of paths that it can announce",
+    "remove some paths, or use another base directory",
+  ],
   name_too_long: [
-    "the name of the image is too long for this file system",
-    "give the image a shorter name, or keep the directory on a file system that allows 255 bytes",
+    "the path's name is too long for this file system",
+    "use a shorter name, or move the base directory to a file system that allows 255-byte names",
   ],
   index_name_too_long: [
-    "a name in the image is too long for this file system",
-    "shorten it in the source, or keep the directory on a file system that allows 255 bytes",
+    "a file name in the version is too long for this file system",
+    "shorten it in the source, or move the base directory to a file system that allows 255-byte names",
   ],
   index_conflict: [
-    "two names in the image are one name on this file system",
-    "rename one in the source, or keep the directory on a file system that distinguishes case and Unicode forms",
+    "two file names in the version collide on this file system",
+    "rename one in the source, or move the base directory to a file system that distinguishes case and Unicode forms",
   ],
   clock_behind: [
     "the clock is behind the file times of the previous version",
-    "wait some seconds; if the problem stays, check whether the clock was set back",
+    "wait a few seconds; if the problem persists, check whether the clock was set back",
   ],
-  removal_begun: ["the image is not fully deleted yet", "the server retries until it is"],
+  removal_begun: ["the path is still being deleted", "the server retries until the deletion completes"],
   stage_incomplete: [
-    "the files on the disk differ from what the server has written",
-    "check that no other program writes there, and that the disk is sound",
+    "the files on the disk differ from the data that the server wrote",
+    "check that no other program writes there, and that the disk is healthy",
   ],
   stage_linked: [
     "another program, such as a snapshot with cp -al, has made a hard link to an incomplete file",
     "exclude .tmp.* from snapshots",
   ],
-  stage_unsynced: ["the disk did not confirm the written files", DISK_MAY_FAIL],
-  io: ["the disk has failed", DISK_MAY_FAIL],
+  stage_unsynced: ["the written files could not be flushed to the disk", DISK_MAY_FAIL],
+  io: ["the disk reported an I/O error", DISK_MAY_FAIL],
 } as const satisfies Readonly<Record<string, Words>>;
 
 const NAMED_MAX = 3;

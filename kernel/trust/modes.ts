@@ -89,10 +89,10 @@ function wordsOf({ config, trust }: NodeState, late: readonly ListedAddress[]): 
   const named = (mode: SecurityMode): string | null =>
     namesOf(late.filter(({ address }) => trust.modes.get(address)?.mode === mode));
   const [closed, mixed, open] = [named("closed"), named("mixed"), named("open")];
-  const since = `for more than a day this server has been ${config.security.mode}`;
+  const since = `for more than a day this server has been in ${config.security.mode} mode`;
   if (mixed !== null)
-    return `${since} and these servers mixed: ${mixed}; every host that reaches them can read their directories: write mode: closed into their server.yaml, and reload them`;
+    return `${since} while these servers are in mixed mode: ${mixed}; any host that can reach them can read their files: set mode: closed in their server.yaml, and reload them`;
   if (closed !== null)
-    return `${since} and these servers closed: ${closed}; every host that reaches this server can read its directories: write mode: closed into its server.yaml, and reload it`;
-  return `${since} and these servers without a cluster key: ${open}; give them cluster.key and close the cluster, or remove the key here and start with --mode open`;
+    return `${since} while these servers are in closed mode: ${closed}; any host that can reach this server can read its files: set mode: closed in its server.yaml, and reload it`;
+  return `${since} while these servers have no cluster key: ${open}; give them cluster.key and close the cluster, or remove the key from this server and start it with --mode open`;
 }

@@ -87,33 +87,35 @@ function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | 
     namesOf(servers.filter((place) => !has(place)));
   const gone = without(({ address }) => !hasGoneBack(node, address));
   if (gone !== null && mode === "mixed")
-    return `these servers have stopped using the cluster key, and are ignored: ${gone}; give them cluster.key, or reload all other servers (SIGHUP) if an older program runs there now`;
+    return `these servers have stopped using the cluster key and are ignored: ${gone}; give them cluster.key or, if you downgraded them, reload all other servers (SIGHUP)`;
   const foreign = without(({ address }) => trust.doubted.get(address)?.why !== "unopened");
   if (foreign !== null)
     return `these servers use a cluster key that this server does not have: ${foreign}; give all servers the same cluster.key`;
   const left = without(({ address }) => !hasRemovedKey(node, address));
   if (left !== null)
-    return `these servers were last heard with a cluster key that this server has removed: ${left}; give them its cluster.key, or remove them from peers.txt`;
+    return `these servers were last seen with a cluster key that this server has removed: ${left}; give them this server's cluster.key, or remove them from peers.txt`;
   const unproved = without(({ address }) => trust.proved.has(address));
-  if (unproved !== null) return `wait until these servers have proved a cluster key: ${unproved}`;
+  if (unproved !== null) return `wait until these servers have authenticated with a cluster key: ${unproved}`;
   if (second !== undefined) {
     for (const [at, key] of keys.entries()) {
       const lacking = without(({ address }) =>
         idsOf(trust.proved.get(address)?.accepts ?? "").includes(shortId(key)),
       );
       const which = ["the first key", "the second key"][at] ?? `the key ${key}`;
-      if (lacking !== null) return `add ${which} to cluster.key of these servers: ${lacking}`;
+      if (lacking !== null) return `add ${which} to cluster.key on these servers: ${lacking}`;
     }
     const others = without(({ address }) => trust.proved.get(address)?.uses === keys[0]);
-    if (others !== null) return `put the same key first in cluster.key of these servers: ${others}`;
+    if (others !== null) return `put the same key first in cluster.key on these servers: ${others}`;
     return "all servers have both keys and use the first one: if it is the old key, put the new one first everywhere; if it is the new key, remove the old one";
   }
   const more = without(({ address }) => trust.proved.get(address)?.accepts === first);
   if (more !== null)
-    return `these servers accept further keys: ${more}; give all servers the same cluster.key`;
-  if (mode === "mixed") return "every listed server speaks TLS: set mode: closed";
+    return `these servers accept additional keys: ${more}; give all servers the same cluster.key`;
+  if (mode === "mixed") return "every listed server uses TLS: set mode: closed";
   const mixed = without(({ address }) => trust.modes.get(address)?.mode !== "mixed");
-  return mixed === null ? null : `these servers still answer in plain: ${mixed}; set mode: closed there`;
+  return mixed === null
+    ? null
+    : `these servers still accept unencrypted traffic: ${mixed}; set mode: closed on them`;
 }
 
 function hasRemovedKey({ trust, config }: NodeState, address: Address): boolean {

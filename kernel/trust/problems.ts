@@ -90,14 +90,15 @@ function wordsOf({ config, gossip, trust }: NodeState, address: Address, { why }
   const name = gossip.view.listed.get(address)?.name ?? address;
   const server = address.startsWith(name) ? address : `${name} (${address})`;
   if (config.security.mode === "open")
-    return `${server} seals its datagrams with a cluster key, and this server runs without one: copy cluster.key from that server`;
+    return `${server} uses a cluster key, but this server has none: copy cluster.key from that server`;
   if (why === "unopened")
-    return `${server} seals its datagrams with a cluster key that this server does not have: give both servers the same cluster.key`;
-  const whatToDo = "copy cluster.key from this server, and check that it does not run with --mode open";
+    return `${server} uses a cluster key that this server does not have: give both servers the same cluster.key`;
+  const whatToDo =
+    "copy cluster.key from this server, and check that the peer is not running with --mode open";
   if (!trust.proved.has(address))
     return `${server} sends datagrams without a cluster key, which a closed server ignores: ${whatToDo}`;
-  const what = `${server} has stopped using the cluster key, so this server ignores it, and no upload passes between the two`;
+  const what = `${server} has stopped using the cluster key, so this server ignores it and nothing is replicated between the two`;
   const older =
-    "if an older program runs there now, reload this server (SIGHUP): then it does without the proof";
+    "if you downgraded the peer, reload this server (SIGHUP) so that it accepts the peer without authentication";
   return config.security.mode === "mixed" ? `${what}: ${whatToDo}; ${older}` : `${what}: ${whatToDo}`;
 }

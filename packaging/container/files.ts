@@ -8,7 +8,7 @@ const OWNER = 24_783;
 const OWNED = ["srv/ciruela", "srv/ciruela/site", "var/lib/ciruela"];
 
 const [root] = process.argv.slice(2);
-if (root === undefined) throw new Error("name the folder for the files");
+if (root === undefined) throw new Error("specify the output directory");
 layOut(root, process.execPath);
 cpSync("packaging/etc", join(root, "etc/ciruela"), { recursive: true });
 mkdirSync(join(root, "usr/share/doc/ciruela"), { recursive: true });

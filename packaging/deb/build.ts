@@ -43,7 +43,8 @@ Makes a Debian package of the programs and the Node that runs this, in FOLDER or
 
 function buildPackage(folder: string): string {
   const architecture = ARCHITECTURES[process.arch];
-  if (architecture === undefined) throw new Error(`no package is made for ${process.arch}`);
+  if (architecture === undefined)
+    throw new Error(`cannot build a package for the architecture ${process.arch}`);
   const { version, description } = JSON.parse(readFileSync("package.json", "utf8")) as {
     readonly version: string;
     readonly description: string;

@@ -16,5 +16,5 @@ export function warningOfNode(version: string, now: Date): string | null {
   const [major = ""] = version.split(".");
   const end = ENDS[major];
   if (end === undefined || now.toISOString().slice(0, end.length) <= end) return null;
-  return `warning: the package has Node ${version}, which has had no security fixes since ${end}: build it with a newer Node from nodejs.org`;
+  return `warning: the package contains Node ${version}, which has had no security fixes since ${end}: build it with a newer Node from nodejs.org`;
 }

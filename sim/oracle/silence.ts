@@ -35,7 +35,7 @@ const ABOUT = "peer ";
 /** A server that hears no other one says that once. */
 const NETWORK = "network";
 /** Of a server whose packets come, and no answers over TCP. */
-const CLOSED = "heard over UDP";
+const CLOSED = "reachable over UDP";
 
 /** It stands behind the name of the first member. */
 function machineIn(packet: Uint8Array): string {

@@ -60,5 +60,5 @@ function endOf(rules: HookRules, { event }: HookRun, number: number | null): Hoo
 }
 
 function late({ hook }: HookRun): HookEnd {
-  return { kind: "failed", how: `no end within ${hook.timeoutMs / 1_000} s`, output: "" };
+  return { kind: "failed", how: `timed out after ${hook.timeoutMs / 1_000} s`, output: "" };
 }

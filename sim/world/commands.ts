@@ -48,7 +48,7 @@ export function createCommands({ commandOf, draw, after, tell, changed }: Surrou
       const done = running.get(op);
       if (done === undefined) return;
       remove(op);
-      const how = "the server does not need it any more";
+      const how = "cancelled by the server";
       after(ENDED_MICROS, () => tell(() => done({ kind: "failed", how, output: "" })));
     },
     count: () => running.size,

@@ -92,7 +92,7 @@ test("what cantal says is told when it changes, and what it does not answer chan
   expect(await toldOf(["broken", ONE, "broken", ONE], 1)).toEqual(["10.0.0.1:1"]);
   expect(await toldOf([ONE, "", "", ""], 1)).toEqual([
     "10.0.0.1:1",
-    expect.stringMatching(/^10\.0\.0\.1:1 no answer at/),
+    expect.stringMatching(/^10\.0\.0\.1:1 no response from/),
   ]);
 });
 
@@ -100,7 +100,7 @@ test("a cantal that has just started knows no peer: the peers of before stay for
   const other = JSON.stringify({ peers: [peer({ primary_addr: "10.0.0.2:1" })] });
   expect(await toldOf([ONE, NONE, NONE, other], 100)).toEqual([
     "10.0.0.1:1",
-    expect.stringMatching(/^10\.0\.0\.1:1 it names no peers any more/),
+    expect.stringMatching(/^10\.0\.0\.1:1 Cantal no longer lists any peers/),
     "10.0.0.1:1 10.0.0.2:1",
   ]);
   expect((await toldOf([ONE, NONE, NONE], 600)).at(-1)).toBe("");

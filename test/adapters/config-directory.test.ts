@@ -42,8 +42,8 @@ test("the defaults are those of 0.6.12, and the hash is the vector's", () => {
   });
 });
 
-test("docs/configuration.md has every option that there is, and no other", () => {
-  const named = tableBelow("docs/configuration.md", "`configs/NAME.yaml`").flatMap(([option]) =>
+test("docs/reference/configuration.md has every option that there is, and no other", () => {
+  const named = tableBelow("docs/reference/configuration.md", "`configs/NAME.yaml`").flatMap(([option]) =>
     codeIn(option),
   );
   expect(named.toSorted(compareText)).toEqual(DIRECTORY_OPTIONS.toSorted(compareText));
@@ -98,22 +98,26 @@ const MISSING = [
   'a.yaml:1:1: append-only is missing: add a line "append-only: true"',
   'a.yaml:1:1: num-levels is missing: add a line "num-levels: 1"',
 ];
-const NOT_MAPPING = 'not a mapping: write lines such as "directory: /srv/images"';
-const WHOLE = "write a whole number, such as 2, 10_000, 0x10 or 4ki";
-const LEVELS = "write a number from 1 to 16";
-const DURATION = 'write a number and a unit, such as "2 days" or "1h 30min"';
+const NOT_MAPPING = 'not a YAML mapping: write lines such as "directory: /srv/images"';
+const WHOLE = "use a whole number, such as 2, 10_000, 0x10 or 4ki";
+const LEVELS = "use a number from 1 to 16";
+const DURATION = 'use a number and a unit, such as "2 days" or "1h 30min"';
 
 test.each<[string, string, readonly string[]]>([
   ["an empty file", "", MISSING],
   ["comments alone", "# nothing\n", MISSING],
   ["a list", "- a\n", [`a.yaml:1:1: ${NOT_MAPPING}`]],
   ["a text", "hello\n", [`a.yaml:1:1: ${NOT_MAPPING}`]],
-  ["two documents", `${GOOD}---\na: b\n`, ["a.yaml:4:1: a second document: keep one mapping in each file"]],
+  [
+    "two documents",
+    `${GOOD}---\na: b\n`,
+    ["a.yaml:4:1: more than one YAML document: keep one mapping in each file"],
+  ],
   ["a required option left out", "directory: /srv/a\nappend-only: true\n", MISSING.slice(2)],
   [
     "no levels",
     GOOD.replace("levels: 1", "levels: 0"),
-    [`a.yaml:3:13: num-levels is "0": ${LEVELS}; 0 is in the documentation of 0.6.12 and never worked`],
+    [`a.yaml:3:13: num-levels is "0": ${LEVELS}; the 0.6.12 documentation mentions 0, but it never worked`],
   ],
   [
     "too many levels",
@@ -125,11 +129,11 @@ test.each<[string, string, readonly string[]]>([
   [
     "a value left out",
     GOOD.replace("levels: 1", "levels:"),
-    ["a.yaml:3:1: num-levels is empty: write a value after the colon"],
+    ["a.yaml:3:1: num-levels is empty: add a value after the colon"],
   ],
-  ["yes", GOOD.replace("true", "yes"), ['a.yaml:2:14: append-only is "yes": write true or false']],
-  ["tRue", GOOD.replace("true", "tRue"), ['a.yaml:2:14: append-only is "tRue": write true or false']],
-  ["1 for a boolean", `${GOOD}auto-clean: 1\n`, ['a.yaml:4:13: auto-clean is "1": write true or false']],
+  ["yes", GOOD.replace("true", "yes"), ['a.yaml:2:14: append-only is "yes": use true or false']],
+  ["tRue", GOOD.replace("true", "tRue"), ['a.yaml:2:14: append-only is "tRue": use true or false']],
+  ["1 for a boolean", `${GOOD}auto-clean: 1\n`, ['a.yaml:4:13: auto-clean is "1": use true or false']],
   [
     "a wrong unit",
     `${GOOD}keep-recent: 2 fortnights\n`,
@@ -141,17 +145,17 @@ test.each<[string, string, readonly string[]]>([
   [
     "a quoted nothing",
     `${GOOD}keep-recent: ""\n`,
-    ["a.yaml:4:1: keep-recent is empty: write a value after the colon"],
+    ["a.yaml:4:1: keep-recent is empty: add a value after the colon"],
   ],
   [
     "keep nothing",
     `${GOOD}keep-min-directories: 0\n`,
-    ['a.yaml:4:23: keep-min-directories is "0": write a number from 1 to 4294967295'],
+    ['a.yaml:4:23: keep-min-directories is "0": use a number from 1 to 4294967295'],
   ],
   [
     "keep 2^32",
     `${GOOD}keep-max-directories: 4Gi\n`,
-    ['a.yaml:4:23: keep-max-directories is "4Gi": write a number from 1 to 4294967295'],
+    ['a.yaml:4:23: keep-max-directories is "4Gi": use a number from 1 to 4294967295'],
   ],
   [
     "a wrong letter",
@@ -161,7 +165,7 @@ test.each<[string, string, readonly string[]]>([
   [
     "a strange option",
     `${GOOD}colour: red\n`,
-    ['a.yaml:4:1: unknown option "colour": remove it, or put _ in front if it is a note'],
+    ['a.yaml:4:1: unknown option "colour": remove it, or prefix it with _ to have it ignored'],
   ],
   [
     "mixed spelling",
@@ -176,12 +180,12 @@ test.each<[string, string, readonly string[]]>([
   [
     "a list of lists",
     `${GOOD}upload-keys: [[a]]\n`,
-    ["a.yaml:4:15: an entry of upload-keys is not a name: write one name"],
+    ["a.yaml:4:15: an entry in upload-keys is not a name: use a single name"],
   ],
   [
     "an option twice",
     `${GOOD}directory: /srv/b\n`,
-    ['a.yaml:4:1: "directory" is already on line 1: keep one of the two'],
+    ['a.yaml:4:1: "directory" is already set on line 1: remove one of the two'],
   ],
   [
     "a mapping for a path",
@@ -192,14 +196,14 @@ test.each<[string, string, readonly string[]]>([
     "an include",
     `${GOOD}upload-keys: !Include keys.yaml\n`,
     [
-      'a.yaml:4:23: the tag "!Include": write the value without a tag',
+      'a.yaml:4:23: unsupported YAML tag "!Include": remove the tag',
       "a.yaml:4:23: upload-keys is not a list: write upload-keys: [NAME, NAME]",
     ],
   ],
   [
     "a tag that converts",
     `${GOOD}keep-min-directories: !!int 1\n`,
-    ['a.yaml:4:29: the tag "tag:yaml.org,2002:int": write the value without a tag'],
+    ['a.yaml:4:29: unsupported YAML tag "tag:yaml.org,2002:int": remove the tag'],
   ],
   [
     "a tab",
@@ -210,15 +214,15 @@ test.each<[string, string, readonly string[]]>([
     "a colon in a value",
     "directory: a: b\n",
     [
-      "a.yaml:1:12: Nested mappings are not allowed in compact mappings: put a value that contains a colon and a space in quotes",
+      "a.yaml:1:12: Nested mappings are not allowed in compact mappings: quote any value that contains a colon followed by a space",
     ],
   ],
   [
     "several at once",
     "directory: /srv/a\nappend-only: maybe\nnum-levels: x\nwhat: 1\n",
     [
-      'a.yaml:4:1: unknown option "what": remove it, or put _ in front if it is a note',
-      'a.yaml:2:14: append-only is "maybe": write true or false',
+      'a.yaml:4:1: unknown option "what": remove it, or prefix it with _ to have it ignored',
+      'a.yaml:2:14: append-only is "maybe": use true or false',
       `a.yaml:3:13: num-levels is "x": ${WHOLE}`,
     ],
   ],
@@ -230,17 +234,17 @@ test.each([
   [
     "min above max",
     "keep-min-directories: 5\nkeep-max-directories: 3\n",
-    "a.yaml:4:23: keep-min-directories (5) is above keep-max-directories (3): lower the one or raise the other",
+    "a.yaml:4:23: keep-min-directories (5) is greater than keep-max-directories (3): lower the minimum or raise the maximum",
   ],
   [
     "a name of a key that leaves the folder",
     "upload-keys: [ok, a/b]\n",
-    'a.yaml:4:19: "a/b" is not the name of a key: name a file of keys/ without .key',
+    'a.yaml:4:19: "a/b" is not a valid key name: use the name of a file in keys/ without the .key extension',
   ],
   [
     "an empty keep list file",
     "auto-clean: true\nkeep-list-file:\n",
-    "a.yaml:5:1: keep-list-file is empty, so that no list protects an image: name a file, or remove the line",
+    "a.yaml:5:1: keep-list-file is empty, so no keep list is used: specify a file, or remove the line",
   ],
 ])("what 0.6.12 runs with is taken, and told: %s", (_, more, told) => {
   const parsed = parse(`${GOOD}${more}`);
@@ -263,7 +267,7 @@ test("options come from other mappings by <<, and what is written beside it coun
   });
   expect(read(`${base}${site}<<: [*a, *b]\n`)).toMatchObject({ numLevels: 1, autoClean: true });
   expect(read(`${base}${GOOD}<<: *c\n`)).toEqual(
-    expect.arrayContaining([expect.stringMatching(/no mapping/)]),
+    expect.arrayContaining([expect.stringMatching(/does not refer to a mapping/)]),
   );
   expect(read(`_x: &x {colour: red}\n${GOOD}<<: *x\n`)).toEqual([
     expect.stringMatching(/unknown option "colour"/),
@@ -272,10 +276,10 @@ test("options come from other mappings by <<, and what is written beside it coun
 
 test("bytes that are not UTF-8 are named with their line; a BOM is not in the way", () => {
   expect(problemsOf(Buffer.from(GOOD, "utf16le"))).toEqual([
-    expect.stringMatching(/^a\.yaml:1:1: not UTF-8 but UTF-16, .*: save it as UTF-8/),
+    expect.stringMatching(/^a\.yaml:1:1: encoded as UTF-16 .*: save it as UTF-8/),
   ]);
   expect(problemsOf(Buffer.from(`${GOOD}# caf\u00e9\n`, "latin1"))).toEqual([
-    "a.yaml:4:1: a line that is not UTF-8: save the file as UTF-8",
+    "a.yaml:4:1: the line is not valid UTF-8: save the file as UTF-8",
   ]);
   expect(problemsOf(`\ufeff${GOOD}`)).toEqual([]);
 });
@@ -291,7 +295,7 @@ test.each([
   [`${GOOD}upload-keys:\n \u00a0- ci\n`, "a.yaml:5:2"],
 ])("a no-break space, as web pages have them, is named where it stands: %j", (text, place) => {
   expect(problemsOf(text)).toEqual([
-    `${place}: U+00A0, a no-break space, where a space belongs: type a space here`,
+    `${place}: U+00A0, a no-break space, where a space is expected: replace it with an ordinary space`,
   ]);
 });
 
@@ -302,7 +306,7 @@ test("a no-break space within a value, a note or a comment is accepted", () => {
 
 test("what the YAML library says is cut and does nothing to a terminal; depth and length have bounds", () => {
   expect(problemsOf('"\\\u0007')).toContain(
-    "a.yaml:1:2: Invalid escape sequence \\\\u0007: fix the YAML here",
+    "a.yaml:1:2: Invalid escape sequence \\\\u0007: fix the YAML syntax",
   );
   const long = problemsOf(`@${"x".repeat(5_000)}`);
   expect(Math.max(...long.map(({ length }) => length))).toBeLessThan(300);
@@ -310,7 +314,7 @@ test("what the YAML library says is cut and does nothing to a terminal; depth an
     /^a\.yaml:1:\d+: nested too deeply: write NAME: VALUE$/m,
   );
   expect(problemsOf(`${GOOD}#${"x".repeat(64 * 1024)}`)).toEqual([
-    "a.yaml:1:1: larger than 65536 bytes: make it shorter",
+    "a.yaml:1:1: larger than 65536 bytes: reduce its size",
   ]);
 });
 

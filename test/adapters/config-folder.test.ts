@@ -85,8 +85,8 @@ test("enforced readers: a directory or key that does not exist is a warning", ()
   write({ "server.yaml": "enforce-download-keys: [a, b]\n" });
   const { warnings } = read();
   expect(warnings.map((each) => each.replace(/: put.*/, ""))).toEqual([
-    'configs/a.yaml:4:25: no key "gone" of download-keys',
-    'server.yaml:1:28: enforce-download-keys names "b", which is no directory of this server: name a file of configs/ without .yaml',
+    'configs/a.yaml:4:25: key "gone" in download-keys not found',
+    'server.yaml:1:28: enforce-download-keys lists "b", which is not a base directory on this server: use the name of a file in configs/ without the .yaml extension',
   ]);
   const result = readFolder(folder, join(base, "db"));
   expect(result).toMatchObject({
@@ -116,7 +116,7 @@ test("retired keys have the names of the others, and each a date", () => {
     { key: HEX_1, until, name: null, uploads: false },
   ]);
   write({ "retired-keys/master.key": KEY_1 });
-  const mend = 'put expiry-time="YYYYMMDDZ" and a space in front of each';
+  const mend = 'put expiry-time="YYYYMMDDZ" and a space before each key';
   expect(read().problems).toEqual([
     `retired-keys/master.key:1:1: 1 of its keys have no expiry date: ${mend}`,
   ]);
@@ -124,8 +124,8 @@ test("retired keys have the names of the others, and each a date", () => {
 
 test("an empty or missing folder is a server that stands alone and holds nothing", () => {
   const warnings = [
-    "configs:1:1: no such folder: no directory is served; create it, and put NAME.yaml there",
-    "peers.txt:1:1: no such file: this server has no peers; list the other servers there, one a line",
+    "configs:1:1: no such directory: the server has nothing to serve; create the directory and add a NAME.yaml file to it",
+    "peers.txt:1:1: no such file: this server has no peers; list the other servers in this file, one per line",
   ];
   expect(read()).toEqual({ ok: true, problems: [], warnings });
   rmSync(folder, { recursive: true });
@@ -172,20 +172,20 @@ test("all problems of all files come at once", () => {
     problems: [
       'configs/b.yaml:1:1: directory is missing: add a line "directory: /srv/images"',
       'configs/b.yaml:1:1: append-only is missing: add a line "append-only: true"',
-      'configs/b.yaml:1:13: num-levels is "0": write a number from 1 to 16; 0 is in the documentation of 0.6.12 and never worked',
-      "configs/d.yaml:1:1: not a plain file: put a plain file here",
+      'configs/b.yaml:1:13: num-levels is "0": use a number from 1 to 16; the 0.6.12 documentation mentions 0, but it never worked',
+      "configs/d.yaml:1:1: not a regular file: replace it with a regular file",
       `master.key:1:1: unsupported key type "ecdsa-sha2-nistp256": ${advice}`,
       `keys/ci.key:1:1: not a key: "nonsense": ${advice}`,
-      "keys/dangling.key:1:1: a link to a missing file: remove it, or fix its target",
-      "keys/large.key:1:1: larger than 1048576 bytes: make it shorter",
-      "keys/loop.key:1:1: a link to itself: put a plain file here",
-      "keys/out.key:1:1: a link to a file outside of its folder: copy the file into the folder",
-      "keys/pipe.key:1:1: not a plain file: put a plain file here",
-      'configs/a.yaml:4:15: no key "nobody": put the public key into keys/nobody.key',
+      "keys/dangling.key:1:1: a symbolic link to a missing file: remove it, or fix its target",
+      "keys/large.key:1:1: larger than 1048576 bytes: reduce its size",
+      "keys/loop.key:1:1: a symbolic link loop: replace it with a regular file",
+      "keys/out.key:1:1: a symbolic link to a file outside its directory: copy the file into the directory",
+      "keys/pipe.key:1:1: not a regular file: replace it with a regular file",
+      'configs/a.yaml:4:15: key "nobody" not found: put the public key in keys/nobody.key',
     ],
     warnings: [
       "configs/x.yml:1:1: ignored: only *.yaml files are read: rename it to x.yaml",
-      'peers.txt:2:1: a URL, not a host: "http://a", line skipped: write one name or address a line, such as node1.example.org, 10.0.0.1, ::1 or [::1]:24783',
+      'peers.txt:2:1: expected a host, but found the URL "http://a", line skipped: write one host name or address per line, such as web1.example.org, 10.0.0.1, ::1 or [::1]:24783',
     ],
   });
 });
@@ -199,7 +199,7 @@ test("peers in lines that end with CR are all read; a file in UTF-16 is named as
   ]);
   expect(read()).toMatchObject({
     ok: true,
-    warnings: [expect.stringMatching(/^peers\.txt:1:1: not UTF-8 but UTF-16/)],
+    warnings: [expect.stringMatching(/^peers\.txt:1:1: encoded as UTF-16/)],
   });
 });
 
@@ -212,11 +212,11 @@ test("names of files: no part of a path, not UTF-8; a file where a folder belong
   expect(read()).toEqual({
     ok: false,
     problems: [
-      "configs/\ufffd.yaml:1:1: a name that is not UTF-8: rename the file",
-      "keys:1:1: not a folder: create a folder that the user of the server can read",
+      "configs/\ufffd.yaml:1:1: the file name is not valid UTF-8: rename the file",
+      "keys:1:1: not a directory: create a directory that the server's user can read",
     ],
     warnings: [
-      'configs/b.yaml:1:1: the same directory as "a": give each its own: their images would get mixed',
+      'configs/b.yaml:1:1: uses the same directory as "a": give each its own directory: their versions would be mixed up',
     ],
   });
 });
@@ -228,7 +228,7 @@ test("a directory in another one is told, whichever is read first; a longer name
     return read().warnings;
   };
   const told = [
-    'configs/b.yaml:1:1: this directory and that of "a" overlap: give each its own: replacing an image in the outer one would remove the inner one',
+    'configs/b.yaml:1:1: the directory overlaps the directory of "a": give each its own directory: a deployment to the outer directory could delete the inner one',
   ];
   expect(warningsOf("/srv/site", "/srv/site/sub")).toEqual(told);
   expect(warningsOf("/srv/site/sub", "/srv/site")).toEqual(told);
@@ -242,21 +242,21 @@ test("a directory that is another one by a link is told", () => {
   write({ "configs/a.yaml": at("site"), "configs/b.yaml": at("link"), "configs/c.yaml": at("link/new") });
   write({ "peers.txt": "" });
   expect(read().warnings).toEqual([
-    expect.stringContaining('b.yaml:1:1: the same directory as "a"'),
-    expect.stringContaining('c.yaml:1:1: this directory and that of "a" overlap'),
-    expect.stringContaining('c.yaml:1:1: this directory and that of "b" overlap'),
+    expect.stringContaining('b.yaml:1:1: uses the same directory as "a"'),
+    expect.stringContaining('c.yaml:1:1: the directory overlaps the directory of "a"'),
+    expect.stringContaining('c.yaml:1:1: the directory overlaps the directory of "b"'),
   ]);
 });
 
 test.each([
   ["db", "is the database directory"],
-  ["db/signatures", "lies in the database directory"],
+  ["db/signatures", "is inside the database directory"],
   ["link", "is the database directory"],
-  ["link/not/there", "lies in the database directory"],
-  ["etc", "is the configuration folder"],
-  ["etc/configs", "lies in the configuration folder"],
-  [".", "holds the database directory"],
-  ["/", "holds the configuration folder"],
+  ["link/not/there", "is inside the database directory"],
+  ["etc", "is the configuration directory"],
+  ["etc/configs", "is inside the configuration directory"],
+  [".", "contains the database directory"],
+  ["/", "contains the configuration directory"],
 ])("no directory may be, hold or lie in what the server itself needs: %s", (name, says) => {
   mkdirSync(join(base, "db"));
   symlinkSync("db", join(base, "link"));
@@ -277,5 +277,5 @@ test("while a server runs, sound lines count beside wrong ones", () => {
 
 test("a directory that a unit of systemd keeps read-only is told as that", () => {
   expect(closedRoot("EROFS").join(": ")).toMatch(/^read-only: .*ReadWritePaths=/);
-  expect(closedRoot("EACCES").join(": ")).toMatch(/^cannot be used \(EACCES\): give the user /);
+  expect(closedRoot("EACCES").join(": ")).toMatch(/^cannot be used \(EACCES\): give the server's user /);
 });

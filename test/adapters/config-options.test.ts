@@ -101,7 +101,13 @@ test("--version and --help are answers, also without a machine id", () => {
   const help = parse(["-h"], "");
   expect(help).toMatchObject({ kind: "print", text: expect.stringContaining("--check-config") });
   expect(parse(["--help"], "")).toEqual(help);
-  for (const word of ["configs/NAME.yaml", "peers.txt", "master.key", "SIGHUP", "0   stopped by SIGTERM"])
+  for (const word of [
+    "configs/NAME.yaml",
+    "peers.txt",
+    "master.key",
+    "SIGHUP",
+    "0   the server was stopped by SIGTERM",
+  ])
     expect(help).toMatchObject({ text: expect.stringContaining(word) });
 });
 
@@ -110,11 +116,11 @@ test.each<[readonly string[], string]>([
   [["--prot", "1"], "unknown option '--prot'\n(Did you mean --port?)"],
   [
     ["--scrub-every", "often"],
-    'option \'--scrub-every <time>\' argument \'often\' is invalid. "often" is not a time: write a number and a unit, such as "2 days" or "1h 30min".',
+    'option \'--scrub-every <time>\' argument \'often\' is invalid. "often" is not a duration: use a number and a unit, such as "2 days" or "1h 30min".',
   ],
   [
     ["--keep-replaced", "2 days"],
-    "option '--keep-replaced <time>' argument '2 days' is invalid. \"2 days\" is not from 2 seconds to 1 day.",
+    "option '--keep-replaced <time>' argument '2 days' is invalid. \"2 days\" is not between 2 seconds and 1 day.",
   ],
   [
     ["--scrub-every", "999ms"],
@@ -146,7 +152,7 @@ test.each<[readonly string[], string]>([
     ["--host", "localhost"],
     "option '--host <ip>' argument 'localhost' is invalid. \"localhost\" is not an IP address.",
   ],
-  [["--db-dir="], "option '--db-dir <dir>' argument '' is invalid. DIR is empty or contains a zero byte."],
+  [["--db-dir="], "option '--db-dir <dir>' argument '' is invalid. DIR is empty or contains a NUL byte."],
   [
     ["--override-machine-id=abc"],
     "option '--override-machine-id <hex32>' argument 'abc' is invalid. \"abc\" is not 32 hex digits.",

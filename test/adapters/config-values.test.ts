@@ -8,7 +8,7 @@ import { parsePeers } from "../../adapters/config/peers-file.ts";
 import { readTextFile } from "../../adapters/config/text-file.ts";
 
 const DAY = 86_400_000;
-const EXAMPLE = 'write a number and a unit, such as "2 days" or "1h 30min"';
+const EXAMPLE = 'use a number and a unit, such as "2 days" or "1h 30min"';
 
 test.each([
   ["2 days", 2 * DAY],
@@ -122,7 +122,7 @@ test.each([
   expect(parseSize(text)).toEqual({ ok: true, value });
 });
 
-const WHOLE = "write a whole number, such as 2, 10_000, 0x10 or 4ki";
+const WHOLE = "use a whole number, such as 2, 10_000, 0x10 or 4ki";
 test.each([
   ["", WHOLE],
   ["k", WHOLE],
@@ -158,7 +158,8 @@ test("an integer reads the same in each base, with and without separators", () =
   );
 });
 
-const HOST = "write one name or address a line, such as node1.example.org, 10.0.0.1, ::1 or [::1]:24783";
+const HOST =
+  "write one host name or address per line, such as web1.example.org, 10.0.0.1, ::1 or [::1]:24783";
 
 test("peers: names, IPv4, IPv6 and ports, between comments, blanks and CRLF", () => {
   const text =
@@ -178,19 +179,19 @@ test("peers: names, IPv4, IPv6 and ports, between comments, blanks and CRLF", ()
 });
 
 test.each([
-  ["http://node1/", 'peers.txt:1:1: a URL, not a host: "http://node1/"'],
-  ["  a b", 'peers.txt:1:3: not a host: "a b"'],
-  ["node1:", 'peers.txt:1:1: no port from 1 to 65535 in "node1:"'],
-  ["node1:0", 'peers.txt:1:1: no port from 1 to 65535 in "node1:0"'],
-  ["node1:65536", 'peers.txt:1:1: no port from 1 to 65535 in "node1:65536"'],
-  ["[10.0.0.1]", 'peers.txt:1:1: not an IPv6 address in "[10.0.0.1]"'],
-  ["[::1]:x", 'peers.txt:1:1: no port from 1 to 65535 in "[::1]:x"'],
-  ["::1:24783", 'peers.txt:1:1: not a host: "::1:24783"'],
+  ["http://node1/", 'peers.txt:1:1: expected a host, but found the URL "http://node1/"'],
+  ["  a b", 'peers.txt:1:3: invalid host "a b"'],
+  ["node1:", 'peers.txt:1:1: the port must be from 1 to 65535 in "node1:"'],
+  ["node1:0", 'peers.txt:1:1: the port must be from 1 to 65535 in "node1:0"'],
+  ["node1:65536", 'peers.txt:1:1: the port must be from 1 to 65535 in "node1:65536"'],
+  ["[10.0.0.1]", 'peers.txt:1:1: invalid IPv6 address in "[10.0.0.1]"'],
+  ["[::1]:x", 'peers.txt:1:1: the port must be from 1 to 65535 in "[::1]:x"'],
+  ["::1:24783", 'peers.txt:1:1: invalid host "::1:24783"'],
   [
     "_ciruela._tcp.a:24783",
-    'peers.txt:1:1: a port after a DNS service, which has its own ports: "_ciruela._tcp.a:24783"',
+    'peers.txt:1:1: a port is not allowed after the SRV name in "_ciruela._tcp.a:24783"',
   ],
-  ["\u001b[2Jx", 'peers.txt:1:1: not a host: "\\u001b[2Jx"'],
+  ["\u001b[2Jx", 'peers.txt:1:1: invalid host "\\u001b[2Jx"'],
 ])("peers: the line %j is skipped with a warning, and the next one counts", (line, message) => {
   const { peers, warnings } = parsePeers("peers.txt", `${line}\ngood`);
   expect(warnings.map(printProblem)).toEqual([`${message}, line skipped: ${HOST}`]);

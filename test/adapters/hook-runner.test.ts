@@ -53,17 +53,17 @@ function run(command: readonly string[], more: Partial<Hook> = {}): Promise<Hook
 }
 
 const OK = { kind: "ok", how: "", output: "" };
-const SLASH = "its path has a slash after a file";
+const SLASH = "a component of its path is not a directory";
 
 test.concurrent.each<[string, string, readonly string[], Partial<Hook>, string]>([
   ["is missing", "/no/such/program", [], {}, "there is no such file"],
-  ["is in no folder of PATH", "no-such-program", [], {}, "it is in no folder of PATH"],
+  ["is in no folder of PATH", "no-such-program", [], {}, "it was not found in PATH"],
   ["has a slash too many", `${at("good")}/`, [], {}, SLASH],
-  ["is a link to itself", at("loop"), [], {}, "it is a link to itself"],
-  ["is a folder", at("empty"), [], {}, "it is a folder"],
-  ["is not executable", at("plain"), [], {}, "this user may not execute it"],
-  ["has no interpreter", at("lost"), [], {}, "the interpreter in its first line is missing"],
-  ["has a zero byte", at("good"), ["a\0b"], {}, "a zero byte in a word"],
+  ["is a symbolic link loop", at("loop"), [], {}, "it is a symbolic link loop"],
+  ["is a folder", at("empty"), [], {}, "it is a directory"],
+  ["is not executable", at("plain"), [], {}, "this user is not allowed to execute it"],
+  ["has no interpreter", at("lost"), [], {}, "the interpreter in its #! line is missing"],
+  ["has a zero byte", at("good"), ["a\0b"], {}, "an argument contains a NUL byte"],
   ["has too long arguments", at("good"), ["x".repeat(3_000_000)], {}, "its arguments are too long"],
   ["has too long a name", `/${"x".repeat(300)}`, [], {}, "its name is too long"],
   [
@@ -71,14 +71,14 @@ test.concurrent.each<[string, string, readonly string[], Partial<Hook>, string]>
     "true",
     [],
     { directory: at("no-folder") },
-    `its working directory is ${at("no-folder")}: there is no such folder`,
+    `its working directory is ${at("no-folder")}: there is no such directory`,
   ],
   [
     "has a file as its working directory",
     "true",
     [],
     { directory: at("good") },
-    `its working directory is ${at("good")}: it is not a folder`,
+    `its working directory is ${at("good")}: it is not a directory`,
   ],
 ])("a command that %s has failed, and the reason is told", async (_, program, words, more, reason) => {
   const end = await run([program, ...words], more);
@@ -138,7 +138,7 @@ test("after its time all of a command ends, also what does not listen to SIGTERM
   const pid = at("pid");
   const deaf = script("deaf", `trap "" TERM; echo $$ > ${pid}; while :; do sleep 0.1; done`);
   const end = await run([script("parent", `${deaf} & wait`)], { timeoutMs: 500 });
-  expect(end).toMatchObject({ kind: "failed", how: "no end within 0.5 s" });
+  expect(end).toMatchObject({ kind: "failed", how: "timed out after 0.5 s" });
   const words = `/proc/${readFileSync(pid, "utf8").trim()}/cmdline`;
   const isThere = (): boolean => existsSync(words) && readFileSync(words, "utf8") !== ""; // empty when it has ended
   expect(isThere()).toBe(true);

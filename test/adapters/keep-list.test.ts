@@ -20,9 +20,9 @@ test("the text is that of the file, without a mark", () => {
 });
 
 test.each([
-  ["UTF-16", Buffer.from("\ufeffv1\n", "utf16le"), /^not UTF-8 but UTF-16/],
-  ["UTF-16 without a mark", Buffer.from("v1\n", "utf16le"), /^not UTF-8 but UTF-16/],
-  ["Latin-1", Buffer.from("v1\n\u00e9t\u00e9\n", "latin1"), /^a line that is not UTF-8/],
+  ["UTF-16", Buffer.from("\ufeffv1\n", "utf16le"), /^encoded as UTF-16/],
+  ["UTF-16 without a mark", Buffer.from("v1\n", "utf16le"), /^encoded as UTF-16/],
+  ["Latin-1", Buffer.from("v1\n\u00e9t\u00e9\n", "latin1"), /^the line is not valid UTF-8/],
 ])("a file in %s counts as unread", (_, bytes, why) => {
   writeFileSync(file, bytes);
   expect(readKeepList(file)).toEqual({ kind: "unread", why: expect.stringMatching(why) });
@@ -39,9 +39,9 @@ test("a check names what would stop the removal, and knows the images on the dis
   const check = () =>
     keepListProblems([directory]).map((each) => printProblem(each).replace(file, "keep.txt"));
   writeFileSync(file, `v1 old\nv2   # in use\n/site/v3\n${root}/v4\nv5 v6\n`);
-  const until = "until that is fixed, nothing is removed from site";
+  const until = "nothing is removed from site until you fix this";
   expect(check()).toEqual([
-    `keep.txt:5:1: no image of site: "v5 v6": write one name, or # in front of the line; ${until}`,
+    `keep.txt:5:1: not a valid path under site: "v5 v6": write one name, or comment out the line with #; ${until}`,
   ]);
   rmSync(file);
   expect(check()).toEqual([

@@ -309,7 +309,7 @@ test("a key that others may read is used with a warning; a directory and a pipe 
     `${open}: other users may read this key: run \`chmod 600 '${home}/it'\\''s open'\``,
   ]);
   expect(found.problems).toEqual([
-    `${home}: not a plain file: put a plain file here`,
-    `${home}/pipe: not a plain file: put a plain file here`,
+    `${home}: not a regular file: replace it with a regular file`,
+    `${home}/pipe: not a regular file: replace it with a regular file`,
   ]);
 });

@@ -110,9 +110,9 @@ test("lines may end with CR, as those of old Macs do: no key is lost", () => {
 
 test("what another encoding or a no-break space has made of a file is named", () => {
   for (const bytes of [`\ufeff${VECTOR_1}\n`, `${VECTOR_1}\n`].map((text) => Buffer.from(text, "utf16le")))
-    expect(parse(bytes).problems).toEqual([expect.stringMatching(/^k:1:1: not UTF-8 but UTF-16, /)]);
+    expect(parse(bytes).problems).toEqual([expect.stringMatching(/^k:1:1: encoded as UTF-16 /)]);
   expect(parse(`# \u00a0\n${VECTOR_1.replace(" ", "\u00a0")}\n`).problems).toEqual([
-    "k:2:12: U+00A0, a no-break space, where a space belongs: type a space here",
+    "k:2:12: U+00A0, a no-break space, where a space is expected: replace it with an ordinary space",
   ]);
 });
 

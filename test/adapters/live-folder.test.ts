@@ -80,7 +80,7 @@ test.each([
     const isOther = wrong === "master.key";
     expect(summary(live.look(log))).toEqual([
       ...(isOther
-        ? [expect.stringMatching(/fixed, but not loaded: send SIGHUP/), "keys: sound"]
+        ? [expect.stringMatching(/fixed, but not reloaded yet: send SIGHUP/), "keys: sound"]
         : ["keys_changed", "configuration: sound"]),
       "peers n3",
     ]);
@@ -97,13 +97,13 @@ test("`mode: closed` without a key holds back a reload, and waits for the next o
   write("configs/site.yaml", yaml(2));
   expect(summary(live.reload(log))).toEqual([
     expect.stringMatching(
-      /^configuration: .*cluster\.key:1:1: no such file, and server\.yaml has mode: closed/,
+      /^configuration: .*cluster\.key:1:1: no such file, but server\.yaml sets mode: closed/,
     ),
   ]);
   writeFileSync(join(home, "cluster.key"), printClusterKey(), { mode: 0o600 });
   expect(summary(live.look(log))).toEqual([
     "security_changed",
-    expect.stringMatching(/^configuration: .*fixed, but not loaded: send SIGHUP/),
+    expect.stringMatching(/^configuration: .*fixed, but not reloaded yet: send SIGHUP/),
   ]);
   expect(keyring.now().mode).toBe("mixed");
   expect(summary(live.reload(log))).toEqual(["config_changed", "security_changed", "configuration: sound"]);
@@ -120,7 +120,7 @@ test("directories that are mended wait for the next reload, and are told as long
   expect(summary(live.look(log))).toEqual([expect.stringMatching(/num-levels is "half"/)]);
   write("configs/site.yaml", yaml(2));
   expect(summary(live.look(log))).toEqual([
-    expect.stringMatching(/^configuration: .*configs.*fixed, but not loaded: send SIGHUP/),
+    expect.stringMatching(/^configuration: .*configs.*fixed, but not reloaded yet: send SIGHUP/),
   ]);
   expect(summary(live.look(log))).toEqual([]);
   write("configs/site.yaml", kept);
@@ -133,7 +133,9 @@ test("settings of single directories that are mended wait for the next reload, t
   write("server.yaml", "directories: {site: {keep-versions: none}}\n");
   expect(summary(live.reload(log))).toEqual([expect.stringMatching(/keep-versions is "none"/)]);
   write("server.yaml", "directories: {site: {keep-versions: 3}}\n");
-  expect(summary(live.look(log))).toEqual([expect.stringMatching(/fixed, but not loaded: send SIGHUP/)]);
+  expect(summary(live.look(log))).toEqual([
+    expect.stringMatching(/fixed, but not reloaded yet: send SIGHUP/),
+  ]);
   expect(summary(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
   rmSync(join(home, "server.yaml"));
   expect(summary(live.reload(log))).toEqual(["config_changed"]);
@@ -141,7 +143,8 @@ test("settings of single directories that are mended wait for the next reload, t
 
 test("peers that the address to listen on cannot reach are told, and the others count", () => {
   write("peers.txt", "n2\n::1\n");
-  const says = /^peers: .*peers\.txt:1:1: --host 0\.0\.0\.0 cannot reach "::1": start with --host ::/;
+  const says =
+    /^peers: .*peers\.txt:1:1: --host 0\.0\.0\.0 cannot reach "::1": start the server with --host ::/;
   expect(summary(live.look(log))).toEqual([expect.stringMatching(says), "peers n2 ::1"]);
   expect(summary(live.look(log))).toEqual([]);
   write("peers.txt", "n2\n");
@@ -152,7 +155,8 @@ test("while a line of the peers is no host all of before stay, new ones count, a
   write("peers.txt", "n1 # one\nn2\n");
   expect(summary(live.look(log))).toEqual(["peers n1 n2"]);
   write("peers.txt", "n1\nn 2\nn3,\n");
-  const says = /^peers: .*peers\.txt:2:1: not a host: "n 2", line skipped, and the previous peers stay/;
+  const says =
+    /^peers: .*peers\.txt:2:1: invalid host "n 2", line skipped, and the previous peers stay active/;
   expect(summary(live.look(log))).toEqual([expect.stringMatching(says), "peers n1 n3 n2"]);
   expect(summary(live.look(log))).toEqual([]);
   write("peers.txt", "n1\nn3\n");
@@ -249,7 +253,7 @@ describe("a key ends at once when its own file is sound without it", () => {
     expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
     remove("keys");
     write("keys", "");
-    expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*not a folder/)]);
+    expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*not a directory/)]);
   });
 });
 
@@ -274,13 +278,13 @@ describe("a folder that has gone takes nothing with it, and is told until it is 
       () => renameSync(away, join(home, "configs")),
     ],
   ];
-  const says = /configs:1:1: the folder is missing: /;
+  const says = /configs:1:1: the directory is missing: /;
 
   test.each(GONE)("%s, at a look", (_, go, comeBack) => {
     go();
     expect(summary(live.look(log))).toEqual([
-      expect.stringMatching(/^keys: .*configs:1:1: the folder is missing: /),
-      expect.stringMatching(/^peers: .*configs:1:1: the folder is missing: /),
+      expect.stringMatching(/^keys: .*configs:1:1: the directory is missing: /),
+      expect.stringMatching(/^peers: .*configs:1:1: the directory is missing: /),
     ]);
     expect(summary(live.look(log))).toEqual([]);
     comeBack();

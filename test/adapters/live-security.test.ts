@@ -117,7 +117,7 @@ describe("the mode of a start", () => {
     expect(outcome()).toBe("mixed");
     rmSync(join(home, "cluster.key"));
     expect(outcome()).toMatch(
-      /^cluster\.key:1:1: no such file, and this server has been mixed: .*--mode open/,
+      /^cluster\.key:1:1: no such file, but this server was last in mixed mode: .*--mode open/,
     );
     expect(outcome({ mode: "closed" })).toMatch(/^cluster\.key:1:1: no such file/);
     expect(outcome({}, true)).toBe("open");
@@ -134,7 +134,7 @@ describe("the mode of a start", () => {
 
   test("a mode without a key, and a wrong key, prevent a start", () => {
     expect(outcome({ mode: "mixed" })).toMatch(
-      /^cluster\.key:1:1: .*server\.yaml has mode: mixed: make a key/,
+      /^cluster\.key:1:1: .*server\.yaml sets mode: mixed: generate a cluster key/,
     );
     write("cluster.key", `${one}secret\n`);
     expect(outcome()).toMatch(/^cluster\.key:2:1: not a cluster key/);
@@ -143,9 +143,13 @@ describe("the mode of a start", () => {
 
   test("a damaged note of the mode is not taken for an open one", () => {
     writeFileSync(join(db, "mode"), "clo");
-    expect(outcome()).toMatch(/^cluster\.key:1:1: no such file, and this server has been mixed or closed/);
+    expect(outcome()).toMatch(
+      /^cluster\.key:1:1: no such file, but this server was last in mixed or closed mode/,
+    );
     write("cluster.key", one);
-    expect(outcome()).toMatch(/^server\.yaml:1:1: no mode, .*: add the line mode: mixed or mode: closed$/);
+    expect(outcome()).toMatch(
+      /^server\.yaml:1:1: mode is not set, .*: add the line mode: mixed or mode: closed$/,
+    );
     expect(outcome({ mode: "closed" })).toBe("closed");
     expect(readFileSync(join(db, "mode"), "utf8")).toBe("closed\n");
   });
@@ -194,7 +198,7 @@ describe("keys of a running server", () => {
     write("cluster.key", `${two}x\n`);
     expect(look(live)).toEqual([
       expect.stringMatching(
-        /^cluster key: cluster\.key:2:1: .*; the server goes on with its previous keys, or in plain/,
+        /^cluster key: cluster\.key:2:1: .*; the server keeps its previous cluster keys, or stays unencrypted/,
       ),
     ]);
     rmSync(join(home, "cluster.key"));
@@ -210,7 +214,7 @@ describe("keys of a running server", () => {
     const { keyring, live } = start();
     expect(keyring.now().mode).toBe("mixed");
     expect(look(live)).toEqual([
-      expect.stringMatching(/^cluster key: .*other users .*: chmod o= .*cluster\.key;/),
+      expect.stringMatching(/^cluster key: .*other users .*: run chmod o= .*cluster\.key;/),
     ]);
     chmodSync(join(home, "cluster.key"), 0o640);
     expect(look(live)).toEqual(["cluster key: sound"]);
@@ -248,7 +252,7 @@ describe("a certificate of the operator", () => {
     write("own.pem", second.certificate);
     expect(look(live)).toEqual([
       expect.stringMatching(
-        /^certificate: own\.pem:1:1: .*does not fit the key .*; browsers get the previous certificate/,
+        /^certificate: own\.pem:1:1: .*does not match the key .*; browsers get the previous certificate/,
       ),
     ]);
     expect(keyring.now().certificate?.chain).toBe(first.certificate);
@@ -290,7 +294,7 @@ describe("a certificate of the operator", () => {
     write("authority.pem", authority.certificate);
     const options = { certificate: { ...FILES, authority: "authority.pem" } };
     expect(look(start(options).live)).toEqual([
-      expect.stringMatching(/^certificate: own\.pem:1:1: not issued by the authority/),
+      expect.stringMatching(/^certificate: own\.pem:1:1: the certificate was not issued by the CA/),
     ]);
     write("own.pem", own.certificate + between.certificate);
     const { problems, keyring } = start(options);
@@ -327,7 +331,7 @@ describe("a certificate of the operator", () => {
     write("authority.pem", authority.certificate);
     const { live } = start({ certificate: { ...FILES, authority: "authority.pem" } });
     expect(look(live)).toEqual([
-      expect.stringMatching(/^certificate: own\.pem:1:1: its issuer CN=authority expires on .* UTC: put/),
+      expect.stringMatching(/^certificate: own\.pem:1:1: its issuer CN=authority expires on .* UTC: install/),
     ]);
   });
 
@@ -345,7 +349,7 @@ describe("a certificate of the operator", () => {
     [
       "own.pem",
       "# of the server\n-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
-      /^certificate: own\.pem:2:1: a damaged/,
+      /^certificate: own\.pem:2:1: invalid certificate/,
     ],
     ["own-key.pem", "x", /^certificate: own-key\.pem:1:1: no private key/],
     [
@@ -370,11 +374,11 @@ describe("a certificate of the operator", () => {
     rmSync(join(home, file));
     expect(outcomeOf()).toEqual([
       expect.stringMatching(
-        new RegExp(`^certificate: ${file}:1:1: no such file: put it there.*; browsers get the previous`),
+        new RegExp(`^certificate: ${file}:1:1: no such file: create the file.*; browsers get the previous`),
       ),
     ]);
     mkdirSync(join(home, file));
-    expect(outcomeOf()).toEqual([expect.stringMatching(`${file}:1:1: not a plain file`)]);
+    expect(outcomeOf()).toEqual([expect.stringMatching(`${file}:1:1: not a regular file`)]);
     rmSync(join(home, file), { recursive: true });
     put(own);
     write("authority.pem", own.certificate);

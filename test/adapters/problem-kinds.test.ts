@@ -172,15 +172,18 @@ const WAYS: Readonly<Record<Kind, Way>> = {
     () => changed("configs/site.yaml", "directory: [\n", "reload"),
     /site\.yaml:\d+:\d+: .*the previous configuration stays active.*: fix the file, then send SIGHUP/,
   ],
-  keys: [() => changed("master.key", "no key\n"), /master\.key:1:1: .*the previous keys stay active/],
+  keys: [
+    () => changed("master.key", "no key\n"),
+    /master\.key:1:1: .*the previous keys of an invalid file stay active/,
+  ],
   peers: [
     () => changed("peers.txt", "n1\nn 2\n"),
-    /peers\.txt:2:1: not a host: "n 2", line skipped: write one name or address a line/,
+    /peers\.txt:2:1: invalid host "n 2", line skipped: write one host name or address per line/,
   ],
-  "cluster key": [() => changed("cluster.key", "x\n"), /cluster\.key:1:1: .*goes on with its previous keys/],
+  "cluster key": [() => changed("cluster.key", "x\n"), /cluster\.key:1:1: .*keeps its previous cluster keys/],
   "page tokens": [
     () => changed("page-tokens.txt", "anna\n"),
-    /page-tokens\.txt:1:1: this line opens nothing.*: remove it, and make a token/,
+    /page-tokens\.txt:1:1: line ignored.*: remove it, and create a token/,
   ],
   modes: [
     () => {
@@ -188,15 +191,15 @@ const WAYS: Readonly<Record<Kind, Way>> = {
       rig.setClock(86_400_000);
       return pass(rig, 2, [1]);
     },
-    /for more than a day .* without a cluster key: n1; give them cluster\.key/,
+    /for more than a day .* have no cluster key: n1; give them cluster\.key/,
   ],
   certificate: [
     () => changed("server.yaml", "tls-certificate: own.pem\ntls-key: own-key.pem\n", "reload"),
-    /own\.pem:1:1: no such file: put it there.*browsers get the previous certificate, or one/,
+    /own\.pem:1:1: no such file: create the file.*browsers get the previous certificate, or one/,
   ],
   "upload-keys of KEY": [
     () => pass(started({ settings: { uploadKeys: ["ci"] } }), 2),
-    /no such file: keys\/ci\.key: add the public key there/,
+    /missing key file keys\/ci\.key: add the public key there/,
   ],
   "num-levels of KEY": [
     () => {
@@ -204,7 +207,7 @@ const WAYS: Readonly<Record<Kind, Way>> = {
       rig.gossip(1, { ...NOTHING, baseDirs: new Map([["/site" as VPath, "ab".repeat(32) as Digest]]) });
       return rig;
     },
-    /has images there with num-levels 1; .*give all servers the same num-levels/,
+    /stores this base directory with num-levels 1, .*use the same num-levels on all servers/,
   ],
   "keep list of KEY": [
     () => {
@@ -220,11 +223,11 @@ const WAYS: Readonly<Record<Kind, Way>> = {
       rig.feed({ kind: "config_changed", directories: [directoryOf("new"), directoryOf("site")] });
       return refused(rig, "adopt", { ok: false, code: "missing", detail: "root: ENOENT" });
     },
-    /\/srv\/new is not served: the file or directory does not exist .*; bring it back/,
+    /cannot serve \/srv\/new: the file or directory does not exist .*; restore it/,
   ],
   "images of KEY": [
     () => started({}, [{ ...HERE, missing: true }]),
-    /1 of 1 images are missing from \/srv\/site: .*stop the server, mount it, and start/,
+    /1 of 1 paths are missing from \/srv\/site: .*stop the server, mount it and start/,
   ],
   "clocks of peers": [
     () => {
@@ -234,9 +237,9 @@ const WAYS: Readonly<Record<Kind, Way>> = {
         date: (WALL + rig.now().mono + 600_000) as UnixMs,
       }));
     },
-    /2 of 2 peers show about .*: correct this clock/,
+    /2 of 2 peers show about .*: correct this server's clock/,
   ],
-  clock: [() => started({}, [], { ranUntil: "unknown" }), /auto-clean removes nothing .*; check the clock/],
+  clock: [() => started({}, [], { ranUntil: "unknown" }), /auto-clean is paused .*; check the clock/],
   "machine id": [
     () => {
       const rig = started();
@@ -246,21 +249,24 @@ const WAYS: Readonly<Record<Kind, Way>> = {
       rig.feed({ kind: "http_got", op: asked.op, body });
       return rig;
     },
-    /have the same machine id: .*\/etc\/machine-id/,
+    /have the same machine ID: .*\/etc\/machine-id/,
   ],
   network: [() => pass(started(), 300), /port 24783/],
   "peer ADDRESS": [
     () => pass(started(), 120, [1], () => ({ body: textOf("{}") })),
-    /n2 .*answers over TCP and not over UDP .*: open its port \d+ for UDP/,
+    /n2 .*is reachable over TCP but not over UDP .*: open its port \d+ for UDP/,
   ],
   "key of ADDRESS": [
     () => pass(started({ security: securityOf("closed") }), 10, [1]),
     /n1 .*without a cluster key.*: copy cluster\.key from this server/,
   ],
-  "space in PLACE": [() => placed({ freeBytes: 0 }), /less than \d+ MiB are free, .*: make room/],
+  "space in PLACE": [
+    () => placed({ freeBytes: 0 }),
+    /less than \d+ MiB of disk space is free, .*: free up disk space/,
+  ],
   "disk of PLACE": [
     () => placed({ refusal: { code: "read_only", detail: "EROFS" } }),
-    /the file system is read-only .*; check the kernel's log \(dmesg\), then mount it writable/,
+    /the file system is read-only .*; check the kernel log \(dmesg\), then remount it read-write/,
   ],
   "connections of ADDRESS": [
     () => {
@@ -268,7 +274,7 @@ const WAYS: Readonly<Record<Kind, Way>> = {
       const short = (path: string): Answer => ({ body: long.includes(path) ? null : textOf("{}") });
       return pass(started({ peers: 1, limits: { stillMs: 20_000 } }), 60, [1], short);
     },
-    /large packets are lost over TCP .*: let ICMP pass/,
+    /large packets are lost over TCP .*: allow ICMP/,
   ],
   "frozen disk PLACE": [
     () => {
@@ -277,20 +283,23 @@ const WAYS: Readonly<Record<Kind, Way>> = {
       rig.upload(2, 1, "a", IMAGE); // its promise is never written
       return pass(rig, 40);
     },
-    /not answered for a minute or more: check the kernel's log.*fsfreeze/,
+    /not responded for at least a minute: check the kernel log.*fsfreeze/,
   ],
   "start: PATH": [
     () => started({}, [found(A, null, { published: { timestamp: WALL, image: IMAGE } })]),
-    /the state of the last published image, .* is lost: .*upload it again/,
+    /the state file of the last deployed version, .* is missing: .*deploy it again/,
   ],
-  "download PATH": [() => refused(promised(IMAGE), "load_index"), /the disk has failed .*; check the kernel/],
+  "download PATH": [
+    () => refused(promised(IMAGE), "load_index"),
+    /the disk reported an I\/O error .*; check the kernel/,
+  ],
   "removal of PATH": [
     () => refused(committed({ settings: CLEANED }), "remove", { ...EIO, code: "removal_begun" }),
-    /the image is not fully deleted yet .*; the server retries/,
+    /the path is still being deleted .*; the server retries/,
   ],
   "cleanup of PATH": [
     () => refused(committed(), "delete_old"),
-    /the disk has failed .*; check the kernel.*; the server retries until it is deleted/,
+    /the disk reported an I\/O error .*; check the kernel.*; the server keeps trying to delete it/,
   ],
   "mount in PATH": [
     () => {
@@ -299,7 +308,7 @@ const WAYS: Readonly<Record<Kind, Way>> = {
       rig.feed({ kind: "space", places: [{ ...place, mounts: ["/a/photos" as ByteString] }] });
       return rig;
     },
-    /a volume is mounted at \/srv\/site\/a\/photos; .*: unmount it, mount it outside the image/,
+    /a volume is mounted at \/srv\/site\/a\/photos; .*: unmount it, mount it outside the path/,
   ],
   "damage of PATH": [
     () => {
@@ -310,10 +319,10 @@ const WAYS: Readonly<Record<Kind, Way>> = {
         value: { kind: "shape", wrong: "/x is missing", index: indexOf(IMAGE, 1) },
       });
     },
-    /the stored image is damaged, \/x is missing: it is fetched again .*; look for a program that writes there, or check the disk/,
+    /the stored version is damaged, \/x is missing: the server downloads it again .*; look for a program that writes there, or check the disk/,
   ],
-  "hooks of PATH": [hooked, /`check` has refused 00000000: exit code 1; when .*/],
-  "listing of PATH": [misled, /has sent an invalid list of its images .*: upgrade or restart that server/],
+  "hooks of PATH": [hooked, /the `check` hook rejected 00000000: exit code 1; deploy a corrected version/],
+  "listing of PATH": [misled, /sent an invalid listing .*: upgrade or restart that server/],
 };
 
 test.each(Object.keys(PROBLEMS) as readonly Kind[])("%s: says what happened and what to do", (kind) => {

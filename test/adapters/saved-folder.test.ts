@@ -76,7 +76,7 @@ describe("a file that was meant is named, and never read", () => {
     ["cluster_key", printClusterKey(), "rename it to cluster.key"],
     ["cluster.txt", printClusterKey(), "rename it to cluster.key"],
     ["cluster.key ", printClusterKey(), "rename it to cluster.key"],
-    ["configs/cluster.key", printClusterKey(), "only in the folder above"],
+    ["configs/cluster.key", printClusterKey(), "only from the parent directory"],
     ["server.yml", "mode: closed\n", "rename it to server.yaml"],
     ["server.yaml.txt", "mode: closed\n", "rename it to server.yaml"],
     ["Server.yaml", "mode: closed\n", "rename it to server.yaml"],
@@ -84,7 +84,7 @@ describe("a file that was meant is named, and never read", () => {
     ["master.key.txt", OLD, "rename it to master.key"],
     ["Master.key", OLD, "rename it to master.key"],
     ["master.pub", OLD, "rename it to master.key"],
-    ["id_ed25519.pub", OLD, "put its line into master.key"],
+    ["id_ed25519.pub", OLD, "copy the public key into master.key"],
     ["peers", "n2\n", "rename it to peers.txt"],
     ["Peers.txt.txt", "n2\n", "rename it to peers.txt"],
     ["configs/other.yml", site(), "rename it to other.yaml"],
@@ -139,10 +139,14 @@ const SOUND = /: sound \(/;
 const NO_HOOK = /^(?![^]* runs)[^]*: sound \(/;
 
 test.each<[string, string, RegExp]>([
-  ["keys/master.key", KEY, /keys\/master\.key:1:1: ignored: master\.key counts only in the folder above/],
-  ["keys/CI.key", KEY, /rename it to ci\.key/],
+  [
+    "keys/master.key",
+    KEY,
+    /keys\/master\.key:1:1: ignored: master\.key is read only from the parent directory/,
+  ],
+  ["keys/CI.key", KEY, /rename the file to ci\.key/],
   ["keys/cluster.key", printClusterKey(), /^(?![^]*cluster-key-1)[^]*a cluster key where public keys belong/],
-  ["retired-keys/old.key", OLD, /count for nothing[^]*old\.key, without effect/],
+  ["retired-keys/old.key", OLD, /have no effect[^]*old\.key, unused/],
   ...["false", "no", "off", "null", "~", "None", "OFF", "[off]"].flatMap((word) =>
     ["check", "after"].map((hook): [string, string, RegExp] => ["server.yaml", `${hook}: ${word}`, NO_HOOK]),
   ),
@@ -150,35 +154,39 @@ test.each<[string, string, RegExp]>([
   ["server.yaml", "check: [false]", /`false` runs/],
   ["server.yaml", "check: /does/not/exist", /cannot be started: there is no such file/],
   ["server.yaml", "check: ~/bin/check", /~ and variables are not expanded/],
-  ["server.yaml", "check: ./master.key", /taken from each upload, not from the configuration folder/],
-  ["server.yaml", "zone: none", /1:7: zone is not switched off[^]*\nzone none\n/],
+  [
+    "server.yaml",
+    "check: ./master.key",
+    /runs from the deployed files, not from the configuration directory/,
+  ],
+  ["server.yaml", "zone: none", /1:7: zone is not disabled[^]*\nzone none\n/],
   ["server.yaml", "zone: north", SOUND],
-  ["server.yaml", "hook-directory: off", /hook-directory is not switched off.*write none/],
-  ["server.yaml", "tls-certificate: none\ntls-key: none", /tls-key is not switched off/],
-  ["configs/site.yaml", site("auto-clean: true\nkeep-list-file: none"), /keep-list-file is not switched off/],
-  ["peers.txt", "n1\n10.0.0.010", /2:1: zeros in front of a number[^]*peers: 1\)/],
-  ["peers.txt", "010.0.0.1:24783", /zeros in front of a number[^]*peers: 0\)/],
-  ["peers.txt", "10.0.0.256", /not four numbers from 0 to 255/],
-  ["peers.txt", "10.1", /not four numbers from 0 to 255/],
-  ["peers.txt", "0x0a.0.0.1", /not four numbers from 0 to 255/],
-  ["peers.txt", "node1..node3", /a range, not a host/],
-  ["peers.txt", "10.0.0.1-5", /a range, not a host/],
-  ["peers.txt", "https://node1:24783/", /a URL, not a host/],
+  ["server.yaml", "hook-directory: off", /hook-directory is not disabled.*set it to none/],
+  ["server.yaml", "tls-certificate: none\ntls-key: none", /tls-key is not disabled/],
+  ["configs/site.yaml", site("auto-clean: true\nkeep-list-file: none"), /keep-list-file is not disabled/],
+  ["peers.txt", "n1\n10.0.0.010", /2:1: leading zeros[^]*peers: 1\)/],
+  ["peers.txt", "010.0.0.1:24783", /leading zeros[^]*peers: 0\)/],
+  ["peers.txt", "10.0.0.256", /invalid IPv4 address/],
+  ["peers.txt", "10.1", /invalid IPv4 address/],
+  ["peers.txt", "0x0a.0.0.1", /invalid IPv4 address/],
+  ["peers.txt", "node1..node3", /expected a host, but found the range/],
+  ["peers.txt", "10.0.0.1-5", /expected a host, but found the range/],
+  ["peers.txt", "https://node1:24783/", /expected a host, but found the URL/],
   ["peers.txt", "010.example.org\nnode.1\n10-0-0-1", /sound .*peers: 3/],
   ["configs/site.yaml", site("", "test"), /directory "test" is a relative path.*working directory/],
   ["configs/site.yaml", site("keep-list-file: keep.txt"), /keep-list-file "keep\.txt" is a relative path/],
   ["configs/site.yaml", site("", "~/data"), /^(?![^]*create it)[^]*~ and variables are not expanded/],
   ["configs/site.yaml", site("", "$HOME/data"), /^(?![^]*create it)[^]*~ and variables are not expanded/],
-  ["configs/site.yaml", site("", root, "ci.key"), /write "ci", without an ending, .* keys\/ci\.key\n/],
-  ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 5 M"), /younger than 5 months at/],
-  ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 1 month 2d"), /younger than 1 month 2 d at/],
+  ["configs/site.yaml", site("", root, "ci.key"), /write "ci", without the extension, .* keys\/ci\.key\n/],
+  ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 5 M"), /newer than 5 months\n/],
+  ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 1 month 2d"), /newer than 1 month 2 d\n/],
 ])("a server starts with %s: %j", (name, text, says) => {
   write(name, text);
   expect(checked()).toEqual({ starts: true, text: expect.stringMatching(says) });
 });
 
 test.each([
-  ["server.yaml", "zone: off", /zone is not switched off/],
+  ["server.yaml", "zone: off", /zone is not disabled/],
   ["configs/site.yaml", site("", "test"), /is a relative path/],
 ])("log and page have the doubt of %s: %j", (name, text, says) => {
   write(name, text);
@@ -194,12 +202,12 @@ test("a padded address that is added takes no peer away from a running server", 
   write("peers.txt", "127.0.0.010\nn2\n");
   const { peers, page } = look();
   expect(peers?.map(({ host }) => host)).toEqual(["n2", "n1"]);
-  expect(page).toEqual([expect.stringMatching(/zeros in front .*the previous peers stay/)]);
+  expect(page).toEqual([expect.stringMatching(/leading zeros .*the previous peers stay/)]);
 });
 
 test("with padded addresses alone a server starts, and its page names the cause", () => {
   write("peers.txt", "127.0.0.010\n");
-  expect(running()()).toMatchObject({ peers: [], page: [expect.stringContaining("zeros in front")] });
+  expect(running()()).toMatchObject({ peers: [], page: [expect.stringContaining("leading zeros")] });
 });
 
 test("a mistake in the file of a directory is not blamed on server.yaml", () => {
@@ -210,9 +218,9 @@ test("a mistake in the file of a directory is not blamed on server.yaml", () => 
 
 test("--check-config says what a hook in the upload gives to uploaders", () => {
   write("server.yaml", "after: /bin/true\n");
-  expect(checked().text).toMatch(/uploaders have the rights of the server[^]*: sound \(/);
+  expect(checked().text).toMatch(/anyone who can deploy gains the server's privileges[^]*: sound \(/);
   write("server.yaml", `after: /bin/true\nhook-directory: ${db}\n`);
-  expect(checked().text).not.toContain("uploaders have");
+  expect(checked().text).not.toContain("anyone who can deploy");
 });
 
 test("the key of a certificate may have a byte-order mark, and UTF-16 is named", async () => {
@@ -239,11 +247,11 @@ describe("a wrong key file", () => {
     write("keys/ci.key", KEY + TYPO);
     expect(look().page).toEqual([
       expect.stringMatching(
-        /^\S+team\.key:2:13: .* \(and 1 more in this file\); keys that still count only because of this error: "carl" \(SHA256:\S+\); \S+ci\.key:2:13: [^;]*; in a wrong file/,
+        /^\S+team\.key:2:13: .* \(and 1 more in this file\); keys that remain valid only because of this error: "carl" \(SHA256:\S+\); \S+ci\.key:2:13: [^;]*; the previous keys of an invalid file/,
       ),
     ]);
     expect(checked().text).toMatch(
-      /^keys\/team\.key is wrong: .* keeps the previous keys of it, also removed/m,
+      /^keys\/team\.key is invalid: .* keeps the file's previous keys, including removed/m,
     );
     write("keys/team.key", KEY + carl + TYPO + TYPO);
     expect(look().page).toEqual([expect.not.stringContaining("carl")]);
@@ -268,7 +276,7 @@ describe("a wrong key file", () => {
 
   test("keeps the first of two keys on a line, and a key behind # is a note", () => {
     write("keys/ci.key", KEY.trimEnd() + carl);
-    expect(checked().text).toMatch(/^key \S+ test.* of keys\/ci\.key$/m);
+    expect(checked().text).toMatch(/^key \S+ test.* in keys\/ci\.key$/m);
     expect(running()().page).toEqual([expect.stringContaining("a line end is missing")]);
     write("keys/ci.key", `${KEY}# ${carl}#${carl}# left: ${carl}`);
     expect(checked().text).toContain(": sound (");
@@ -290,12 +298,20 @@ test("a warning about an option has the line of that option", () => {
 });
 
 test.each([
-  ["configs/server.yaml", "keep-versions: 5\n", /^configs.server.yaml:1:1: .*move it up one folder[^\n]*$/],
-  ["configs/settings.yaml", "zone: a\n", /move it up one folder, as server\.yaml/],
+  [
+    "configs/server.yaml",
+    "keep-versions: 5\n",
+    /^configs.server.yaml:1:1: .*move the file to the parent directory[^\n]*$/,
+  ],
+  ["configs/settings.yaml", "zone: a\n", /move the file to the parent directory as server\.yaml/],
   ["configs/server.yaml", "append-only: true\nnum-levels: 1\n", /directory is missing: add a line/],
-  ["configs/server.yaml", site("", db.replace(/db$/, "other")), /^\/server: images at/m],
-  ["configs/site.yaml", site("keep-versions: 5"), /:5:1: .* an option of server\.yaml in the folder above/],
-  ["server.yaml", "auto_clean: true\n", /an option of configs\/NAME\.yaml/],
+  ["configs/server.yaml", site("", db.replace(/db$/, "other")), /^\/server: paths /m],
+  [
+    "configs/site.yaml",
+    site("keep-versions: 5"),
+    /:5:1: .* this option belongs in server\.yaml in the parent directory/,
+  ],
+  ["server.yaml", "auto_clean: true\n", /this option belongs in configs\/NAME\.yaml/],
 ])("%s with %j is told where it belongs", (name, text, says) => {
   write(name, text);
   expect(checked().text).toMatch(says);

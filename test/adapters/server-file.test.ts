@@ -49,20 +49,20 @@ test.each([
     "enforce-download-keys is not a list",
     "write enforce-download-keys: [NAME, NAME]",
   ],
-  ["zone: a b\n", 1, 'zone is "a b"', "use up to 32 letters, digits, dots, - and _"],
+  ["zone: a b\n", 1, 'zone is "a b"', "use up to 32 letters, digits, dots, hyphens and underscores"],
   ["\nzone: [a]\n", 2, "zone is not a single value", "write zone: VALUE"],
-  ["zone:\n", 1, "zone is empty", "write a value after the colon"],
+  ["zone:\n", 1, "zone is empty", "add a value after the colon"],
   ["zones: a\n", 1, 'unknown option "zones"', "did you mean zone?"],
-  ["upload-rate: 10\n", 1, 'upload-rate is "10"', "use at least 100kB, or remove the option for no bound"],
+  ["upload-rate: 10\n", 1, 'upload-rate is "10"', "use at least 100kB, or remove the option for no limit"],
   [
     "zone: a\ndownload-rate: 10Mbit\n",
     2,
     'download-rate is "10Mbit"',
-    "write bytes a second, such as 10MB or 500kB",
+    "use bytes per second, such as 10MB or 500kB",
   ],
-  ["upload-rate: 10 MB\n", 1, 'upload-rate is "10 MB"', "write bytes a second, such as 10MB or 500kB"],
+  ["upload-rate: 10 MB\n", 1, 'upload-rate is "10 MB"', "use bytes per second, such as 10MB or 500kB"],
   ["download-rates: 1M\n", 1, 'unknown option "download-rates"', "did you mean download-rate?"],
-  ["frankfurt\n", 1, "not a mapping", 'write lines such as "zone: NAME"'],
+  ["frankfurt\n", 1, "not a YAML mapping", 'write lines such as "zone: NAME"'],
 ])("%j is refused with its place", (text, line, what, mend) => {
   expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, mend }] });
 });
@@ -83,15 +83,15 @@ test.each([
 });
 
 test.each([
-  ["zone: a\nmode: tls\n", 2, 'mode is "tls"', "write mixed or closed"],
+  ["zone: a\nmode: tls\n", 2, 'mode is "tls"', "use mixed or closed"],
   [
     "mode: open\n",
     1,
     'mode is "open"',
-    "remove the line; a server that had a cluster key opens only with --mode open",
+    "remove the line; to disable encryption on a server that had a cluster key, start it with --mode open",
   ],
-  ["tls-certificate: a.pem\n", 1, "tls-certificate without tls-key", "add tls-key: FILE"],
-  ["\ntls-key: a.pem\n", 2, "tls-key without tls-certificate", "add tls-certificate: FILE"],
+  ["tls-certificate: a.pem\n", 1, "tls-certificate is set without tls-key", "add tls-key: FILE"],
+  ["\ntls-key: a.pem\n", 2, "tls-key is set without tls-certificate", "add tls-certificate: FILE"],
 ])("%j is refused with its place: of security", (text, line, what, mend) => {
   expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, mend }] });
 });
@@ -143,7 +143,7 @@ directories:
 
 test.each([
   ["check: nginx -t && true\n", 1, 'check is "nginx -t && true"'],
-  ["check: ['']\n", 1, "check names no program"],
+  ["check: ['']\n", 1, "check does not specify a program"],
   ["keep-versions: -1\n", 1, 'keep-versions is "-1"'],
   ["keep-versions: 101\n", 1, 'keep-versions is "101"'],
   ["hook-timeout: 10\n", 1, 'hook-timeout is "10"'],
@@ -152,7 +152,7 @@ test.each([
   ["hook-directory: [/srv]\n", 1, "hook-directory is not a single value"],
   ['hook-directory: "/srv/\\0"\n', 1, 'hook-directory is "/srv/\\u0000"'],
   ["directories: [site]\n", 1, "directories is not a mapping"],
-  ["directories:\n  site: 3\n", 2, "not a mapping"],
+  ["directories:\n  site: 3\n", 2, "not a YAML mapping"],
   ["directories:\n  site:\n    zone: a\n", 3, 'unknown option "zone"'],
 ])("%j of images is refused with its place", (text, line, what) => {
   expect(parse(text)).toMatchObject({ ok: false, problems: [{ line, what }] });
@@ -170,7 +170,7 @@ test.each(["https://a.example", "a.example:443", "a.example/ciruela", "*.example
   (name) => {
     expect(parse(`zone: a\npage-names: ["${name}"]\n`)).toMatchObject({
       ok: false,
-      problems: [{ line: 2, mend: expect.stringContaining("without scheme, port, path or *") }],
+      problems: [{ line: 2, mend: expect.stringContaining("without a scheme, port, path or wildcard") }],
     });
   },
 );

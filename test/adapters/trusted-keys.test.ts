@@ -76,7 +76,7 @@ test.each([
   [`node1\u00a0/site ${LINE}`, ":1:6: U+00A0, a no-break space"],
   ["\nnode1 /site ssh-ed25519 AAAA", ":2:25: the key is cut short"],
   [`node1 /site expiry-time="soon" ${LINE}`, ":1:13: expiry-time is not a date"],
-  [Buffer.from(`\ufeffnode1 /site ${LINE}`, "utf16le"), "not UTF-8 but UTF-16"],
+  [Buffer.from(`\ufeffnode1 /site ${LINE}`, "utf16le"), "encoded as UTF-16"],
 ])("%s gives no trust, and is named", (text, said) => {
   const { keys, problems } = withFile(text);
   expect([keys, problems.map(printProblem)]).toEqual([[], [expect.stringContaining(said)]]);

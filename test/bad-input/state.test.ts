@@ -250,7 +250,7 @@ test("BS14 names that are no names of images are told, and the rest is read", ()
   writeFileSync(`${folder}/.state`, whole());
   const { found, problems } = start();
   expect(found.map(({ path }) => path)).toEqual(["/key/group/app" as VPath]);
-  expect(problems).toEqual([expect.stringContaining("belongs to no valid name")]);
+  expect(problems).toEqual([expect.stringContaining("does not belong to a valid path")]);
 });
 
 test.each(["a directory", "a link", "a socket"])(
@@ -271,6 +271,6 @@ test("counters that are a socket are set aside, and the start goes on", () => {
   socketAt(at("transfer"));
   expect(start()).toMatchObject({
     transfer: { served: { bytes: 0 } },
-    problems: [expect.stringContaining("transfer counters unreadable")],
+    problems: [expect.stringContaining("cannot read the transfer counters")],
   });
 });

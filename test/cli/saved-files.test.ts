@@ -57,7 +57,7 @@ test.each<[string, string | Buffer, string | RegExp]>([
   ["# inside of a name", `put ${plain}:/C# and F#`, "put /C# and F#"],
   ["CR as the end of a line", `put ${plain}:/a\rremove /f2\r`, "put /a|remove /f2"],
   ["a byte-order mark", "\ufeffremove /a\r\n\ufeff# joined\r\n", "remove /a"],
-  ["UTF-16", wide("remove /a\r\n"), /^not UTF-8 but UTF-16/],
+  ["UTF-16", wide("remove /a\r\n"), /^encoded as UTF-16/],
   ["tabs and indentation", "  # note\n\tremove\t/a\nremove   /b", "remove /a|remove /b"],
   ["a capital", "Remove /A", "remove /A"],
   ["no line", "", ""],
@@ -71,7 +71,7 @@ const IS_NAME = /^variable CIRUELA_KEY: the name of a file, not the text of a ke
 test.each<[string, readonly string[], string | undefined, RegExp | null]>([
   ["a sound file", [file("key", secret)], undefined, null],
   ["a sound variable", [], secret, null],
-  ["a file in UTF-16", [file("wide", wide(secret))], undefined, /wide: not UTF-8 but UTF-16/],
+  ["a file in UTF-16", [file("wide", wide(secret))], undefined, /wide: encoded as UTF-16/],
   ["~ in the variable", [], "~/.ssh/id_ed25519", IS_NAME],
   ["a path in the variable", [], join(base, "key"), IS_NAME],
 ])("a private key: %s", async (_, files, variable, says) => {

@@ -271,7 +271,7 @@ test("reports an unreachable server once, and never as fetching", () => {
   expect(drawUploads([upload], { columns: 120, rows: 24, color: false })[1]).toMatch(
     /; unreachable: [^;]*3:1\)?$/,
   );
-  expect(missingSentences(upload)).toEqual([expect.stringMatching(/3:1\)?: does not answer[^%]*$/)]);
+  expect(missingSentences(upload)).toEqual([expect.stringMatching(/3:1\)?: is not responding[^%]*$/)]);
 });
 
 test.each([

@@ -39,7 +39,7 @@ test.each(["0", "1"])(
     expect(first, first.stderr).toMatchObject({ status: 0 });
     const second = await upload({ version: `after ${status}`, writes: "", status });
     expect(second.stderr).toContain("check_changed");
-    expect(second.stderr).toContain("it has written into the directory (same.log)");
+    expect(second.stderr).toContain("the hook modified the version's files (same.log)");
     await until("the file is mended", () => fileOf(1, "same.log") === "line");
     expect([fileOf(1, "version"), fileOf(2, "version")]).toEqual([`before ${status}`, `after ${status}`]);
     await until("no problem is left", async () => !JSON.stringify(await rig.page(1)).includes("damage of"));

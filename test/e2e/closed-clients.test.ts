@@ -139,7 +139,7 @@ test("a server that refuses a key or a reader is not called dead, nor said to la
   const audit = await as(bob, "audit", "--json", "-d", "/pay/a", "--local", source);
   const foreign = await rig.client(["status", "--json", "-i", bob.file, entry], { HOME: home });
   expect(status.stdout, status.stderr).toContain("  refused  runs, but knows none of your keys\n");
-  expect(status.stdout).not.toMatch(/does not answer|open its port|site/);
+  expect(status.stdout).not.toMatch(/not responding|does not answer|open its port|site/);
   const states = rowsOf(audit).flatMap(({ state }) => state ?? []);
   expect([audit.status, states], audit.stdout).toEqual([0, ["ok", "ok", "not_configured"]]);
   expect(rowsOf(foreign)).toContainEqual(
@@ -267,7 +267,7 @@ test("a server with another key than before is refused, and so is one without TL
   expect(resultOf(await ls(entry))).toMatchObject({ status: 69, reason: "other_cluster_key" });
   writeFileSync(file, `\ufeff${entry}:${rig.port} ${OTHER.id}\r\n`, "utf16le");
   const wide = await ls(entry);
-  expect([wide.status, wide.stdout]).toEqual([78, expect.stringContaining("not UTF-8 but UTF-16")]);
+  expect([wide.status, wide.stdout]).toEqual([78, expect.stringContaining("encoded as UTF-16")]);
   writeFileSync(file, `${entry}:${rig.port} ${OTHER.id}\n`);
   rig.configure(4, []);
   await rig.start(4);

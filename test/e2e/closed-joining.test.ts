@@ -44,7 +44,9 @@ async function answersInPlain(server: number, path: string): Promise<ReadonlySet
 
 test("a new server that no other one lists is closed before its first answer", async () => {
   const [answers] = await Promise.all([answersInPlain(3, "/configs/"), rig.start(3)]);
-  expect([...answers]).toEqual(["426 Ask with https."]);
+  expect([...answers]).toEqual([
+    "426 This cluster requires HTTPS. Use https:// with the same host and port.",
+  ]);
   await rig.stop(3);
 }, 60_000);
 

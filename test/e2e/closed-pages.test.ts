@@ -111,9 +111,7 @@ test("a named token counts while its line is there, and one for metrics opens no
   await until("the token has ended", async () => (await status("/status/", anna).catch(() => "")) === "401");
   expect(await status("/metrics", metrics)).toBe("200");
   expect(await rig.page(1)).toMatchObject({
-    problems: [
-      { about: "page tokens", what: expect.stringContaining("page-tokens.txt:1:1: this line opens nothing") },
-    ],
+    problems: [{ about: "page tokens", what: expect.stringContaining("page-tokens.txt:1:1: line ignored") }],
   });
   expect(rig.logOf(1)).not.toContain(anna);
 }, 60_000);

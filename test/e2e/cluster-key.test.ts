@@ -102,7 +102,7 @@ test("a running server takes its first key, follows a rotation, and does not sta
   expect(await start(rig.commandOf(2)).ended).toMatchObject({
     status: 78,
     stderr: expect.stringMatching(
-      /cluster\.key:1:1: no such file, and this server has been mixed: .*--mode open/,
+      /cluster\.key:1:1: no such file, but this server was last in mixed: mode .*--mode open/,
     ),
   });
   await rig.start(2, "--mode", "open");

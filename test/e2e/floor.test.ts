@@ -63,7 +63,7 @@ test("an old upload is refused, the bytes stay, the operator is told, and a new 
   expect(shown()).toBe("new");
   expect(await problems()).toEqual([
     expect.stringMatching(
-      /app\.state cannot be read as a state.*the state of the last published image.*is lost/,
+      /app\.state cannot be read as a state.*the state file of the last deployed version.*is missing/,
     ),
   ]);
   await publish("new");

@@ -98,5 +98,5 @@ test("a version whose later command fails stays, and the client ends with 3", as
   expect(resultOf(ended)).toMatchObject({ reason: "hook" });
   for (const server of SERVERS) expect(here(server)).toBe("four");
   const { stdout } = await rig.client(["status", "-d", DEST, rig.addressOf(4)]);
-  expect(stdout.match(/`after` has failed for/g)).toHaveLength(WITH_HOOKS.length);
+  expect(stdout.match(/the `after` hook failed for/g)).toHaveLength(WITH_HOOKS.length);
 }, 60_000);

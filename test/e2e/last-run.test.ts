@@ -53,7 +53,7 @@ test("a clock that is behind what the last run has seen is told", async () => {
   await rig.stop(1);
   await rig.start(1);
   expect(await clockProblem()).toMatch(
-    /^the clock is 3\d\d\d s behind the last run of this server: auto-clean removes nothing/,
+    /^the clock is 3\d\d\d s behind this server's last run: auto-clean is paused/,
   );
   await rig.stop(1);
 });

@@ -55,7 +55,7 @@ test("a peer list that cannot be read any more goes on as it was, and it is said
   await until("it is said", async () => (await status()).problems.length === 1);
   expect(await status()).toMatchObject({
     peers: { listed: 2 },
-    problems: [{ about: "peers", what: expect.stringContaining("peers.txt:1:1: not a plain file") }],
+    problems: [{ about: "peers", what: expect.stringContaining("peers.txt:1:1: not a regular file") }],
   });
   rmSync(file, { recursive: true });
   renameSync(`${file}.was`, file);

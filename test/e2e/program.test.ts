@@ -85,7 +85,7 @@ describe("before anything is touched", () => {
     expect(await run(9, ["--port", "0"])).toMatchObject({ status: 64 });
     expect(await run(9, ["--db-dir", rig.path("nowhere")])).toMatchObject({
       status: 78,
-      stderr: expect.stringContaining(`${rig.path("nowhere")}:1:1: no such folder: `),
+      stderr: expect.stringContaining(`${rig.path("nowhere")}:1:1: no such directory: `),
     });
   });
 
@@ -102,7 +102,7 @@ describe("before anything is touched", () => {
       const ended = await run(9, [], asOneWhoIsBarred());
       chmodSync(barred, 0o755);
       rmSync(db, { recursive: true });
-      const says = `${barred}:1:1: cannot be written (EACCES): give the database to the user of the server`;
+      const says = `${barred}:1:1: cannot be written (EACCES): make the server's user the owner of the database`;
       expect(ended).toMatchObject({ status: 78, stderr: expect.stringContaining(says) });
     },
   );
@@ -164,10 +164,10 @@ describe("before anything is touched", () => {
         .split("\n")
         .slice(0, -1),
     ).toEqual([
-      `/site: images at /site/NAME in ${rig.rootOf(9)}, may be replaced, uploads by master.key, keys/ci.key`,
-      "/site: old images are removed: at least 2 stay, and of those younger than 2 d at most 100",
+      `/site: paths /sitesite/NAME are stored in ${rig.rootOf(9)}, replaceable, deploy keys in master.key, keys/ci.key`,
+      "/site: auto-clean keeps at least 2, and up to 100 if newer than 2 d",
       expect.stringMatching(/^key HASH (me@laptop )?of master\.key$/),
-      expect.stringMatching(/^key HASH (ci )?of keys\/ci\.key, until 2099-01-01T00:00:00\.000Z$/),
+      expect.stringMatching(/^key HASH (ci )?in keys\/ci\.key, until 2099-01-01T00:00:00\.000Z$/),
       `peer ${rig.addressOf(9)}`,
       "mode open",
       `database ${rig.path("server-9/db")}`,
@@ -184,7 +184,7 @@ describe("before anything is touched", () => {
     const { status, stdout, stderr } = await run(9, ["--check-config", "--db-dir", nowhere]);
     expect([status, stderr]).toEqual([0, expect.stringContaining(`${master}:2:1: unsupported key type`)]);
     expect(stdout).toMatch(
-      /: starts, but: master\.key:2: unsupported key type .*; nowhere: the database folder does not exist/,
+      /: starts, but: master\.key:2: unsupported key type .*; nowhere: the database directory does not exist/,
     );
     await rig.start(9);
     await until("it is on the page", async () =>
@@ -203,7 +203,7 @@ describe("before anything is touched", () => {
     rmSync(join(config, "server.yaml"));
     expect([status, stderr]).toEqual([
       0,
-      expect.stringContaining(`${join(config, "own.pem")}:1:1: no such file: put it there`),
+      expect.stringContaining(`${join(config, "own.pem")}:1:1: no such file: create the file`),
     ]);
     expect(stdout).toMatch(/: starts, but: own\.pem: no such file; own-key\.pem: no such file/);
   });
@@ -212,7 +212,7 @@ describe("before anything is touched", () => {
     rig.configure(9, [9]);
     const master = rig.path("server-9/config/master.key");
     writeFileSync(master, "");
-    const says = `/configs/site.yaml:1:1: no key may upload there: put a public key into ${master}, or `;
+    const says = `/configs/site.yaml:1:1: no key is allowed to deploy here: add a public key to ${master}, or `;
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
       stderr: expect.stringContaining(says),
@@ -226,7 +226,7 @@ describe("before anything is touched", () => {
     const says = `${file}:1:1: --host ${rig.addressOf(9)} cannot reach "[::1]:24783" (and 1 more): `;
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
-      stderr: expect.stringContaining(`${says}start with --host ::`),
+      stderr: expect.stringContaining(`${says}start the server with --host ::`),
     });
     const both = await run(9, ["--check-config", "--host", "::"]);
     expect([both.status, both.stderr]).toEqual([0, expect.not.stringContaining("cannot reach")]);
@@ -265,7 +265,7 @@ describe("before anything is touched", () => {
     const { status, stderr } = await endOf(
       spawn(process.execPath, [SERVER, ...own], { stdio: ["ignore", "pipe", "pipe"] }),
     );
-    expect([status, stderr]).toEqual([78, expect.stringContaining("lies in the database directory")]);
+    expect([status, stderr]).toEqual([78, expect.stringContaining("is inside the database directory")]);
   });
 
   test("--check-config reads the keep lists", async () => {
@@ -276,7 +276,9 @@ describe("before anything is touched", () => {
     appendFileSync(rig.path("server-9/config/configs/site.yaml"), cleaning);
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
-      stderr: expect.stringContaining(`${list}:2:1: no image of site: "the old one/v2": write one name`),
+      stderr: expect.stringContaining(
+        `${list}:2:1: not a valid path under site: "the old one/v2": use a single name`,
+      ),
     });
   });
 
@@ -299,21 +301,21 @@ directories:
     const { status, stdout, stderr } = await run(9, ["--check-config"]);
     rmSync(file);
     expect(status).toBe(0);
-    expect(stdout).toContain("/site: replaced versions that stay of each path: 3\n");
+    expect(stdout).toContain("/site: previous versions kept for each path: 3\n");
     expect(stdout).toContain(": starts, but: ");
     const found = stderr
       .split("\n")
       .flatMap((line) => line.split(`${file}:`)[1]?.replace(/:\d+:/, ":") ?? []);
     const cannot = "cannot be started: ";
-    const mend = ": install it, or name another program";
+    const mend = ": install it, or specify another program";
     expect(found.filter((each) => !each.includes("directories names"))).toEqual([
       `1: check "/no/such/program" ${cannot}there is no such file${mend}`,
-      `2: after "${good}/" ${cannot}its path has a slash after a file${mend}`,
-      `5: check "${rig.keyFile}" ${cannot}this user may not execute it${mend}`,
-      `5: after "${rig.path("server-9")}" ${cannot}it is a folder${mend}`,
-      `6: check "no-such-program" ${cannot}it is in no folder of PATH${mend}`,
-      `6: after "${loop}" ${cannot}it is a link to itself${mend}`,
-      `8: hook-directory "${rig.path("server-9/config/no-folder")}": there is no such folder: create it, or name another one`,
+      `2: after "${good}/" ${cannot}a component of its path is not a directory${mend}`,
+      `5: check "${rig.keyFile}" ${cannot}this user is not allowed to execute it${mend}`,
+      `5: after "${rig.path("server-9")}" ${cannot}it is a directory${mend}`,
+      `6: check "no-such-program" ${cannot}it was not found in PATH${mend}`,
+      `6: after "${loop}" ${cannot}it is a symbolic link loop${mend}`,
+      `8: hook-directory "${rig.path("server-9/config/no-folder")}": there is no such directory: create it, or specify another directory`,
     ]);
   });
 
@@ -322,12 +324,12 @@ directories:
     rmSync(rig.rootOf(9), { recursive: true });
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
-      stderr: expect.stringMatching(/\/site\.yaml:1:1: directory ".*": no such folder: create it/),
+      stderr: expect.stringMatching(/\/site\.yaml:1:1: directory ".*": no such directory: create it/),
     });
     writeFileSync(rig.rootOf(9), "");
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
-      stderr: expect.stringMatching(/\/site\.yaml:1:1: directory ".*": not a folder: name a folder/),
+      stderr: expect.stringMatching(/\/site\.yaml:1:1: directory ".*": not a directory: specify a directory/),
     });
     rmSync(rig.rootOf(9));
   });

@@ -128,8 +128,8 @@ test("a server whose directory names a key that is not there starts, and says so
     endOf(spawn(process.execPath, [SERVER, ...own, "--check-config"], { stdio: ["ignore", "pipe", "pipe"] }));
   expect(await check()).toMatchObject({
     status: 0,
-    stdout: expect.stringMatching(/: starts, but: .*site\.yaml:4: no key "robot"/),
-    stderr: expect.stringContaining('site.yaml:4:15: no key "robot": '),
+    stdout: expect.stringMatching(/: starts, but: .*site\.yaml:4: key "robot" not found/),
+    stderr: expect.stringContaining('site.yaml:4:15: key "robot" not found: '),
   });
   const folder = rig.path("server-5/config/keys");
   mkdirSync(folder);

@@ -44,7 +44,7 @@ test("each client names the stopped server, and succeeds once it is removed", as
     return client;
   });
   const haveReported = (): boolean =>
-    clients.every(({ output }) => output.includes(`${stopped}: does not answer`));
+    clients.every(({ output }) => output.includes(`${stopped}: is not responding`));
   // The assertion shows the output, which a timeout would not.
   await until("both report the wait", haveReported, 60_000).catch(() => {});
   expect(haveReported(), clients.map(({ output }) => output).join("\n")).toBe(true);
@@ -52,7 +52,7 @@ test("each client names the stopped server, and succeeds once it is removed", as
   const [lines, json] = await Promise.all(clients.map(({ ended }) => ended));
 
   expect([lines?.status, json?.status], lines?.stderr).toEqual([0, 0]);
-  expect(lines?.stderr.split(`waiting for ${stopped}: does not answer`)).toHaveLength(2);
+  expect(lines?.stderr.split(`waiting for ${stopped}: is not responding`)).toHaveLength(2);
   expect(lines?.stderr).toContain(`${stopped} is no longer in the peer list`);
   const rows = rowsOf({ stdout: json?.stdout ?? "" });
   expect(rows.findLast(({ type }) => type === "waiting")).toMatchObject({

@@ -69,7 +69,8 @@ test("a bit of a file that two images share is told of both, and mended in both"
   await until("it is said of both", async () => (await problemsOf(2)).length === 2);
   const told = await problemsOf(2);
   expect(told.map(({ about }) => about).toSorted()).toEqual(["damage of /site/v1", "damage of /site/v2"]);
-  for (const { what } of told) expect(what).toContain("/big has other bytes: it is fetched again");
+  for (const { what } of told)
+    expect(what).toContain("/big has different content: the server downloads it again");
   await rig.start(1, ...OFTEN);
   await until("it is over", async () => (await problemsOf(2)).length === 0, MENDED_MS);
   for (const name of ["v1", "v2"]) {
@@ -89,12 +90,12 @@ test("a bit of an index is told, and the image is whole and served again", { tim
   expect(told).toMatchObject({
     about: "damage of /site/v2",
     since: ANY_TIME,
-    what: expect.stringContaining("its index is lost"),
+    what: expect.stringContaining("its index is missing"),
   });
   await rig.start(1, ...OFTEN);
   await until("it is over", async () => (await problemsOf(2)).length === 0, MENDED_MS);
   expect(readFileSync(rotten)).toEqual(sound);
-  expect(lines(2, "its index is lost")).toBe(2); // the mark, and the problem
+  expect(lines(2, "its index is missing")).toBe(2); // the mark, and the problem
   // A server that has nobody else gets it from there.
   await rig.stop(1);
   rig.configure(3, [2]);

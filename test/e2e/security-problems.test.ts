@@ -71,7 +71,7 @@ test.each([
     WITHOUT_KEY,
     keyOf,
     SOUND,
-    /this server runs without one: copy cluster\.key from that server/,
+    /this server has none: copy cluster\.key from that server/,
   ],
   ["its own wrong key", WRONG_KEY, keyOf, SOUND, /cluster key that this server does not have: give both/],
   [
@@ -86,7 +86,7 @@ test.each([
     CARELESS,
     () => "certificate",
     CARELESS,
-    /own\.pem:1:1: expired on .*: replace certificate and key/,
+    /own\.pem:1:1: expired on .*: replace the certificate and its key/,
   ],
   ["a clock that is a day off", CARELESS, () => "clocks of peers", CARELESS, /clock/],
 ])(

@@ -54,7 +54,7 @@ test("systemd hears of the start, a reload, work and the stop, and the watchdog 
   await rig.startUnder(["env", `NOTIFY_SOCKET=${path}`, "WATCHDOG_USEC=30000"], 1);
   await until("it is ready", hear("READY=1"));
   expect(heard.filter((line) => /^(READY|STATUS)=/.test(line))).toEqual([
-    "STATUS=starting: it reads its disks",
+    "STATUS=starting: scanning its disks",
     "READY=1",
     "STATUS=0 images",
   ]);

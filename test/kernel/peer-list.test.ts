@@ -66,7 +66,7 @@ test("a name that answers with some of its many servers has all of them; a bound
   const cut = newsOf(list, at(1));
   expect(cut?.peers).toHaveLength(ADDRESSES_OF_NAME_MAX);
   expect(cut?.troubles).toEqual([
-    { name: "all", what: expect.stringMatching(/1200 addresses, of which 1000/) },
+    { name: "all", what: expect.stringMatching(/1200 addresses, but only 1000/) },
   ]);
   learned(list, "all", some(0, 1_200).toReversed(), at(2)); // name servers rotate their answers
   expect(newsOf(list, at(2))).toBeNull();

@@ -73,7 +73,7 @@ test("a server with an IPv4 and an IPv6 address is one, and so is one that answe
   cluster.take(serversOf({ now: 2, self: overview({ hostname: "n1", peers }), servers }));
   expect(cluster.servers.map(({ name }) => name)).toEqual(["n4", "n1", "n2", "n3"]);
   expect(troublesOf(cluster.servers)).toMatchObject([
-    { about: "no answer", what: expect.stringMatching(/^is heard over UDP, and does not answer over TCP/) },
+    { about: "no answer", what: expect.stringMatching(/^is reachable over UDP but not over TCP/) },
   ]);
 });
 
@@ -188,7 +188,7 @@ test.each([
   ["space in", "the image needs 9 MiB (no_space): make room"],
   ["space in", wordsOfDisk({ code: "no_space", detail: "ENOSPC" })],
   ["disk of", wordsOfDisk({ code: "read_only", detail: "" })],
-  ["frozen disk", "nothing has arrived for minutes: the disk of /a does not answer: thaw it"],
+  ["frozen disk", "no data has arrived for several minutes: the disk of /a is not responding: thaw it"],
 ])("one disk is one row `%s`, with the downloads that say: %s", (kind, what) => {
   const { problems: own } = has(`${kind} /a`, `${kind} /b`, `${kind} /c`, "download /c/other");
   const waiting = ["/a/x", "/b/y"].map((path) => ({ about: `download ${path}`, what }));

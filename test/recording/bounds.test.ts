@@ -49,7 +49,7 @@ test("with 10,000 images the last minutes take at most 32 MiB, however much happ
 test("with more images a recording says why it cannot be replayed, and takes no memory", () => {
   const { recorder, hear } = recorderWith(10_001);
   hear(2_000);
-  expect(recorder.trouble()).toBe("the server has 10001 images, and a recording holds 10000");
+  expect(recorder.trouble()).toBe("the server has 10001 paths, but a recording can hold only 10000");
   expect(sizeOf(recorder)).toBeLessThan(100);
 });
 
@@ -62,9 +62,9 @@ test("an event that is too large is left out, and the recording begins anew a mo
   wake();
   const frame = { kind: "frame", conn: 2 as ConnId, bytes: new Uint8Array(13 * MIB) } as const;
   recorder.machine.step(frame, rig.now());
-  expect(recorder.trouble()).toBe("a frame has too many bytes");
+  expect(recorder.trouble()).toBe("a frame is too large");
   wake();
-  expect(recorder.trouble()).toBe("a frame has too many bytes");
+  expect(recorder.trouble()).toBe("a frame is too large");
   rig.wait(10_000);
   wake();
   expect(recorder.trouble()).toBeNull();

@@ -120,6 +120,8 @@ test("a recording of a server that went on is no test", async () => {
 });
 
 test("a recording without a state says why it cannot be replayed", async () => {
-  const incomplete = recorded({ incomplete: "the server has 10001 images, and a recording holds 10000" });
-  await expect(replay(incomplete)).rejects.toThrow("cannot be replayed: the server has 10001 images");
+  const incomplete = recorded({
+    incomplete: "the server has 10001 paths, but a recording can hold only 10000",
+  });
+  await expect(replay(incomplete)).rejects.toThrow("cannot be replayed: the server has 10001 paths");
 });

@@ -137,7 +137,7 @@ test("where no other server has it, its bytes stay, and status says so", () => {
   expect(problemsOf(outcome, "n1")).toEqual([
     [
       "damage of /site/current",
-      expect.stringMatching(/has other bytes: it is fetched again as soon as another/),
+      expect.stringMatching(/has different content: the server downloads it again as soon as a peer/),
     ],
   ]);
 });

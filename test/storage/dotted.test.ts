@@ -21,5 +21,7 @@ test("a state there that has no image may be a copy: it is told, and nothing is 
   plant(world, world.roots.images, {});
   const { found, problems, complete } = started(world);
   expect({ found, complete }).toEqual({ found: [], complete: false });
-  expect(problems).toEqual(PATHS.map((path) => expect.stringContaining(`${path}: a state without an image`)));
+  expect(problems).toEqual(
+    PATHS.map((path) => expect.stringContaining(`${path}: this state file has no version`)),
+  );
 });

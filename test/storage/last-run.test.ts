@@ -45,7 +45,9 @@ describe.each(worlds)("in $world", ({ make }) => {
     });
     const { ranUntil, problems } = start(world);
     expect(ranUntil).toBe("unknown");
-    expect(problems).toEqual([expect.stringMatching(/^when this server last ran is unreadable: kept as /)]);
+    expect(problems).toEqual([
+      expect.stringMatching(/^cannot read the time of the last run; the file was kept as /),
+    ]);
     expect(start(world, "r2")).toMatchObject({ ranUntil: null, problems: [] });
   });
 
@@ -53,7 +55,9 @@ describe.each(worlds)("in $world", ({ make }) => {
     run(world, { kind: "save_time", time: TIME, listed: [] });
     const { ranUntil, problems } = start(failing(world, isCall("open_file", "time")));
     expect(ranUntil).toBe("unknown");
-    expect(problems).toContainEqual(expect.stringMatching(/^database: the disk has failed \(io: /));
+    expect(problems).toContainEqual(
+      expect.stringMatching(/^database: the disk reported an I\/O error \(io: /),
+    );
     expect(start(world, "r2")).toMatchObject({ ranUntil: TIME, problems: [] });
   });
 
@@ -61,7 +65,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     run(world, { kind: "mark_clean" });
     const { wasClean, problems } = start(failing(world, isCall("unlink", "clean")));
     expect(wasClean).toBe(false);
-    expect(problems).toEqual([expect.stringMatching(/^database: the disk has failed \(io: /)]);
+    expect(problems).toEqual([expect.stringMatching(/^database: the disk reported an I\/O error \(io: /)]);
   });
 });
 

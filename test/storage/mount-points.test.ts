@@ -81,7 +81,7 @@ describeWithMounts((world) => {
     expect(done(world, "written", written)).toMatchObject({ files: [], others: [] });
     expect(codeOf(run(world, { kind: "list_times", place: placeAt(world), image, from: 0 }))).toBe("fine");
     plant(world, world.roots.images, { last: "?" }, ["group", "app", "z"]);
-    expect(scrub(world, sealed)).toEqual([null, "/z/last has other bytes"]);
+    expect(scrub(world, sealed)).toEqual([null, "/z/last has different content"]);
     plant(world, world.roots.images, { last: "longer" }, ["group", "app", "z"]);
     expect(scrub(world, sealed)[0]).toBe("/z/last differs");
   });

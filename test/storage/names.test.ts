@@ -57,43 +57,37 @@ function prepared(world: World, sealed: Sealed, stage = "s1", path = PATH): Disk
 
 type Case = readonly [what: string, rule: NameRule, garden: Garden, code: string, detail: string];
 const REFUSED: readonly Case[] = [
-  ["two files", CASE, { README: "a", readme: "b" }, "index_conflict", "/README and /readme are one name"],
-  [
-    "a file and a directory",
-    CASE,
-    { "d/A/x": "1", "d/a": "2" },
-    "index_conflict",
-    "/d/a and /d/A are one name",
-  ],
-  ["two directories", CASE, { "Ab/x": "1", "aB/y": "2" }, "index_conflict", "/Ab and /aB are one name"],
-  ["a link and a file", CASE, { l: { to: "L" }, L: "" }, "index_conflict", "/L and /l are one name"],
+  ["two files", CASE, { README: "a", readme: "b" }, "index_conflict", "/README and /readme collide"],
+  ["a file and a directory", CASE, { "d/A/x": "1", "d/a": "2" }, "index_conflict", "/d/a and /d/A collide"],
+  ["two directories", CASE, { "Ab/x": "1", "aB/y": "2" }, "index_conflict", "/Ab and /aB collide"],
+  ["a link and a file", CASE, { l: { to: "L" }, L: "" }, "index_conflict", "/L and /l collide"],
   [
     "two forms of a letter",
     FORM,
     { [utf8(`caf${E}`)]: "1", [utf8(`caf${EACUTE}`)]: "2" },
     "index_conflict",
-    "/cafe\\xcc\\x81 and /caf\\xc3\\xa9 are one name",
+    "/cafe\\xcc\\x81 and /caf\\xc3\\xa9 collide",
   ],
   [
     "of three names the two that are one",
     FORM,
     { [utf8(E)]: "1", [utf8("\u00c9")]: "2", [utf8(EACUTE)]: "3" },
     "index_conflict",
-    "/e\\xcc\\x81 and /\\xc3\\xa9 are one name",
+    "/e\\xcc\\x81 and /\\xc3\\xa9 collide",
   ],
   [
     "a ligature and a sharp s",
     BOTH,
     { [utf8("\ufb01\u00df")]: "1", FISS: "2" },
     "index_conflict",
-    "/FISS and /\\xef\\xac\\x81\\xc3\\x9f are one name",
+    "/FISS and /\\xef\\xac\\x81\\xc3\\x9f collide",
   ],
   [
     "a name of 144 bytes",
     SHORT,
     { [`d/${"n".repeat(144)}`]: "1", ["m".repeat(143)]: "2" },
     "index_name_too_long",
-    `no name of 144 bytes, as /d/${"n".repeat(144)}`,
+    `cannot create a name of 144 bytes, such as /d/${"n".repeat(144)}`,
   ],
 ];
 

@@ -10,7 +10,7 @@ test.each(worlds)(
     const result = run(plain, adoptRequest(world));
     expect(result).toMatchObject({ ok: false, code: "exchange_unsupported" });
     expect(result.ok ? "" : result.detail).toMatch(
-      `${world.roots.images}: the file system cannot swap two directories: keep images on one that can`,
+      `${world.roots.images}: the file system cannot swap two directories atomically: use one that can`,
     );
     expect(world.tree(world.roots.images)).toEqual(before);
     expect(world.openHandles()).toBe(0);

@@ -36,7 +36,7 @@ test.each([1, 3, 4])("images of 2 levels where %s are configured stay, and are t
     expect(recovered).toMatchObject({ found: [], unread: [], complete: false, wasClean: tag === "r3" });
     expect(recovered.problems).toEqual([
       expect.stringMatching(
-        /^\/key: the disk has images of num-levels 2, such as \/key\/.+: .+ set num-levels back/,
+        /^\/key: the disk has paths stored with num-levels 2, such as \/key\/.+: .+ restore the previous num-levels/,
       ),
     ]);
     expect(trees).toEqual(before.trees);
@@ -79,7 +79,7 @@ test.each([
   const refused = {
     ok: false,
     code: "images_of_other_levels",
-    detail: expect.stringMatching(`^${kept} is from before`),
+    detail: expect.stringMatching(`^${kept} was stored before`),
   };
   expect(promise(path, "s2")).toEqual(refused);
   expect([world.tree(world.roots.images), world.tree(world.roots.db)]).toEqual(before);

@@ -80,14 +80,18 @@ describe.each(worlds)("$world", ({ make }) => {
 
   const { link: _, ...unlinked } = GARDEN;
   test.each<readonly [what: string, garden: Garden, says: string]>([
-    ["one byte", { ...GARDEN, "sub/small": "smalL" }, "/sub/small has other bytes"],
-    ["a byte of the last block", { ...GARDEN, large: `${LARGE.slice(0, -1)}x` }, "/large has other bytes"],
+    ["one byte", { ...GARDEN, "sub/small": "smalL" }, "/sub/small has different content"],
+    [
+      "a byte of the last block",
+      { ...GARDEN, large: `${LARGE.slice(0, -1)}x` },
+      "/large has different content",
+    ],
     ["a shorter file", { ...GARDEN, large: LARGE.slice(0, -1) }, "large differs"],
     ["a file where nothing was", { ...GARDEN, empty: "x" }, "empty differs"],
     ["another mode", { ...GARDEN, run: "#!/bin/sh\n" }, "run differs"],
     ["another link", { ...GARDEN, link: { to: "run" } }, "link differs"],
     ["a link to nothing but itself", { ...GARDEN, run: { to: "run" } }, "run differs"],
-    ["a name less", unlinked, "lacks a name"],
+    ["a name less", unlinked, "is missing an entry"],
     ["a name more", { ...GARDEN, "sub/more": "" }, "more is not in the index"],
   ])("%s is seen", (_what, garden, says) => {
     becomes(garden);
@@ -98,13 +102,13 @@ describe.each(worlds)("$world", ({ make }) => {
     becomes({ ...GARDEN, large: LARGE.replace("2", "x") });
     expect(Array.from({ length: 5 }, (_, at) => blocks(at, at + 1))).toEqual([
       null,
-      "/large has other bytes",
+      "/large has different content",
       null,
       null,
       null,
     ]);
     expect(blocks(2, 5)).toBe(null);
-    expect(blocks(0, 2)).toBe("/large has other bytes");
+    expect(blocks(0, 2)).toBe("/large has different content");
   });
 
   test("a file that is gone or became a link while it was read is seen as well", () => {
@@ -144,7 +148,7 @@ describe.each(worlds)("$world", ({ make }) => {
     const request = { kind: "scrub_shape", place: placeAt(world), image } as const;
     expect(run(world, request)).toMatchObject({
       code: "index_missing",
-      detail: expect.stringContaining("now ."),
+      detail: expect.stringContaining("renamed to ."),
     });
     expect(run(world, request)).toMatchObject({ code: "index_missing", detail: image });
     const names = [...world.tree(world.roots.db).keys()].filter((each) => each.includes(image));
@@ -174,10 +178,10 @@ describe.each(worlds)("$world", ({ make }) => {
         place: placeAt(world, path),
         ...piecesOf(index, 0, index.blockCount),
       }).wrong;
-    expect(both()).toEqual(["/large has other bytes", "/large has other bytes"]);
+    expect(both()).toEqual(["/large has different content", "/large has different content"]);
     const sources = [PATH, other.path].map((path) => ({ path, image }));
     upload(world, { sealed, stage: "s3", mode: "replace", sources });
-    expect(both()).toEqual([null, "/large has other bytes"]);
+    expect(both()).toEqual([null, "/large has different content"]);
     expect(shared()).toEqual([false, true]);
     upload(world, { place: other, sealed, stage: "s4", mode: "replace", sources });
     expect(both()).toEqual([null, null]);

@@ -108,7 +108,7 @@ describe.each(worlds)("$world", ({ make }) => {
     put(world, { file: "a longer file of the image before" });
     const { sealed } = commitCutAfterExchange(world, { file: "content" });
     const broken = followed(world, ({ call }) => {
-      if (call === "rename") throw new FsFailure("io", call, "the disk has failed");
+      if (call === "rename") throw new FsFailure("io", call, "the disk reported an I/O error");
     });
     const { found } = started(broken);
     expect(found).toMatchObject([{ missing: true, promised: { state: { image: sealed.index.image } } }]);

@@ -88,9 +88,9 @@ test("BF13 BS13 images on a file system that turns read-only: told, and fetched 
   await upload("before");
   await until("before is there", () => has(3, "before"));
   remount(at, "ro");
-  await expectTold(`disk of ${at}`, /\(read_only.*mount it writable/);
+  await expectTold(`disk of ${at}`, /\(read_only.*remount it read-write/);
   await upload("during");
-  await expectTold("download /site/during", /\(read_only.*mount it writable/);
+  await expectTold("download /site/during", /\(read_only.*remount it read-write/);
   expect(has(3, "before")).toBe(true);
   expect((await fetch(`http://${rig.addressOf(3)}:${rig.port}/list-dir/site`)).status).toBe(200);
   remount(at, "rw");
@@ -101,7 +101,7 @@ test("BF12 a file system without inodes: told, and fetched when there are more",
   const at = mountImages("size=64m,nr_inodes=60");
   for (const each of ALL) await rig.start(each);
   await upload("many", 200);
-  await expectTold("download /site/many", /\(no_space.*make room, in bytes, inodes or quota/);
+  await expectTold("download /site/many", /\(no_space.*free up disk space, inodes or quota/);
   remount(at, "nr_inodes=10000");
   await expectHealed("many");
 });
@@ -110,9 +110,7 @@ test("BE5 64 descriptors, and a hundred connections that say nothing: the others
   await rig.start(1);
   await rig.start(2);
   await rig.startUnder(["prlimit", "--nofile=64:64"], 3);
-  expect(rig.logOf(3)).toContain(
-    "only 16 connections at once are allowed, because the process may open only 64 files",
-  );
+  expect(rig.logOf(3)).toContain("connections are limited to 16 because the process can open only 64 files");
   const strangers = Array.from({ length: 100 }, () =>
     connect(rig.port, rig.addressOf(3)).on("error", () => {}),
   );
@@ -151,7 +149,7 @@ test("BF7 an image folder that is not mounted: told, nothing is taken for remove
   renameSync(rig.rootOf(3), rig.path("away"));
   mkdirSync(rig.rootOf(3));
   await rig.start(3);
-  await expectTold("images of site", /^1 of 1 images are missing from .*if its file system is not mounted/);
+  await expectTold("images of site", /^1 of 1 paths are missing from .*if the file system is not mounted/);
   expect(await rig.page(3, "/deleted/")).toEqual([]);
   await rig.stop(3);
   for (const name of readdirSync(rig.rootOf(3))) expect(name).toMatch(/^\.tmp\./);

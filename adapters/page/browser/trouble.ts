@@ -55,7 +55,7 @@ export function troublesOf(servers: readonly Server[]): readonly Trouble[] {
 const OF_DISKS = [
   ["space in ", /\(no_space\b/],
   ["disk of ", /\(read_only\b/],
-  ["frozen disk ", /the disk of .* does not answer/],
+  ["frozen disk ", /the disk of .* is not responding/],
 ] as const;
 const DOWNLOAD = "download ";
 

@@ -323,7 +323,7 @@ describe("known_clusters as people write it", () => {
   });
 
   test.each([
-    ["UTF-16", Buffer.from(`\ufeffnode:1 ${other.id}\r\n`, "utf16le"), /:1:1: not UTF-8 but UTF-16/],
+    ["UTF-16", Buffer.from(`\ufeffnode:1 ${other.id}\r\n`, "utf16le"), /:1:1: encoded as UTF-16/],
     ["a pattern", `\n*.example.org ${other.id}\n`, /:2:1: the host of this line cannot be read/],
     ["a hashed host", `|1|abc=|def= ${other.id}\n`, /cannot be read/],
     ["a padded address", `10.0.0.010 ${other.id}\n`, /cannot be read/],

@@ -156,7 +156,7 @@ test("a listing that cannot be read is a problem for as long as it comes", () =>
   expect([...rig.node.problems.list]).toEqual([
     [
       "listing of /site",
-      "10.0.0.1:24783 has sent an invalid list of its images (bad_field): upgrade or restart that server",
+      "10.0.0.1:24783 sent an invalid listing (bad_field): upgrade or restart that server",
     ],
   ]);
   for (let minute = 0; minute < 26; minute++) rig.wait(60_000);

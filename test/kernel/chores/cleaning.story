@@ -30,7 +30,7 @@ space root=null freeBytes=1; upload c D@0
 displaced; repeat 9: fail delete_old io "unlink: EIO"; wait 2min until=delete_old
 done delete_old; wait 2min
 ----
-  problem: cleanup of /site/a: the disk has failed (io: unlink: EIO); check the kernel's log (dmesg): the disk may be failing; the server retries until it is deleted
+  problem: cleanup of /site/a: the disk reported an I/O error (io: unlink: EIO); check the kernel log (dmesg): the disk may be failing; the server keeps trying to delete it
   after 1s: disk delete_old /site/a
   after 2s: disk delete_old /site/a
   after 4s: disk delete_old /site/a
@@ -67,9 +67,9 @@ left; config site root=/mnt/site; done adopt; wait 2min
 start peers=0; put a A@0; put a B@1; skip 3s; watch problems=what
 fail delete_old io "at one"; fail delete_old io "at two"; wait 1s; done delete_old
 ----
-  problem: cleanup of /site/a: the disk has failed (io: at one); check the kernel's log (dmesg): the disk may be failing; the server retries until it is deleted
-  problem: cleanup of /site/a: the disk has failed (io: at one); check the kernel's log (dmesg): the disk may be failing; the server retries until it is deleted; other trees of this path remain too (at two)
-  problem: cleanup of /site/a: the disk has failed (io: at two); check the kernel's log (dmesg): the disk may be failing; the server retries until it is deleted
+  problem: cleanup of /site/a: the disk reported an I/O error (io: at one); check the kernel log (dmesg): the disk may be failing; the server keeps trying to delete it
+  problem: cleanup of /site/a: the disk reported an I/O error (io: at one); check the kernel log (dmesg): the disk may be failing; the server keeps trying to delete it; other old directories of this path also remain (at two)
+  problem: cleanup of /site/a: the disk reported an I/O error (io: at two); check the kernel log (dmesg): the disk may be failing; the server keeps trying to delete it
 done delete_old
 ----
   problem over: cleanup of /site/a

@@ -35,9 +35,9 @@ start; watch log; repeat 2: space freeBytes=128MiB
 # a read-only disk is a problem until it can be written, although nothing is uploaded
 start; watch problems=what; read-only; space; read-only root=null; space root=null
 ----
-  problem: disk of /srv/site: new files cannot be written there: the file system is read-only (read_only: EROFS); check the kernel's log (dmesg), then mount it writable
+  problem: disk of /srv/site: cannot write new files there: the file system is read-only (read_only: EROFS); check the kernel log (dmesg), then remount it read-write
   problem over: disk of /srv/site
-  problem: disk of the database: new files cannot be written there: the file system is read-only (read_only: EROFS); check the kernel's log (dmesg), then mount it writable
+  problem: disk of the database: cannot write new files there: the file system is read-only (read_only: EROFS); check the kernel log (dmesg), then remount it read-write
   problem over: disk of the database
 
 # a read-only disk that the start has found is not told twice

@@ -23,6 +23,6 @@ test("a start that the disk of the database prevents names its folder and the re
     ok: false,
     code: "read_only",
     detail:
-      "/srv/db: the file system is read-only (read_only: root: EROFS); check the kernel's log (dmesg), then mount it writable",
+      "/srv/db: the file system is read-only (read_only: root: EROFS); check the kernel log (dmesg), then remount it read-write",
   });
 });

@@ -170,7 +170,7 @@ test("a server that hears no other one, or lacks their key, is the cause itself"
     const found = look({ [THREE]: three, [ONE]: server(1), [TWO]: server(2, [], { "/peers/": heard }) });
     return found.find(({ address }) => address === ONE)?.silence;
   };
-  const OWN = /^n3 hears no other server: open port 5 of n3 for UDP/;
+  const OWN = /^n3 receives no UDP traffic from any other server: open port 5 on n3 for UDP/;
   expect(silenceOfOne({ known: 0 }, [])?.cause).toMatch(OWN);
   expect(silenceOfOne({ known: 2 }, [{ about: "network", what: "" }])?.cause).toMatch(OWN);
   expect(silenceOfOne({ known: 0 }, [{ about: `key of ${ONE}`, what: "no key" }])?.cause).toBe(
@@ -253,7 +253,7 @@ test("a sound server is not blamed for a deaf one, also where no third one answe
   expect(deaf?.problems).toMatchObject([{ about: "network" }]);
   expect(sound).toMatchObject({
     isHeard: true,
-    silence: { cause: expect.stringMatching(/^n1 hears no other/) },
+    silence: { cause: expect.stringMatching(/^n1 receives no UDP traffic from any other/) },
   });
 });
 

@@ -73,7 +73,7 @@ downloading; done load_index; fail prepare_stage index_conflict; fail abort; con
 # a directory that the disk does not let the server serve is a problem, and is tried again when the operator says so
 start; config other site; watch problems=what adopt; fail adopt exchange_unsupported "/srv/other: no"; wait 1s
 ----
-  problem: directory other: /srv/other is not served: exchange_unsupported: /srv/other: no
+  problem: directory other: cannot serve /srv/other: exchange_unsupported: /srv/other: no
 config other site; done adopt; page /configs/ keys
 ----
   disk adopt other

@@ -13,7 +13,7 @@ done check_start; wait 2min
   after 1s: disk check_start
   disk check_start
   problem: start: /site: b is stuck
-  problem: start: /site: a leftover cannot be deleted: permission denied (not_permitted: unlink: EACCES at b/x); give the user of the server the right to read and write there; the server retries until it is deleted
+  problem: start: /site: cannot delete a leftover file or directory: permission denied (not_permitted: unlink: EACCES at b/x); give the server's user read and write access; the server keeps trying to delete it
   after 2s: disk check_start
   after 4s: disk check_start
   after 8s: disk check_start

@@ -112,13 +112,13 @@ has a A@0; done adopt; page /status/ images problems; wait 1h step=1min
 # when no image is on the disk, the problem asks whether their file system is mounted
 has a A@0 missing=true; has b A@0 missing=true; start; watch problems=what
 ----
-  problem: images of site: 2 of 2 images are missing from /srv/site: they are fetched again from other servers; if its file system is not mounted, stop the server, mount it, and start
+  problem: images of site: 2 of 2 paths are missing from /srv/site: the server downloads them again from its peers; if the file system is not mounted, stop the server, mount it and start the server again
 
 # when some images are on the disk, the others are only counted, and it is over with the last of them
 has a A@0 missing=true; has b A@0; has c A@0 missing=true; start; page /status/ problems.what
 repeat 2: fail put_promise; problems // then it counts as never here
 ----
-  /status/ problems.what=["2 of 3 images are missing from /srv/site: they are fetched again from other servers"]
+  /status/ problems.what=["2 of 3 paths are missing from /srv/site: the server downloads them again from its peers"]
   /status/ problems.about=["images of site"]
   /status/ problems.about=[]
 

@@ -9,7 +9,7 @@ start; watch problems=what log:problem; up n1; wait 2s; silent; wait 376s
 ----
   /status/ peers.silent=[{addr=10.0.0.2:24783 name=n2 since=null}]
   after 63s: log problem
-  after 63s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) does not answer (not heard since this server started): start it; if it runs, open its port 24783 for TCP and UDP, and check that its peers.txt lists the other servers
+  after 63s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) is not responding (not seen since this server started): start it; if it is running, open its port 24783 for TCP and UDP, and check that its peers.txt lists the other servers
 up n1 n2; wait 2s; silent
 ----
   after 2s: problem over: peer 10.0.0.2:24783
@@ -21,13 +21,13 @@ start; watch problems=what; up n1 n2; wait 3s; up n1; wait 50s; silent
   /status/ peers.silent=[]
 wait 40s; silent
 ----
-  after 26s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) does not answer (last heard 2023-11-14T22:13:23.000Z): start it; if it runs, open its port 24783 for TCP and UDP, and check that its peers.txt lists the other servers
+  after 26s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) is not responding (last seen 2023-11-14T22:13:23.000Z): start it; if it is running, open its port 24783 for TCP and UDP, and check that its peers.txt lists the other servers
   /status/ peers.silent=[{addr=10.0.0.2:24783 name=n2 since=@3s}]
 
 # a server that answers over TCP alone is told apart from one that is down
 start; watch problems=what; pages n1 n2; heard n1; wait 90s
 ----
-  after 65s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) answers over TCP and not over UDP (not heard since this server started): open its port 24783 for UDP in both directions, and check that its peers.txt lists the other servers
+  after 65s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) is reachable over TCP but not over UDP (not seen since this server started): open its port 24783 for UDP in both directions, and check that its peers.txt lists the other servers
 
 # a server that hears no other one has a problem of its own
 start; pages; wait 90s; problems; up n2; wait 2s; problems
@@ -52,7 +52,7 @@ start; watch problems=what; up n1 n2; wait 10s; up n1; wait 50s
   nothing
 start; watch problems=what; pages n1; heard n1 n2; wait 30s; silent; up n1 n2; wait 70s
 ----
-  after 21s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) is heard over UDP, and does not answer over TCP: open its port 24783 for TCP in each firewall on the way
+  after 21s: problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) is reachable over UDP but not over TCP: open its port 24783 for TCP in every firewall along the route
   /status/ peers.silent=[]
   after 54s: problem over: peer 10.0.0.2:24783
 
@@ -61,13 +61,13 @@ define closed: pages n1 n2 n3; heard; wait 80s; page /status/ peers.silent.lengt
 start peers=3; watch problems=what log:problem; closed
 ----
   after 65s: log problem
-  after 65s: problem: network: no other server has been heard since the start: check that UDP port 24783 of this server is open in both directions, and that the other servers list it in their peers.txt
+  after 65s: problem: network: no UDP traffic has arrived from any other server since start-up: check that UDP port 24783 on this server is open in both directions, and that the other servers list it in their peers.txt
   /status/ peers.silent.length=3
   after 2s: problem over: network
 start peers=3; watch problems=what log:problem; up n1 n2 n3; wait 10s; closed
 ----
   after 76s: log problem
-  after 76s: problem: network: no other server has been heard since 2023-11-14T22:13:30.000Z: check that UDP port 24783 of this server is open in both directions, and that the other servers list it in their peers.txt
+  after 76s: problem: network: no UDP traffic has arrived from any other server since 2023-11-14T22:13:30.000Z: check that UDP port 24783 on this server is open in both directions, and that the other servers list it in their peers.txt
   /status/ peers.silent.length=3
   after 2s: problem over: network
 
@@ -76,18 +76,18 @@ start peers=3; pages n1 n2; wait 80s; problems
 pages n1 n2 n3; heard n1 n3; wait 30s; watch problems=what
 ----
   /status/ problems.about=["peer 10.0.0.3:24783" network]
-  problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) answers over TCP and not over UDP (not heard since this server started): open its port 24783 for UDP in both directions, and check that its peers.txt lists the other servers
+  problem: peer 10.0.0.2:24783: n2 (10.0.0.2:24783) is reachable over TCP but not over UDP (not seen since this server started): open its port 24783 for UDP in both directions, and check that its peers.txt lists the other servers
 
 # a server that reaches no other one over TCP blames its own firewall, until one of them answers
 start peers=3; watch problems=what log:problem; pages; heard n1 n2 n3; wait 1min
 ----
   after 19s: log problem
-  after 19s: problem: network: other servers are heard over UDP, and none answers over TCP: open port 24783 for TCP in both directions, first in the firewall of this server
+  after 19s: problem: network: other servers are reachable over UDP, but none is reachable over TCP: open port 24783 for TCP in both directions, starting with this server's firewall
 pages n1 n2; wait 90s
 ----
   after 5s: problem over: network
   after 18s: log problem
-  after 18s: problem: peer 10.0.0.3:24783: n3 (10.0.0.3:24783) is heard over UDP, and does not answer over TCP: open its port 24783 for TCP in each firewall on the way
+  after 18s: problem: peer 10.0.0.3:24783: n3 (10.0.0.3:24783) is reachable over UDP but not over TCP: open its port 24783 for TCP in every firewall along the route
 
 # two closed ports of five are problems of these two
 start peers=5; watch problems log:problem; pages n3 n4 n5; heard n1 n2 n3 n4 n5; wait 200s
@@ -99,7 +99,7 @@ start peers=5; watch problems log:problem; pages n3 n4 n5; heard n1 n2 n3 n4 n5;
 # a clock behind those of all peers is a problem with both times, until it is set
 start; watch problems=what; pages n1={ahead=10min} n2={ahead=10min}; heard n1 n2; wait 30s; clock 10min; wait 1s
 ----
-  after 4s: problem: clocks of peers: the clock of this server shows 2023-11-14T22:13:24Z, but 2 of 2 peers show about 2023-11-14T22:23:24Z: correct this clock, and keep it synchronised, as with chrony or systemd-timesyncd
+  after 4s: problem: clocks of peers: this server's clock shows 2023-11-14T22:13:24Z, but 2 of 2 peers show about 2023-11-14T22:23:24Z: correct this server's clock, and keep it synchronised with chrony or systemd-timesyncd
   after 1s: problem over: clocks of peers
 
 # one peer with another time decides nothing: of two, of four, or as the only one

@@ -6,7 +6,7 @@ define peers: page /status/ peers.known peers.silent.addr peers.copies.addr prob
 # two runs with one machine id at a time are two servers, and a problem that names both
 start; watch problems=what; both b; wait 2s; peers; page /metrics ciruela_known_peers.samples.value; wait 100s
 ----
-  after 2s: problem: machine id: 10.0.0.1:24783 and 10.0.0.2:24783 have the same machine id: give each its own /etc/machine-id, as with systemd-machine-id-setup, and restart it: until then they ignore each other
+  after 2s: problem: machine id: 10.0.0.1:24783 and 10.0.0.2:24783 have the same machine ID: they ignore each other until you give each its own /etc/machine-id (run systemd-machine-id-setup) and restart it
   /status/ peers.known=2 peers.silent.addr=[] peers.copies.addr=[10.0.0.1:24783 10.0.0.2:24783] problems.about=["machine id"]
   /metrics ciruela_known_peers.samples.value=[2]
 
@@ -40,7 +40,7 @@ counts
 start peers=1; watch problems=what; pages n1={machine_id=n0 run=another}; every 1s: gossip n1 as=n0
 wait 100s; peers
 ----
-  after 1s: problem: machine id: this server (n0) and 10.0.0.1:24783 have the same machine id: give each its own /etc/machine-id, as with systemd-machine-id-setup, and restart it: until then they ignore each other
+  after 1s: problem: machine id: this server (n0) and 10.0.0.1:24783 have the same machine ID: they ignore each other until you give each its own /etc/machine-id (run systemd-machine-id-setup) and restart it
   /status/ peers.known=1 peers.silent.addr=[] peers.copies.addr=[10.0.0.1:24783] problems.about=["machine id"]
 watch; pages; every 1s; wait 150s; peers
 ----

@@ -39,14 +39,14 @@ define told: watch put_mark=mark receipts; done find_written files=[/log]; done 
 define mended: watch find_written=[stage since] put_promise problems=what; open find_written; done find_written files=[/log]
 writes done; told
 ----
-  disk put_mark /site/a mark={owed=[] refused=A@0{why="it has written into the directory (log)"} failed=null}
+  disk put_mark /site/a mark={owed=[] refused=A@0{why="the hook modified the version's files (log)"} failed=null}
   to c1: AbortedImage /site/a A check_changed
 mended
 ----
-  problem: hooks of /site/a: `check` has refused 00000000: it has written into the directory (log); when the version is wrong, upload a corrected one; when the server is mended, `ciruela release retry` tries it again
+  problem: hooks of /site/a: the `check` hook rejected 00000000: the hook modified the version's files (log); deploy a corrected version, or fix the server and run `ciruela release retry`
   open: find_written /site/a B stage=null since=@0
   disk put_promise /site/a B@-1
-  problem: damage of /site/a: the stored image is damaged, the command `check` has written into log: it is fetched again as soon as another server has it; let the command write elsewhere
+  problem: damage of /site/a: the stored version is damaged, the `check` hook modified log: the server downloads it again as soon as a peer has it; change the hook so that it writes elsewhere
 
 # the same holds for a check that has refused, or has not come to its end
 define writes: has a B@-1; hooked check=lint; arrive A@0; check; fail run_hook $*
@@ -153,7 +153,7 @@ restarted check=lint; done read_marks refused=B@1; arrive A@0; check; watch comm
 pass; page /status/ problems.what
 ----
   disk commit /site/a A mark={owed=[] refused=B@1 failed=null}
-  /status/ problems.what=["`check` has refused 00000000; when the version is wrong, upload a corrected one; when the server is mended, `ciruela release retry` tries it again"]
+  /status/ problems.what=["the `check` hook rejected 00000000; deploy a corrected version, or fix the server and run `ciruela release retry`"]
 
 # a client whose version is replaced while its command runs hears of that at once
 hooked after=reload; put a A@0; done list_changes; watch receipts
@@ -181,9 +181,9 @@ marked refused=B@5{why="exit code 1: line 3"}
 marked refused=B@5 // an older release has written no reason
 marked failed=A@0{why="exit code 2"}
 ----
-  problem: hooks of /site/a: `check` has refused 00000000: exit code 1: line 3; when the version is wrong, upload a corrected one; when the server is mended, `ciruela release retry` tries it again
-  problem: hooks of /site/a: `check` has refused 00000000; when the version is wrong, upload a corrected one; when the server is mended, `ciruela release retry` tries it again
-  problem: hooks of /site/a: `after` has failed for 00000000: exit code 2; when the version is wrong, upload a corrected one; when the server is mended, `ciruela release retry` runs it again
+  problem: hooks of /site/a: the `check` hook rejected 00000000: exit code 1: line 3; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `check` hook rejected 00000000; deploy a corrected version, or fix the server and run `ciruela release retry`
+  problem: hooks of /site/a: the `after` hook failed for 00000000: exit code 2; deploy a corrected version, or fix the server and run `ciruela release retry`
 
 # another check may take the version that the one before has refused
 has a A@0; restarted check=lint; done read_marks refused=B@5; watch put_mark=mark problems

@@ -5,7 +5,7 @@ define writing: preparing 20; done prepare_stage missing=all; done GetBlock; wat
 # a block that the disk does not take is a problem on the status page
 writing; fail write_block no_space "write: ENOSPC"; page /status/ problems.since
 ----
-  problem: download /site/a: the disk is full (no_space: write: ENOSPC); make room, in bytes, inodes or quota; then the download goes on automatically
+  problem: download /site/a: the disk is full (no_space: write: ENOSPC); free up disk space, inodes or quota; the download then resumes automatically
   /status/ problems.since=[@0]
 wait 1s; done load_index prepare_stage
 ----
@@ -18,8 +18,8 @@ done commit
 writing; fail write_block busy "rename: EBUSY"
 writing; fail write_block other_device "rename: EXDEV"
 ----
-  problem: download /site/a: a mount point or an overlay is in the way (busy: rename: EBUSY); unmount it; to keep images on a volume of their own, mount that at the directory above them; then the download goes on automatically
-  problem: download /site/a: a mount point or an overlay is in the way (other_device: rename: EXDEV); unmount it; to keep images on a volume of their own, mount that at the directory above them; then the download goes on automatically
+  problem: download /site/a: a mount point or an overlay is in the way (busy: rename: EBUSY); unmount it; to store versions on a separate volume, mount it at the base directory; the download then resumes automatically
+  problem: download /site/a: a mount point or an overlay is in the way (other_device: rename: EXDEV); unmount it; to store versions on a separate volume, mount it at the base directory; the download then resumes automatically
 
 # a block that is not the one of its hash is no problem of this disk
 writing; fail write_block block_hash_mismatch
@@ -39,41 +39,41 @@ define incomplete: done load_index prepare_stage; fail commit stage_incomplete "
 start peers=0; upload a A@0; done put_promise; watch problems=what receipts
 repeat 4: incomplete; wait 10s
 ----
-  problem: download /site/a: the files on the disk differ from what the server has written (stage_incomplete: /file differs); check that no other program writes there, and that the disk is sound; then the download goes on automatically
+  problem: download /site/a: the files on the disk differ from the data that the server wrote (stage_incomplete: /file differs); check that no other program writes there, and that the disk is healthy; the download then resumes automatically
 incomplete; page /status/ downloads
 ----
   to c1: AbortedImage /site/a A stage_incomplete
-  problem: download /site/a: the files on the disk differ from what the server has written (stage_incomplete: /file differs); check that no other program writes there, and that the disk is sound; the download is given up, and tried again later
+  problem: download /site/a: the files on the disk differ from the data that the server wrote (stage_incomplete: /file differs); check that no other program writes there, and that the disk is healthy; the download was aborted and will be retried later
   /status/ downloads=0
 
 # an image that the file system cannot hold is told with what to do, and given up before a block is asked for
 define unfit: preparing 3; watch problems=what log:problem receipts GetBlock abort=stage; fail prepare_stage $*; page /status/ downloads
-unfit index_conflict "/README and /readme are one name"
+unfit index_conflict "/README and /readme collide"
 ----
   disk abort /site/a stage=stage-A
   to c1: AbortedImage /site/a A index_conflict
   log problem
-  problem: download /site/a: two names in the image are one name on this file system (index_conflict: /README and /readme are one name); rename one in the source, or keep the directory on a file system that distinguishes case and Unicode forms; the download is given up, and tried again later
+  problem: download /site/a: two file names in the version collide on this file system (index_conflict: /README and /readme collide); rename one in the source, or move the base directory to a file system that distinguishes case and Unicode forms; the download was aborted and will be retried later
   /status/ downloads=0
-unfit index_name_too_long "no name of 200 bytes, as /n"
+unfit index_name_too_long "cannot create a name of 200 bytes, such as /n"
 ----
   disk abort /site/a stage=stage-A
   to c1: AbortedImage /site/a A index_name_too_long
   log problem
-  problem: download /site/a: a name in the image is too long for this file system (index_name_too_long: no name of 200 bytes, as /n); shorten it in the source, or keep the directory on a file system that allows 255 bytes; the download is given up, and tried again later
+  problem: download /site/a: a file name in the version is too long for this file system (index_name_too_long: cannot create a name of 200 bytes, such as /n); shorten it in the source, or move the base directory to a file system that allows 255-byte names; the download was aborted and will be retried later
   /status/ downloads=0
-unfit name_too_long "no name of 230 bytes, as a"
+unfit name_too_long "cannot create a name of 230 bytes, such as a"
 ----
   disk abort /site/a stage=stage-A
   to c1: AbortedImage /site/a A name_too_long
   log problem
-  problem: download /site/a: the name of the image is too long for this file system (name_too_long: no name of 230 bytes, as a); give the image a shorter name, or keep the directory on a file system that allows 255 bytes; the download is given up, and tried again later
+  problem: download /site/a: the path's name is too long for this file system (name_too_long: cannot create a name of 230 bytes, such as a); use a shorter name, or move the base directory to a file system that allows 255-byte names; the download was aborted and will be retried later
   /status/ downloads=0
 
 # other answers about a stage are passing ones: it is tried again
 preparing 3; watch problems=what disk; fail prepare_stage no_space; wait 1s
 ----
-  problem: download /site/a: the disk is full (no_space); make room, in bytes, inodes or quota; then the download goes on automatically
+  problem: download /site/a: the disk is full (no_space); free up disk space, inodes or quota; the download then resumes automatically
   after 1s: disk load_index A
 
 # an unfit image that peers offer is not taken again for an hour; then the problem is gone, until it is told anew

@@ -3,7 +3,7 @@
 # a mount in an image is a problem until it is unmounted; one beside the images is none
 has a A@0; start; watch problems=what; space mounts=["/a/photos" "/lost+found" "/other/x"]; space
 ----
-  problem: mount in /site/a: a volume is mounted at /srv/site/a/photos; the server leaves its files alone, but a mount stays with the old version when the image is replaced: unmount it, mount it outside the image, and put a symbolic link to it into the image
+  problem: mount in /site/a: a volume is mounted at /srv/site/a/photos; the server does not touch its files, but the mount stays with the old version after the next deployment: unmount it, mount it outside the path, and deploy a symbolic link to it
   problem over: mount in /site/a
 
 # an image that is itself a mount point is not reported as damaged, and is not repaired

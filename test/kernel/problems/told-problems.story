@@ -32,5 +32,5 @@ start; watch problems=what; mistake configuration "a.yaml:1:1: no"; mistake conf
 # a name in upload-keys that no key has is a problem as long as that is so, and only then
 start uploadKeys=[ci robot]; watch problems=what; wait 1s; keys ci=[2] robot=[]; wait 1s
 ----
-  after 1s: problem: upload-keys of site: no such file: keys/ci.key, keys/robot.key: add the public key there, or remove its name from upload-keys in configs/site.yaml
+  after 1s: problem: upload-keys of site: missing key file keys/ci.key, keys/robot.key: add the public key there, or remove its name from upload-keys in configs/site.yaml
   after 1s: problem over: upload-keys of site

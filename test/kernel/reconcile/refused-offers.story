@@ -9,35 +9,35 @@ define then: always verify; wait 150s step=30s; done verify put_promise; page /s
 hour not_a_directory
 ----
   log problem
-  problem: download /site/a: other servers have this image, but it cannot be stored here: a file or link is in the place of a directory (not_a_directory); move it away; the server retries automatically
+  problem: download /site/a: other servers have this version, but this server cannot store it: found a file or symbolic link where a directory is expected (not_a_directory); move it away; the server retries automatically
   log:upload_refused: 33 so far
   problem over: download /site/a
   /status/ downloads=1
 hour missing
 ----
   log problem
-  problem: download /site/a: other servers have this image, but it cannot be stored here: the file or directory does not exist (missing); bring it back, or mount its file system; the server retries automatically
+  problem: download /site/a: other servers have this version, but this server cannot store it: the file or directory does not exist (missing); restore it, or mount its file system; the server retries automatically
   log:upload_refused: 33 so far
   problem over: download /site/a
   /status/ downloads=1
 hour images_of_other_levels
 ----
   log problem
-  problem: download /site/a: other servers have this image, but it cannot be stored here: images from before num-levels was changed are in the place of this one, and are kept (images_of_other_levels); set num-levels back, or move their states out of the database; the server retries automatically
+  problem: download /site/a: other servers have this version, but this server cannot store it: versions stored before num-levels was changed occupy this path (images_of_other_levels); restore the previous num-levels, or move their state files out of the database; the server retries automatically
   log:upload_refused: 33 so far
   problem over: download /site/a
   /status/ downloads=1
 hour not_permitted
 ----
   log problem
-  problem: download /site/a: other servers have this image, but it cannot be stored here: permission denied (not_permitted); give the user of the server the right to read and write there; the server retries automatically
+  problem: download /site/a: other servers have this version, but this server cannot store it: permission denied (not_permitted); give the server's user read and write access; the server retries automatically
   log:upload_refused: 33 so far
   problem over: download /site/a
   /status/ downloads=1
 hour already_exists
 ----
   log problem
-  problem: download /site/a: other servers have this image, but it cannot be stored here: a directory without an upload record is in the place of the image (already_exists); move it away, or unmount it if it is a mount point; the server retries automatically
+  problem: download /site/a: other servers have this version, but this server cannot store it: a directory that Ciruela did not create already exists at the path (already_exists); move it away, or unmount it if it is a mount point; the server retries automatically
   log:upload_refused: 33 so far
   problem over: download /site/a
   /status/ downloads=1
@@ -57,8 +57,8 @@ seldom 10min; wait 2h step=50s
 offered; refuses missing; refuses not_permitted; watch problems=what; wait 10s
 ----
   log problem
-  problem: download /site/a: other servers have this image, but it cannot be stored here: the file or directory does not exist (missing); bring it back, or mount its file system; the server retries automatically
-  after 10s: problem: download /site/a: other servers have this image, but it cannot be stored here: permission denied (not_permitted); give the user of the server the right to read and write there; the server retries automatically
+  problem: download /site/a: other servers have this version, but this server cannot store it: the file or directory does not exist (missing); restore it, or mount its file system; the server retries automatically
+  after 10s: problem: download /site/a: other servers have this version, but this server cannot store it: permission denied (not_permitted); give the server's user read and write access; the server retries automatically
 
 # an image that no peer offers any more is no problem
 define gone: offered appendOnly=true; watch problems; done verify; fail put_promise $*; every 10s: lists n1
@@ -81,7 +81,7 @@ wait 2s
 offered; denies; wait 2s
 ----
   log problem
-  problem: upload-keys of site: /site/a: another server has this image, signed on 2023-11-14 22:13 UTC, but no key that was valid here at that time has signed it: if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: expiry-time="20231115Z" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys
+  problem: upload-keys of site: /site/a: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time="20231115Z" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys
 
 # of the images that no key has signed one is named that a peer still has
 start peers=1; watch problems log:problem; denies; lists n1 a=A@0 b=B@0; wait 2s; page /status/ problems.what
@@ -90,9 +90,9 @@ wait 1h step=30s; page /status/ problems.what
 ----
   log problem
   problem: upload-keys of site
-  /status/ problems.what=["/site/a: another server has this image, signed on 2023-11-14 22:13 UTC, but no key that was valid here at that time has signed it: if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
+  /status/ problems.what=["/site/a: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
   after 1530s: log problem
-  /status/ problems.what=["/site/b: another server has this image, signed on 2023-11-14 22:13 UTC, but no key that was valid here at that time has signed it: if its key was removed, add it to retired-keys/master.key (or to retired-keys/NAME.key, if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
+  /status/ problems.what=["/site/b: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
 
 # after a change of keys an image is verified again
 offered; watch problems; fail verify; wait 2s; keys 2; watch problems verify; every 1s: lists n1 a=A@0
@@ -107,7 +107,7 @@ start peers=1 numLevels=2; watch problems=what log:problem; every 10s: lists n1 
 wait 1h step=30s
 ----
   after 30s: log problem
-  after 30s: problem: num-levels of site: 10.0.0.1:24783 has images there with num-levels 1; they are not copied, because num-levels is 2 here: give all servers the same num-levels
+  after 30s: problem: num-levels of site: 10.0.0.1:24783 stores this base directory with num-levels 1, but this server uses 2, so its versions are not replicated: use the same num-levels on all servers
 every 10s; wait 26min step=1min
 ----
   after 25min: problem over: num-levels of site

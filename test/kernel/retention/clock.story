@@ -12,14 +12,14 @@ soon null; soon @-1min; soon @1min; soon @-29d
 # a start that cannot read when the last run ended removes nothing for ten minutes, and says so
 ran unknown; wait 12min until=remove
 ----
-  problem: clock: the time of the last run cannot be read: auto-clean removes nothing for 10 minutes; check the clock
+  problem: clock: cannot read the time of the last run: auto-clean is paused for 10 minutes; check the clock
   after 10min: problem over: clock
   after 610s: disk remove /site/a
 
 # a clock behind the last run removes nothing until it has come there, and says what to do
 old @30min; page /status/ problems.what; watch remove problems; wait 32min until=remove
 ----
-  /status/ problems.what=["the clock is 1800 s behind the last run of this server: auto-clean removes nothing until it has caught up; correct the clock, or, if it is right, stop the server, delete the file \"time\" in its database, and start it"]
+  /status/ problems.what=["the clock is 1800 s behind this server's last run: auto-clean is paused until the clock catches up; correct the clock or, if it is right, stop the server, delete the file \"time\" from its database directory and start it again"]
   problem: clock
   after 30min: problem over: clock
   after 1810s: disk remove /site/a
@@ -27,14 +27,14 @@ old @30min; page /status/ problems.what; watch remove problems; wait 32min until
 # a clock that is set right meanwhile counts as late as any that is set
 old @365d; skip 1min; clock 366d; skip 1min; watch remove problems=what; wait 12min until=remove
 ----
-  problem: clock: the clock was set by 31622400 s: auto-clean removes nothing for 10 minutes; check the clock
+  problem: clock: the clock jumped by 31622400 s: auto-clean is paused for 10 minutes; check the clock
   after 10min: problem over: clock
   after 610s: disk remove /site/a
 
 # a start a month or more after the last run waits for ten minutes
 ran @-31d; wait 12min until=remove
 ----
-  problem: clock: this server last ran 31 days ago: auto-clean removes nothing for 10 minutes; check the clock
+  problem: clock: this server last ran 31 days ago: auto-clean is paused for 10 minutes; check the clock
   after 10min: problem over: clock
   after 610s: disk remove /site/a
 

@@ -5,7 +5,7 @@ define problems: page /status/ problems.about
 # a state that is lost is a problem that says what to do, and an old signature brings nothing back
 lost; watch problems=what answer put_promise; upload a D@-1
 ----
-  problem: start: /site/a: the state of the last published image, 00000000 of 2023-11-14T22:13:20.000Z, is lost: another server brings that or a newer one; if none has it, upload it again
+  problem: start: /site/a: the state file of the last deployed version, 00000000 signed at 2023-11-14T22:13:20.000Z, is missing: the server downloads that version or a newer one from a peer; if no peer has it, deploy it again
   to c1: refused /site/a D older_than_present
 
 # the same version and a newer image are welcome, and then all is well
@@ -29,7 +29,7 @@ lost; watch put_promise=mode; upload a F@1 append=true
 # an older state is served and told; a version between it and the floor is not taken
 has a C@-100 published=E@0; start; watch problems=what answer; page /status/ images; upload a D@-50
 ----
-  problem: start: /site/a: the image on the disk is older than the last published one, 00000000 of 2023-11-14T22:13:20.000Z: another server brings that or a newer one; if none has it, upload it again
+  problem: start: /site/a: the version on the disk is older than the last deployed version, 00000000 signed at 2023-11-14T22:13:20.000Z: the server downloads that version or a newer one from a peer; if no peer has it, deploy it again
   /status/ images=1
   to c1: refused /site/a D older_than_present
 upload a C@-60; done put_state // new signatures are taken, and the image is still too old

@@ -8,7 +8,7 @@ define problems: page /status/ problems.what
 # a line that is not understood stops all removal until it is mended, and is told with its number
 four; keeplist v1 "v2 v3"; problems; wait 10min
 ----
-  /status/ problems.what=["/etc/keep: line 2, \"v2 v3\", names no image of site: write one name, or # in front of the line; until that is fixed, nothing is removed from site"]
+  /status/ problems.what=["/etc/keep: line 2, \"v2 v3\", is not a valid path under site: write one name, or comment out the line with #; nothing is removed from site until you fix this"]
 keeplist v1 v2; problems; wait 40s
 ----
   /status/ problems.what=[]
@@ -18,7 +18,7 @@ keeplist v1 v2; problems; wait 40s
 four; watch save_time=listed; keeplist v1 v10 v2; wait 1s; watch remove; keeplist; problems; wait 1h step=5s
 ----
   after 1s: disk save_time listed=[site]
-  /status/ problems.what=["/etc/keep: the file is empty, and had names before: if a program is writing it, wait; if the list is to keep nothing, write a name that no image has, such as none; until that is fixed, nothing is removed from site"]
+  /status/ problems.what=["/etc/keep: the file is empty, but previously listed names: if a program is still writing it, wait; to keep nothing, list a name that does not exist, such as none; nothing is removed from site until you fix this"]
 four listed=[site]; keeplist "# made by a script"; wait 1h step=5s
 ----
   nothing
@@ -64,5 +64,5 @@ keeplist unread=true; wait 10min; keeplist v1; wait 100s
 four; keeplist text="v1\nv"; problems; wait 10min
 four; keeplist v1 v10; keeplist text=v1; problems; wait 10min
 ----
-  /status/ problems.what=["/etc/keep: line 2, \"v\", has no line end, and may be the beginning of /site/v10: add a line end if the name is complete; until that is fixed, nothing is removed from site"]
-  /status/ problems.what=["/etc/keep: line 1, \"v1\", has no line end, and may be the beginning of /site/v10: add a line end if the name is complete; until that is fixed, nothing is removed from site"]
+  /status/ problems.what=["/etc/keep: line 2, \"v\", does not end with a newline, and may be a truncated form of /site/v10: add a newline if the name is complete; nothing is removed from site until you fix this"]
+  /status/ problems.what=["/etc/keep: line 1, \"v1\", does not end with a newline, and may be a truncated form of /site/v10: add a newline if the name is complete; nothing is removed from site until you fix this"]

@@ -9,7 +9,7 @@ removing; watch remove problems=what
 repeat 8: stuck; wait 2min until=remove
 done remove; watch answer; upload a A@0
 ----
-  problem: removal of /site/a: the image is not fully deleted yet (removal_begun: io (unlink: EIO)); the server retries until it is
+  problem: removal of /site/a: the path is still being deleted (removal_begun: io (unlink: EIO)); the server retries until the deletion completes
   after 1s: disk remove /site/a
   after 2s: disk remove /site/a
   after 4s: disk remove /site/a

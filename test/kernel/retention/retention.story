@@ -46,7 +46,7 @@ has a null floor=A@0{removing=false}; cleans; upload a A@0
 has a A@-100h floor=Z@0{removing=false}; has b B@-100h; cleans; watch answer problems=what
 upload a C@-50h
 ----
-  problem: start: /site/a: an image older than the removed one has reappeared on the disk: upload it again to keep it, or delete it
+  problem: start: /site/a: a version older than the removed one has reappeared on the disk: deploy it again to keep it, or delete it
   to c1: refused /site/a C already_removed
 upload a A@-50h; done put_state // the image that is here may be signed again
 watch answer; upload a C@1; done put_promise; upload b C@-50h; done put_promise // b has no floor
@@ -59,7 +59,7 @@ watch answer; upload a C@1; done put_promise; upload b C@-50h; done put_promise 
 has a A@-1h floor=A@-1h{removing=false}; cleans; watch problems=what
 upload a C@0; done put_promise load_index prepare_stage
 ----
-  problem: start: /site/a: a removed image has reappeared on the disk: upload it again to keep it, or delete it
+  problem: start: /site/a: a removed version has reappeared on the disk: deploy it again to keep it, or delete it
 done commit
 ----
   problem over: start: /site/a

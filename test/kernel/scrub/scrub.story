@@ -34,7 +34,7 @@ two; next; watch log:image_damaged=[what detail] put_promise=mode problems=what 
 ----
   log image_damaged /site/a A what="/file differs" detail=""
   disk put_promise /site/a A@-1 mode=replace
-  problem: damage of /site/a: the stored image is damaged, /file differs: it is fetched again as soon as another server has it; look for a program that writes there, or check the disk
+  problem: damage of /site/a: the stored version is damaged, /file differs: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
 done put_promise; wait 1s; done load_index prepare_stage // an image on its way is not read, and others are
 ----
   after 1s: disk scrub_shape /site/b B
@@ -46,8 +46,8 @@ done commit
 has a A@-1; server; next; watch log:image_damaged=[what detail] problems=what scrub_shape dial
 fail scrub_shape index_missing "set aside"; fail put_promise no_space
 ----
-  log image_damaged /site/a A what="its index is lost" detail="set aside"
-  problem: damage of /site/a: the stored image is damaged, its index is lost: it is fetched again as soon as another server has it; look for a program that writes there, or check the disk
+  log image_damaged /site/a A what="its index is missing" detail="set aside"
+  problem: damage of /site/a: the stored version is damaged, its index is missing: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
 next; fail scrub_shape index_missing; done put_promise; fail load_index index_missing; wait 1s
 ----
   after 2min: disk scrub_shape /site/a A
@@ -73,7 +73,7 @@ two; next; watch log:disk_failed=[what code detail] problems=what scrub_shape pu
 fail scrub_shape not_permitted "open: EACCES"; repeat 2: next; read
 ----
   log disk_failed /site/a what=scrub code=not_permitted detail="open: EACCES"
-  problem: damage of /site/a: the stored image cannot be read: permission denied (not_permitted: open: EACCES); give the user of the server the right to read and write there; the server retries later
+  problem: damage of /site/a: cannot read the stored version: permission denied (not_permitted: open: EACCES); give the server's user read and write access; the server retries later
   after 1s: disk scrub_shape /site/b B
   after 118s: disk scrub_shape /site/a A
   problem over: damage of /site/a
@@ -81,7 +81,7 @@ fail scrub_shape not_permitted "open: EACCES"; repeat 2: next; read
 # a directory that is not mounted is no damage of its images
 two; next; watch problems=what disk; fail scrub_shape missing "open_directory: group"
 ----
-  problem: damage of /site/a: the stored image cannot be read: the file or directory does not exist (missing: open_directory: group); bring it back, or mount its file system; the server retries later
+  problem: damage of /site/a: cannot read the stored version: the file or directory does not exist (missing: open_directory: group); restore it, or mount its file system; the server retries later
 
 # images beside a damaged one are read once more in the same turn, since they may share its files
 define lost: next; read wrong="/file differs"; done put_promise

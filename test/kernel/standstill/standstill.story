@@ -11,7 +11,7 @@ define stalled: page /downloading/ /site/a.stalled
 no-blocks; wait 295s; stalled; wait 15s; stalled
 ----
   /downloading/ /site/a.stalled=false
-  after 5s: problem: download /site/a: nothing has arrived for minutes: the servers that have the image do not send it: look at their problems
+  after 5s: problem: download /site/a: no data has arrived for several minutes: the servers that have the version are not sending it: check their problems with `ciruela status`
   /downloading/ /site/a.stalled=true
 always GetBlocks: done GetBlocks
 always GetBlock: done GetBlock
@@ -24,15 +24,15 @@ wait 1min until=write_block; done write_block; wait 1s; stalled
 no-index; wait 295s; stalled; wait 15s; stalled
 ----
   /downloading/ /site/a.stalled=false
-  after 5s: problem: download /site/a: nothing has arrived for minutes: the servers that have the image do not send it: look at their problems
+  after 5s: problem: download /site/a: no data has arrived for several minutes: the servers that have the version are not sending it: check their problems with `ciruela status`
   /downloading/ /site/a.stalled=true
 
 # a server to which no connection opens is a problem, with the port
 wanting; pages; always dial: fail dial
 fail load_index index_missing; wait 315s
 ----
-  after 18s: problem: peer 10.0.0.1:24783: n1 (10.0.0.1:24783) is heard over UDP, and does not answer over TCP: open its port 24783 for TCP in each firewall on the way
-  after 5min: problem: download /site/a: nothing has arrived for minutes: n1 (10.0.0.1:24783) is heard over UDP, and does not answer over TCP: open its port 24783 for TCP in each firewall on the way
+  after 18s: problem: peer 10.0.0.1:24783: n1 (10.0.0.1:24783) is reachable over UDP but not over TCP: open its port 24783 for TCP in every firewall along the route
+  after 5min: problem: download /site/a: no data has arrived for several minutes: n1 (10.0.0.1:24783) is reachable over UDP but not over TCP: open its port 24783 for TCP in every firewall along the route
 watch; pages n1; always dial: done dial
 wait 40s; page /status/ problems.about // the index has not come yet
 ----
@@ -47,15 +47,15 @@ wait 315s
 # lost large packets are told from a closed port
 no-index; pages n1={long=false}; wait 315s
 ----
-  after 5min: problem: download /site/a: nothing has arrived for minutes: n1 (10.0.0.1:24783) is heard over UDP, but its large packets are lost over TCP on the way to this server: let ICMP pass, or set a smaller MTU at both ends of the tunnel
-  after 301s: problem: connections of 10.0.0.1:24783: n1 (10.0.0.1:24783) is heard over UDP, but its large packets are lost over TCP on the way to this server: let ICMP pass, or set a smaller MTU at both ends of the tunnel
+  after 5min: problem: download /site/a: no data has arrived for several minutes: n1 (10.0.0.1:24783) is reachable over UDP, but its large packets are lost over TCP before they reach this server: allow ICMP, or lower the MTU at both ends of the tunnel
+  after 301s: problem: connections of 10.0.0.1:24783: n1 (10.0.0.1:24783) is reachable over UDP, but its large packets are lost over TCP before they reach this server: allow ICMP, or lower the MTU at both ends of the tunnel
 
 # a proxy that passes pages and no connections is told from both
 wanting; always dial: fail dial
 fail load_index index_missing; wait 335s
 ----
-  after 5min: problem: connections of 10.0.0.1:24783: n1 (10.0.0.1:24783) is heard over UDP, but gives this server only its pages, and no connection for images: let proxies and firewalls between them pass WebSocket at port 24783
-  after 5min: problem: download /site/a: nothing has arrived for minutes: n1 (10.0.0.1:24783) is heard over UDP, but gives this server only its pages, and no connection for images: let proxies and firewalls between them pass WebSocket at port 24783
+  after 5min: problem: connections of 10.0.0.1:24783: n1 (10.0.0.1:24783) is reachable over UDP, but WebSocket connections to it fail although HTTP works: allow WebSocket on port 24783 in the proxies and firewalls between the two servers
+  after 5min: problem: download /site/a: no data has arrived for several minutes: n1 (10.0.0.1:24783) is reachable over UDP, but WebSocket connections to it fail although HTTP works: allow WebSocket on port 24783 in the proxies and firewalls between the two servers
 
 # a version that waits for its client is no problem
 no-blocks; says A mask=32768 source=true
@@ -76,8 +76,8 @@ wanting; done load_index; repeat 60: wait 10s; moves prepare_stage
   nothing
 wait 305s; stalled
 ----
-  after 61s: problem: frozen disk /srv/site: it has not answered for a minute or more: check the kernel's log (dmesg), and whether a backup has frozen this file system (fsfreeze --unfreeze thaws it)
-  after 301s: problem: download /site/a: nothing has arrived for minutes: the disk of /srv/site does not answer: check the kernel's log (dmesg), and whether a backup has frozen this file system (fsfreeze --unfreeze thaws it)
+  after 61s: problem: frozen disk /srv/site: the disk has not responded for at least a minute: check the kernel log (dmesg), and whether a backup has frozen the file system (fsfreeze --unfreeze thaws it)
+  after 301s: problem: download /site/a: no data has arrived for several minutes: the disk of /srv/site is not responding: check the kernel log (dmesg), and whether a backup has frozen the file system (fsfreeze --unfreeze thaws it)
   /downloading/ /site/a.stalled=true
 done prepare_stage commit; wait 2s
 ----
@@ -92,5 +92,5 @@ wanting; watch problems; done load_index; wait 65s
 # a frozen disk is a problem of an idle server, until it is thawed
 start peers=0; watch problems=what; space isFrozen=true; wait 2s; space; wait 2s
 ----
-  after 1s: problem: frozen disk /srv/site: it has not answered for a minute or more: check the kernel's log (dmesg), and whether a backup has frozen this file system (fsfreeze --unfreeze thaws it)
+  after 1s: problem: frozen disk /srv/site: the disk has not responded for at least a minute: check the kernel log (dmesg), and whether a backup has frozen the file system (fsfreeze --unfreeze thaws it)
   after 1s: problem over: frozen disk /srv/site

@@ -151,8 +151,16 @@ function problemAfter(rig: Rig, ms: number, speak: () => void): string | undefin
 }
 
 test.each([
-  ["closed", "mixed", /closed and these servers mixed: n1; .*write mode: closed into their server\.yaml/],
-  ["mixed", "closed", /mixed and these servers closed: n1; .*write mode: closed into its server\.yaml/],
+  [
+    "closed",
+    "mixed",
+    /closed mode while these servers are in mixed mode: n1; .*set mode: closed in their server\.yaml/,
+  ],
+  [
+    "mixed",
+    "closed",
+    /mixed mode while these servers are in closed mode: n1; .*set mode: closed in its server\.yaml/,
+  ],
 ] as const)("modes that differ for a day are a problem of the %s server", (own, other, words) => {
   const rig = serverIn(own);
   const peer = peerOf(rig, 1);
@@ -183,13 +191,13 @@ test("the mode of an older release comes from its status page, and a server with
   peer.prove();
   rig.wait(1_500);
   expect(problemAfter(rig, 0, () => answer(rig, 1, "mixed"))).toBeUndefined();
-  expect(problemAfter(rig, DAY_MS, () => peer.send())).toMatch(/these servers mixed: n1/);
+  expect(problemAfter(rig, DAY_MS, () => peer.send())).toMatch(/these servers are in mixed mode: n1/);
   rig.wait(10_000);
   expect(problemAfter(rig, 0, () => answer(rig, 1, "closed"))).toBeUndefined();
 
   const mixed = serverIn("mixed");
   problemAfter(mixed, 0, () => mixed.gossip(2, NOTHING));
   expect(problemAfter(mixed, DAY_MS, () => mixed.gossip(2, NOTHING))).toMatch(
-    /without a cluster key: n2; give them/,
+    /have no cluster key: n2; give them/,
   );
 });

@@ -37,7 +37,7 @@ test("the page names each listed server with its proof, its key and the keys tha
         accepts: [K1, `${K2.slice(0, 12)}...`],
       },
     ],
-    next_step: "wait until these servers have proved a cluster key: n1",
+    next_step: "wait until these servers have authenticated with a cluster key: n1",
     datagrams_refused: { plain: 0, unproved: 1, repeated: 0, misdirected: 0, unopened: 0 },
   });
 });
@@ -46,10 +46,10 @@ test("the change-over to a closed cluster is complete when every listed server h
   const rig = serverIn("mixed");
   const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
   for (const peer of peers) peer.prove();
-  expect(nextStep(rig)).toBe("every listed server speaks TLS: set mode: closed");
+  expect(nextStep(rig)).toBe("every listed server uses TLS: set mode: closed");
   rig.feed({ kind: "security_changed", security: securityOf("closed") });
   peers[0].send();
-  expect(nextStep(rig)).toBe("these servers still answer in plain: n2; set mode: closed there");
+  expect(nextStep(rig)).toBe("these servers still accept unencrypted traffic: n2; set mode: closed on them");
   peers[1].send();
   expect(nextStep(rig)).toBeNull();
 });
@@ -62,17 +62,19 @@ test("each step of a rotation says which servers it waits for, and when it is co
     rig.feed({ kind: "security_changed", security: securityOf("closed", ...keys) });
   change(K1, K2);
   peers[0].send({ keys: [K1, K2] });
-  expect(nextStep(rig)).toBe("add the second key to cluster.key of these servers: n2");
+  expect(nextStep(rig)).toBe("add the second key to cluster.key on these servers: n2");
   peers[1].send({ keys: [K1, K2] });
   expect(nextStep(rig)).toMatch(/^all servers have both keys/);
   change(K2, K1);
   peers[0].send({ keys: [K2, K1] });
-  expect(nextStep(rig)).toBe("put the same key first in cluster.key of these servers: n2");
+  expect(nextStep(rig)).toBe("put the same key first in cluster.key on these servers: n2");
   peers[1].send({ keys: [K2, K1] });
   expect(nextStep(rig)).toMatch(/^all servers have both keys/);
   change(K2);
   peers[0].send({ keys: [K2] });
-  expect(nextStep(rig)).toBe("these servers accept further keys: n2; give all servers the same cluster.key");
+  expect(nextStep(rig)).toBe(
+    "these servers accept additional keys: n2; give all servers the same cluster.key",
+  );
   peers[1].send({ keys: [K2] });
   expect(nextStep(rig)).toBeNull();
 });
@@ -83,7 +85,7 @@ test("a server that has missed the first step of a rotation is told to add the k
   for (const peer of peers) peer.prove();
   rig.feed({ kind: "security_changed", security: securityOf("closed", K2, K1) });
   peers[0].send({ keys: [K2, K1] });
-  expect(nextStep(rig)).toBe("add the first key to cluster.key of these servers: n2");
+  expect(nextStep(rig)).toBe("add the first key to cluster.key on these servers: n2");
 });
 
 test.each(["mixed", "closed"] as const)(
@@ -97,7 +99,7 @@ test.each(["mixed", "closed"] as const)(
       "these servers use a cluster key that this server does not have: n2; give all servers the same cluster.key",
     );
     peers[1].send();
-    expect(nextStep(rig)).toBe(mode === "mixed" ? "every listed server speaks TLS: set mode: closed" : null);
+    expect(nextStep(rig)).toBe(mode === "mixed" ? "every listed server uses TLS: set mode: closed" : null);
   },
 );
 
@@ -108,7 +110,7 @@ test("a server that has slept through a rotation has the removed key, and no fur
   rig.feed({ kind: "security_changed", security: securityOf("closed", K2) });
   peers[0].send({ keys: [K2] });
   expect(nextStep(rig)).toBe(
-    "these servers were last heard with a cluster key that this server has removed: n2; give them its cluster.key, or remove them from peers.txt",
+    "these servers were last seen with a cluster key that this server has removed: n2; give them this server's cluster.key, or remove them from peers.txt",
   );
 });
 
@@ -116,7 +118,7 @@ test("a listed server with another key is a problem until it proves one of this 
   const rig = serverIn("closed");
   pass(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
   expect(problemOf(rig, 1)).toBe(
-    "n1 (10.0.0.1:24783) seals its datagrams with a cluster key that this server does not have: give both servers the same cluster.key",
+    "n1 (10.0.0.1:24783) uses a cluster key that this server does not have: give both servers the same cluster.key",
   );
   expect(problemOf(rig, 2)).toBeNull();
   peerOf(rig, 1).prove();
@@ -161,20 +163,18 @@ test("a server that goes back to an older program is ignored until a reload, and
   });
   expect([isHeard(), nextStep(rig)]).toEqual([
     false,
-    expect.stringMatching(/^these servers have stopped using the cluster key, and are ignored: n1; .*SIGHUP/),
+    expect.stringMatching(/^these servers have stopped using the cluster key and are ignored: n1; .*SIGHUP/),
   ]);
   rig.feed({ kind: "config_changed", directories: rig.node.config.directories });
   expect([isHeard(), problemOf(rig, 1)]).toEqual([true, null]);
   peers[1].send();
-  expect(nextStep(rig)).toBe("wait until these servers have proved a cluster key: n1");
+  expect(nextStep(rig)).toBe("wait until these servers have authenticated with a cluster key: n1");
 });
 
 test("a server without a key says that a peer has one, until it gets that key", () => {
   const rig = serverIn("open", { security: { mode: "open", keys: [] } });
   pass(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
-  expect(problemOf(rig, 1)).toMatch(
-    /^n1 .* and this server runs without one: copy cluster\.key from that server/,
-  );
+  expect(problemOf(rig, 1)).toMatch(/^n1 .* but this server has none: copy cluster\.key from that server/);
   rig.feed({ kind: "security_changed", security: securityOf("mixed") });
   peerOf(rig, 1).prove();
   expect(problemOf(rig, 1)).toBeNull();
@@ -205,6 +205,6 @@ test("a closed server compares its clock with those of its peers, over TLS", () 
     }
   });
   expect(rig.node.problems.list.get("clocks of peers")).toMatch(
-    /2 of 2 peers show about .*correct this clock/,
+    /2 of 2 peers show about .*correct this server's clock/,
   );
 });

@@ -103,11 +103,11 @@ test("BI19 BF10 two names that are one to a file system: refused there and told,
       about: "download /site/app",
       since: ANY_TIME,
       what: expect.stringMatching(
-        /^index_conflict: \/README and \/readme are one name; rename one in the source, or keep .*; it is given up/,
+        /\(index_conflict: \/README and \/readme collide\); rename one in the source, or move .*; the download was aborted/,
       ),
     },
   ]);
-  expect(rig.logOf(3)).toMatch(/index_conflict: \/README and \/readme are one name/);
+  expect(rig.logOf(3)).toMatch(/index_conflict: \/README and \/readme collide/);
   expect(snapshot(images)).toEqual(before);
   expect(await rig.bytesOf(3, "fetched")).toBe(fetched);
 
@@ -158,7 +158,7 @@ test("BF10 a name that is too long for a file system: refused there and told; sh
       about: "download /site/app",
       since: ANY_TIME,
       what: expect.stringMatching(
-        /^index_name_too_long: no name of 176 bytes, as \/d\/n+; shorten it in the source/,
+        /^index_name_too_long: cannot create a name of 176 bytes, such as \/d\/n+; shorten it in the source/,
       ),
     },
   ]);
