@@ -1,5 +1,5 @@
 /**
- * The Debian example of docs/usage.md, run for real: a repository of many packages on three servers gets a new package and
+ * The Debian example of docs/deploy.md, run for real: a repository of many packages on three servers gets a new package and
  * new index files by `ciruela patch`, and then a second one. What goes over the wire is counted by a relay in front of the first server.
  *
  *   npx tsx test/bench/debian.ts [PACKAGES] [MEAN_BYTES]

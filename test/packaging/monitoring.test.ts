@@ -72,10 +72,10 @@ function labelsOf({ samples }: Metric): readonly string[] {
 }
 
 test("the manual has all alerts, and reads the metrics under the job that they name", () => {
-  const documented = tableBelow("docs/operations.md", "What to alert on").flatMap(([alert]) => codeIn(alert));
+  const documented = tableBelow("docs/monitoring.md", "Alerts").flatMap(([alert]) => codeIn(alert));
   expect(documented).toEqual(alertRules().map(({ alert }) => alert));
   const [, yaml = ""] =
-    /```yaml\n(scrape_configs:[\s\S]*?)```/.exec(readFileSync("docs/operations.md", "utf8")) ?? [];
+    /```yaml\n(scrape_configs:[\s\S]*?)```/.exec(readFileSync("docs/monitoring.md", "utf8")) ?? [];
   const { scrape_configs: jobs } = parse(yaml) as {
     scrape_configs: readonly { readonly job_name: string }[];
   };
