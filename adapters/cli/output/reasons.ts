@@ -1,6 +1,6 @@
 /**
- * Codes that the client prints as `reason`, with their meaning and what to do. `docs/scripting.md` has the same rows; a
- * test compares them. Codes stay the same in every release, their words may change.
+ * Codes that the client prints as `reason`, with their meaning and what to do. `npm run manual` generates
+ * `docs/reference/reasons.md` from these tables. The codes are frozen, but their texts may change.
  */
 import type { EditRefusal } from "../../../kernel/index/edit.ts";
 import type { ReadingCode } from "../../../kernel/client/reader.ts";
@@ -15,138 +15,141 @@ export type Words = readonly [means: string, todo: string, again?: Again];
  */
 export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
   no_config: [
-    "the server does not serve this destination",
-    "check the first part of the destination, or add it to the server's configuration",
+    "the server has no configuration for this base directory",
+    "check the first component of the path, or add a configuration file for it on the server",
   ],
   config_level_mismatch: [
-    "the destination does not have the number of parts that `num-levels` of the server requires",
-    "add or remove a part",
+    "the path does not have the depth that the server's `num-levels` setting requires",
+    "add or remove a path component",
   ],
   signature_mismatch: [
-    "none of your keys may upload to this destination",
-    "add one to the server's master.key or to a key file that upload-keys names, or choose another with -i",
+    "none of your keys is authorised to deploy to this path",
+    "add your public key to the server's master.key or to a key file listed in `upload-keys`, or choose another key with -i",
   ],
   already_exists: [
-    "the destination already has another image",
-    "use another destination, or --replace; `ciruela sync --append-weak` and `ciruela upload -x` leave it as it is",
+    "the path already has a different version",
+    "use --replace or another path, or keep the existing version with `ciruela sync --append-weak` or `ciruela upload -x`",
   ],
   already_uploading_different_version: [
-    "another image is being uploaded to this destination",
-    "try again when that upload has ended",
+    "a different version is being uploaded to this path",
+    "try again when that upload has finished",
     "yes",
   ],
   dir_is_append_only: [
-    "the server's configuration does not allow images here to be replaced",
-    "use a new destination, with `ciruela sync --append`",
+    "the base directory is append-only, so its versions cannot be replaced",
+    "deploy to a new path with `ciruela sync --append`",
   ],
   replace_doesnt_match_index: [
-    "the destination does not have the image that was to be replaced",
-    "another upload came first: look at its image, and decide whether yours should still replace it",
+    "the current version is not the one that you expected to replace",
+    "check which version was deployed in the meantime, and decide whether yours should still replace it",
   ],
   older_than_present: [
-    "another upload to this destination was signed later, and stays",
-    "look at that upload, and decide whether yours should replace it; if there was no other upload just now, a clock is wrong",
+    "the path already has a version that was signed later than yours",
+    "decide whether yours should replace it, or check the clocks if there was no other recent deployment",
   ],
   timestamp_in_future: [
-    "the signature is dated in the future by the clock of the server",
-    "compare its clock with that of this machine, and correct the wrong one",
+    "the signature's timestamp is in the future according to the server's clock",
+    "synchronise the clocks of the server and this machine",
   ],
   taken_back: [
-    "this version was taken back: a server that tried it first had trouble with it, or a user has stopped it",
-    "correct the directory and upload it again, or see `ciruela release retry`",
+    "this version was cancelled, either by a failed canary or by `ciruela release stop`",
+    "fix the files and deploy again, or run `ciruela release retry`",
   ],
   already_removed: [
-    "the server removed this image after it was signed",
-    "upload it again with a new signature",
+    "the server deleted this version after it was signed",
+    "deploy it again to give it a new signature",
   ],
   catalog_full: [
-    "the server has reached its limit of images or directories",
-    "remove some of them there, or use another directory",
+    "the server has reached its limit on the number of paths or directories",
+    "delete unused paths on the server, or use another base directory",
   ],
-  other_device: ["a mount point is at the destination on the server", "see the server's page /status/"],
+  other_device: [
+    "the destination is a mount point on the server",
+    "see the server's /status/ endpoint for details",
+  ],
   not_a_directory: [
-    "a file on the server is in the way of a directory of the destination",
-    "see the server's page /status/",
+    "the server has a file where the path needs a directory",
+    "see the server's /status/ endpoint for details",
   ],
   is_a_link: [
-    "a link on the server is in the way of a directory of the destination",
-    "see the server's page /status/",
+    "the server has a symbolic link where the path needs a directory",
+    "see the server's /status/ endpoint for details",
   ],
-  too_many_open: ["the server has too many open files", "raise its limit of open files"],
-  stage_unsynced: ["the server's disk does not confirm what is written", "look at the server's log"],
-  reserved_name: ["a part of the destination is a name that servers reserve", "use another name"],
-  name_too_long: ["a part of the destination is too long", "use a shorter name"],
+  too_many_open: ["the server has too many open files", "raise its open file limit"],
+  stage_unsynced: ["the server could not sync the files to disk", "check the server's log"],
+  reserved_name: ["the path contains a name that is reserved by the server", "use another name"],
+  name_too_long: ["a component of the path is too long", "use a shorter name"],
   busy: ["the server has reached its upload limit", "try again later", "yes"],
   too_many_requests: ["the server has reached its request limit", "try again later", "yes"],
   too_many_watches: [
-    "this connection watches as many destinations as the server allows",
-    "upload fewer directories at once",
+    "this connection has reached the server's limit on watched paths",
+    "deploy fewer directories at once",
   ],
   not_running: ["the server is starting or stopping", "try again in a few seconds", "yes"],
   superseded_by_newer: [
-    "a newer image was uploaded to this destination meanwhile",
-    "look at that upload, and decide whether yours should replace it",
+    "a newer version was deployed to this path during your upload",
+    "check that version, and decide whether yours should replace it",
   ],
   images_of_other_levels: [
-    "the server keeps images at this place from before its `num-levels` was changed",
-    "use another destination, or see the server's page /status/",
+    "the path overlaps versions that were stored before the server's `num-levels` setting was changed",
+    "use another path, or see the server's /status/ endpoint for details",
   ],
   index_invalid: [
-    "the server cannot read the index of this image",
-    "check that the client and the server have the same version",
+    "the server cannot read the index of this version",
+    "check that the client and the server run the same Ciruela release",
   ],
   index_conflict: [
-    "two names in the source differ only in case or Unicode form, and the server's file system takes them for one",
-    "rename one, or put the server's directory on another file system",
+    "two names in the source differ only in case or Unicode normalisation, which the server's file system does not distinguish",
+    "rename one of them, or move the server's base directory to another file system",
   ],
   index_not_text: [
-    "a file name in the source is not UTF-8, and a server that does not answer or runs 0.6.12 could not store it",
-    "rename the file, or make sure that all servers run and have this version",
+    "a file name in the source is not valid UTF-8, which 0.6.12 cannot store, and a server is unreachable or runs 0.6.12",
+    "rename the file, or make sure that all servers are running and upgraded",
   ],
   index_name_too_long: [
     "a name in the source is too long for the server's file system",
-    "shorten it, or put the server's directory on another file system",
+    "shorten it, or move the server's base directory to another file system",
   ],
-  no_space: ["the disk of the server is full", "free space there, then try again"],
-  disk_full: ["the disk of the server is full", "free space there, then try again"],
+  no_space: ["the server's disk is full", "free some disk space on the server, then try again"],
+  disk_full: ["the server's disk is full", "free some disk space on the server, then try again"],
   exchange_unsupported: [
-    "the server's file system cannot swap two directories",
-    "put the server's directory on another file system",
+    "the server's file system cannot swap two directories atomically",
+    "move the server's base directory to another file system",
   ],
-  read_only: ["the disk of the server is read-only", "check the disk and how it is mounted"],
+  read_only: ["the server's file system is read-only", "check the disk and its mount options"],
   not_permitted: [
-    "the server has no permission to write to its directory",
-    "check the owner of its directory and of its database",
+    "the server does not have permission to write to its directory",
+    "check the ownership of its base directory and database directory",
   ],
-  missing: [
-    "the server's directory for this destination does not exist",
-    "create it there, or mount its disk",
+  missing: ["the base directory does not exist on the server", "create it, or mount its file system"],
+  io: ["the server had a disk I/O error", "check the server's log"],
+  stage_incomplete: [
+    "the files on the server's disk differ from what the server wrote",
+    "check the server's log",
   ],
-  io: ["the disk of the server failed", "look at the server's log"],
-  stage_incomplete: ["the disk of the server does not keep what is written", "look at the server's log"],
   canary_failed: [
-    "a server that tried the version first had trouble with it, and the servers have the version before, if there was one",
-    "read what `--canary` servers report, correct the directory, and upload it again",
+    "the version failed on a canary server, so the servers returned to the previous version, if there was one",
+    "read the canary's hook output, fix the files and deploy again",
   ],
   check_refused: [
-    "the check that the operator has set up on the server refuses this version",
-    "read what it has printed; correct the directory and upload it again, or mend that server and use `ciruela release retry`",
+    "the server's `check` hook rejected this version",
+    "fix the files and deploy again, or fix the server and run `ciruela release retry`",
   ],
   after_failed: [
-    "the command `after` of the server has failed for this version, and another one has taken its place",
-    "read what it has printed",
+    "the server's `after` hook failed for this version, and another version has replaced it",
+    "read the hook's output",
   ],
   check_failed: [
-    "the check that the operator has set up on the server did not come to its end",
-    "correct `check` in its server.yaml, then upload again",
+    "the server's `check` hook did not run to completion",
+    "fix `check` in the server's server.yaml, then deploy again",
   ],
   check_changed: [
-    "the check that the operator has set up on the server writes into the directory that it checks",
-    "let `check` in its server.yaml write elsewhere, then upload again",
+    "the server's `check` hook modified the directory that it was checking",
+    "make the hook write elsewhere, then deploy again",
   ],
   cluster_abort_no_file_source: [
-    "some blocks are on no server, and the client cannot supply them: it has ended, a file was changed or removed, or a rollback or patch relies on a damaged copy",
-    "upload the complete directory again, and do not change it until the upload ends",
+    "some blocks are unavailable, because the client exited, a source file changed, or a rollback or patch relies on a damaged copy",
+    "deploy the whole directory again, and do not modify it until the upload finishes",
     "yes",
   ],
 };
@@ -154,231 +157,245 @@ export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
 /** Why a source cannot be read. */
 export const SOURCE_REASONS = {
   missing: [
-    "a file or directory of the source was removed while it was read",
-    "try again while the source does not change",
+    "a file or directory in the source was removed while it was being read",
+    "try again when nothing is writing to the source",
     "by `message`",
   ],
   not_permitted: [
-    "a file or directory of the source cannot be read",
-    "give your user permission to read it, or remove it from the source",
+    "you do not have permission to read a file or directory in the source",
+    "fix its permissions, or remove it from the source",
   ],
-  not_a_directory: ["the source is not a directory", "name a directory"],
-  is_a_link: ["a file became a link while it was read", "try again while the source does not change", "yes"],
+  not_a_directory: ["the source is not a directory", "specify a directory"],
+  is_a_link: [
+    "a file was replaced by a symbolic link while it was being read",
+    "try again when nothing is writing to the source",
+    "yes",
+  ],
   is_a_directory: [
-    "a file became a directory while it was read",
-    "try again while the source does not change",
+    "a file was replaced by a directory while it was being read",
+    "try again when nothing is writing to the source",
     "yes",
   ],
   source_changed: [
-    "the source changed during each of several scans",
-    "try again when nothing writes to the source",
+    "the source kept changing during repeated scans",
+    "try again when nothing is writing to the source",
     "yes",
   ],
   changed_while_uploaded: [
-    "a file changed before any server had all of it",
-    "try again while the source does not change",
+    "a file changed before any server had a complete copy",
+    "try again when nothing is writing to the source",
     "yes",
   ],
   source_empty: [
-    "the source has no files, and the image at the destination has some",
-    "check the source; if it is right, add `--allow-empty`",
+    "the source has no files, so deploying it would remove every file at the path",
+    "if that is intended, add `--allow-empty`",
   ],
   index_not_text: [
-    "a file name is not UTF-8, and servers of 0.6.12 crash at such a name",
+    "a file name is not valid UTF-8, which crashes 0.6.12 servers",
     "rename the file, or upgrade those servers first",
   ],
   name_too_long: ["a path in the source is too long", "shorten it"],
   unsupported: ["the source has more entries than an index can hold", "split it into several directories"],
   index_too_large: [
-    "the source has more files or bytes than an image can hold",
-    "remove the largest ones, or split it into several directories",
+    "the source exceeds the maximum size or file count of a version",
+    "remove the largest files, or split the source into several directories",
   ],
-  too_many_open: ["the client has too many open files", "raise the limit of open files (`ulimit -n`)"],
-  io: ["the source cannot be read, or a file changed while it was read", "check the disk, then try again"],
-  queue_full: ["the client has too many disk requests waiting", "upload fewer directories at once"],
+  too_many_open: ["the client has too many open files", "raise the open file limit (`ulimit -n`)"],
+  io: [
+    "the source cannot be read, or a file changed while it was being read",
+    "check the disk, then try again",
+  ],
+  queue_full: ["the client has too many queued disk requests", "deploy fewer directories at once"],
 } as const satisfies Readonly<Record<string, Words>>;
 
 /** Why an image cannot be read from the servers. */
 export const READING_REASONS: Readonly<Record<ReadingCode, Words>> = {
   unreachable: [
-    "no server gave a usable answer",
-    "check the hosts and the port, and that ciruela-server runs there",
+    "no server sent a usable response",
+    "check the host and port, and that ciruela-server is running",
     "yes",
   ],
   may_not_read: [
-    "the cluster is closed, and none of your keys may read this directory",
-    "ask its operator to add one to `upload-keys` or `download-keys` of the directory, or name another with -i",
+    "the cluster is closed, and none of your keys has read access to this path",
+    "have your key added to the base directory's `upload-keys` or `download-keys`, or choose another key with -i",
   ],
   nothing_there: [
-    "none of the servers asked has an image at this path",
-    "name a server that has it (find it with `ciruela status -d PATH`), or upload it first",
+    "none of the servers queried has a version at this path",
+    "use `ciruela status -d PATH` to find a server that has one, or deploy the path first",
   ],
-  index_invalid: ["a server sent an invalid index or block", "check the disk and the version of that server"],
+  index_invalid: ["a server sent an invalid index or block", "check that server's disk and Ciruela release"],
   not_as_listed: [
-    "the servers list another image than they send, and none reports a download",
-    "see their status pages",
+    "the servers list one version but send another, and none reports a download in progress",
+    "check their /status/ endpoints",
   ],
   not_signed: [
-    "no key of `--trusted-keys` has signed the image",
-    "check that the file has all keys that upload there",
+    "the version is not signed by a key in `--trusted-keys`",
+    "check that the file lists every key that deploys to this path",
   ],
-  no_such_file: ["the image has no such file", "list its files with `ciruela ls`"],
-  is_a_directory: ["the path is a directory", "name a file"],
-  not_a_directory: ["a part of the path is not a directory", "choose another path"],
-  is_a_link: ["the path is a link", "name the file that it points to"],
+  no_such_file: ["the file does not exist in this version", "list the files with `ciruela ls`"],
+  is_a_directory: ["the path is a directory", "specify a file"],
+  not_a_directory: ["a component of the path is not a directory", "choose another path"],
+  is_a_link: ["the path is a symbolic link", "specify its target"],
   unsupported: [
-    "the index has a hash algorithm or block size that uploads do not use",
-    "upload the whole directory",
+    "the index uses a hash algorithm or block size that this client cannot upload",
+    "deploy the whole directory with `ciruela sync`",
   ],
-  gone: ["the image was replaced while it was read", "try again", "yes"],
+  gone: ["the version was replaced while it was being read", "try again", "yes"],
   incomplete: [
-    "a server lists the image but does not send all of it",
-    "try again; if that does not help, upload the image again",
+    "a server lists the version but did not send all of it",
+    "try again, and redeploy the version if the error persists",
     "yes",
   ],
-  local_disk: ["the local disk cannot be written", "free space there, or choose another directory"],
+  local_disk: ["the local disk cannot be written", "free some disk space, or choose another directory"],
   deadline: ["the deadline passed before everything was read", "try again, or raise `--deadline`", "yes"],
   stopped: ["the command was stopped before everything was read", "run it again", "yes"],
 };
 
 /** Why `patch` cannot make a change. */
 export const CHANGE_REASONS: Readonly<Record<EditRefusal, Words>> = {
-  no_such_entry: ["the image has no such file or directory", "list its files with `ciruela ls`"],
-  already_there: ["the new path exists already", "remove it first"],
-  is_a_directory: ["the path is a directory", "name a file"],
-  is_a_link: ["the path is a link", "remove it first, or name the file that it points to"],
-  not_a_directory: ["a part of the path is not a directory", "choose another path"],
+  no_such_entry: ["the file or directory does not exist in this version", "list the files with `ciruela ls`"],
+  already_there: ["the new path already exists", "remove it first"],
+  is_a_directory: ["the path is a directory", "specify a file"],
+  is_a_link: ["the path is a symbolic link", "remove it first, or specify its target"],
+  not_a_directory: ["a component of the path is not a directory", "choose another path"],
   into_itself: ["a directory cannot be moved or copied into itself", "choose another path"],
-  is_the_root: ["the path is the uploaded directory itself", "name something in it"],
+  is_the_root: ["the path is the root of the deployed directory", "specify a file or directory inside it"],
   path_too_long: ["the new path is longer than an index can hold", "shorten it"],
 };
 
 /** Why a command ends, where no table above has the code: the message has the details. */
 export const COMMAND_REASONS = {
-  usage: ["the command line is not valid", "see `--help` of the command"],
-  host: ["a host on the command line is not valid", "write HOST or HOST:PORT"],
-  destination: ["a path on the command line is not valid, or `--output` exists already", "correct it"],
-  keys: ["a key cannot be read or cannot sign", "correct what the message names"],
-  source: ["a local file or directory cannot be read", "correct what the message names"],
+  usage: ["the command line is invalid", "see the command's `--help`"],
+  host: ["a host on the command line is invalid", "use HOST or HOST:PORT"],
+  destination: ["a path on the command line is invalid, or `--output` already exists", "correct the path"],
+  keys: ["a key cannot be read or cannot sign", "fix the problem described in the message"],
+  source: ["a local file or directory cannot be read", "fix the problem described in the message"],
   remote: [
     "`edit`, `put-file`: the file cannot be read from the servers",
-    "read the message",
+    "see the message for the cause",
     "by `message`",
   ],
   other_cluster_key: [
-    "a server was refused: it has another cluster key than `--cluster` or known_clusters",
-    "check the host; ask the operator whether the key was replaced",
+    "the server's cluster key does not match `--cluster` or known_clusters",
+    "check the host, and ask the operator whether the key was rotated",
   ],
   no_tls: [
-    "a server was refused: it does not speak TLS, and `--cluster` or known_clusters has its cluster key",
-    "check the host; ask the operator whether the cluster is open now",
+    "the server does not use TLS, but `--cluster` or known_clusters requires it",
+    "check the host, and ask the operator whether the cluster is now open",
   ],
   key_not_allowed: [
-    "the cluster is closed, and its servers know none of your keys",
-    "ask its operator to add one, or name another with -i",
+    "the cluster is closed, and its servers accept none of your keys",
+    "ask the operator to add your key, or choose another key with -i",
   ],
   no_history: [
-    "no server has a version of this path, or the servers are too old to tell",
+    "no server has a version of this path, or the servers are too old to report their history",
     "check the path with `ciruela status -d PATH`",
   ],
   servers_silent: [
     "servers that may have the version did not respond",
-    "try again; `ciruela status -d PATH` says why they are silent",
+    "run `ciruela status -d PATH` to see why, then try again",
     "yes",
   ],
   no_such_version: [
-    "no server has the version, or any besides the present one",
-    "list the versions with `ciruela history`; `keep-versions` in server.yaml says how many stay, and with `auto-clean` also `keep-max-directories`",
+    "no server has the requested version, or no earlier version was kept",
+    "list the versions with `ciruela history`; `keep-versions` in server.yaml sets how many are kept, as does `keep-max-directories` with `auto-clean`",
   ],
   nothing_open: [
-    "`release`: all servers show the newest version, and none was refused or taken back",
-    "see `ciruela history`; `ciruela rollback` returns to the version before",
+    "`release`: the newest version is live on all servers, and no version was rejected or cancelled",
+    "see `ciruela history`, or use `ciruela rollback` to return to the previous version",
   ],
-  ambiguous: ["two versions begin with these digits", "write more of them"],
+  ambiguous: ["the prefix matches more than one image ID", "use a longer prefix"],
   other_cluster: [
-    "`audit`: the image of the `--against` cluster cannot be read",
-    "read the message",
+    "`audit`: the version on the `--against` cluster cannot be read",
+    "see the message for the cause",
     "by `message`",
   ],
   canary_unknown: [
-    "`--canary`: a server cannot wait until others have tried the version",
-    "install this version there, or leave out `--canary`",
+    "`--canary`: a server does not support canary rollouts",
+    "upgrade that server, or omit `--canary`",
   ],
   not_mounted: [
-    "`mount`: nothing is mounted at the directory, and it has no changes that wait for an upload",
+    "`mount`: nothing is mounted at the directory, and it has no uncommitted changes",
     "see `ciruela mount list`",
   ],
-  mounted: ["`mount`: the directory is mounted already", "end that mount, or name another directory"],
-  no_mount: ["this machine allows no mount there", "do what the message says"],
+  mounted: ["`mount`: the directory is already mounted", "unmount it, or choose another directory"],
+  no_mount: ["the directory cannot be mounted on this machine", "follow the advice in the message"],
   changes_kept: [
-    "`mount`: the directory has changes that were not uploaded",
-    "upload them with `ciruela mount commit`, or drop them with `ciruela mount discard`",
+    "`mount`: the directory has uncommitted changes",
+    "deploy them with `ciruela mount commit`, or discard them with `ciruela mount discard`",
   ],
-  superseded: ["another change was uploaded first", "run the command again, or use `--redo`", "yes"],
+  superseded: ["another change was deployed first", "run the command again, or use `--redo`", "yes"],
   conflict: [
-    "`mount commit --redo`: another upload has changed the same files",
-    "the message names them, and the directory that has your changes",
+    "`mount commit --redo`: another deployment changed the same files",
+    "copy the listed files elsewhere, run `ciruela mount discard` and make your changes again",
   ],
   arriving: [
-    "the change was refused because the servers are downloading a newer image",
+    "the change was rejected because the servers are downloading a newer version",
     "run the command again when `ciruela status` shows it as complete",
     "yes",
   ],
   text_kept: [
-    "`edit` did not upload your text, or `mount` your changes",
-    "the message names the file or directory that has them",
+    "`edit`, `mount`: your changes were not uploaded, but were kept locally",
+    "recover them from the file or directory given in the message",
   ],
-  interrupted: ["a signal ended the command", "the message says what each upload had reached", "yes"],
-  bug: ["ciruela failed unexpectedly", "report the message"],
+  interrupted: [
+    "the command was interrupted by a signal",
+    "see the message for the progress of each upload",
+    "yes",
+  ],
+  bug: ["ciruela failed unexpectedly", "report the bug and include the message"],
 } as const satisfies Readonly<Record<string, Words>>;
 
 /** Of objects of type `warning`. */
 export const WARNING_REASONS = {
-  slow_clock: ["the newest signature is ahead of this machine's clock", "correct the wrong clock"],
+  slow_clock: ["the newest signature is ahead of this machine's clock", "synchronise the clocks"],
   clocks_differ: [
-    "the clocks of a server and of this machine differ",
-    "correct the clock that `wrong` names",
+    "a server's clock differs from this machine's",
+    "correct the clock identified by the `wrong` field",
   ],
   new_cluster: [
-    "this is the first connection to a cluster that speaks TLS",
-    "compare the fingerprint in the message with that of its operator",
+    "this is the first connection to a cluster that uses TLS",
+    "verify the fingerprint in the message with the cluster's operator",
   ],
   untrusted_signer: [
-    "the command signs files of a version that no key which you trust has signed",
-    "if you know the key, add the line of the message to `trusted_keys`; `--trusted-keys` makes this a refusal",
+    "the command is signing files from a version that is not signed by a key you trust",
+    "if you know the key, add the line in the message to `trusted_keys`; use `--trusted-keys` to make this an error",
   ],
   trusted_keys_wrong: [
-    "a line of `trusted_keys` cannot be read, and gives no trust",
-    "correct the named line",
+    "a line in `trusted_keys` is invalid and was ignored",
+    "fix the line given in the message",
   ],
   way_back_valid: [
-    "a canary release is complete, but the signature of its way back still counts",
-    "upload the same version again, without `--canary`",
+    "a canary rollout finished, but its pre-signed rollback is still valid",
+    "deploy the same version again without `--canary`",
   ],
   key_skipped: [
-    "the ssh-agent refused to sign with one of its keys, and others signed",
-    "name the key to use with `-i KEY.pub`",
+    "ssh-agent refused to sign with one of its keys, so only the other keys were used",
+    "choose a key with `-i KEY.pub`",
   ],
   signature_late: [
-    "the ssh-agent has not signed within the 5 seconds that a closed cluster waits",
-    "answer its prompt; it is shown once more",
+    "ssh-agent did not sign within the 5 seconds that a closed cluster allows",
+    "confirm the agent's prompt when it appears again",
   ],
   source_rescanned: [
-    "the source changed while it was read, so it is scanned again",
+    "the source changed while it was being read, so the client is scanning it again",
     "finish the build before the upload starts",
   ],
-  unusable_key: ["a dry run has found a key with which the upload would fail", "follow the message"],
+  unusable_key: [
+    "a dry run found a key problem that would make the upload fail",
+    "follow the advice in the message",
+  ],
   relayed: [
     "the servers in `hosts` were not reached directly, so the server in `host` relayed their responses",
     "nothing, if you work through a bastion or a load balancer; otherwise check the firewall",
   ],
   silent_unknown: [
-    "the servers are too old to report which servers of peers.txt are silent",
+    "the servers are too old to report which servers in peers.txt are unreachable",
     "check by other means that no server is down",
   ],
   features_differ: [
-    "some servers lack an addition to the protocol, and the cluster does without it",
-    "install one version everywhere, without `--disable-feature`",
+    "some servers do not support a protocol extension, so the cluster is not using it",
+    "run the same Ciruela release on every server, without `--disable-feature`",
   ],
 } as const satisfies Readonly<Record<string, Words>>;
 
@@ -414,11 +431,11 @@ export const WHY_WORDS = {
   unreachable: "no host can be reached",
   // Not of 0.6.12:
   source: "the source no longer has all blocks",
-  hook: "the servers have the version, and the command `after` of some has failed",
+  hook: "the servers have the version, but the `after` hook failed on at least one",
   may_not_read:
-    "--confirm needs a key that may read this directory, and none of yours may: add one with -i, or leave out --confirm",
+    "--confirm needs read access to this path, which none of your keys has: add a key with -i, or omit --confirm",
   canary_left:
-    "a canary server has left the cluster, so the release cannot finish: upload again, or use `ciruela release stop`",
+    "a canary server has left the cluster, so the rollout cannot finish: deploy again, or run `ciruela release stop`",
 } as const;
 
 /** For the `reason` of an upload in the last object. */
