@@ -186,8 +186,8 @@ function isReplaced(path, version) {
 
 /** @type {(path: string, cause: unknown) => VersionGoneError} */
 function gone(path, cause) {
-  const advice = "read again, and let --keep-replaced of the server be longer than a request takes";
-  return new VersionGoneError(`${path}: this version was replaced, and a file of it is missing: ${advice}`, {
+  const advice = "retry the read, and set the server's --keep-replaced to longer than your slowest request";
+  return new VersionGoneError(`${path}: this version was replaced, and one of its files is missing: ${advice}`, {
     cause,
   });
 }

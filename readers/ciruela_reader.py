@@ -76,8 +76,8 @@ class Version:
         if isinstance(error, VersionGone) or not isinstance(error, OSError) or error.errno not in MISSING:
             return
         if _present(self._place) != self.id:
-            what = "this version was replaced, and a file of it is missing"
-            advice = "read again, and let --keep-replaced of the server be longer than a request takes"
+            what = "this version was replaced, and one of its files is missing"
+            advice = "retry the read, and set the server's --keep-replaced to longer than your slowest request"
             raise VersionGone(error.errno, f"{what}: {advice}", self._place) from error
 
 

@@ -149,13 +149,13 @@ const IN_TEXT = /SHA256:[A-Za-z0-9+/]{43}/g;
 function fingerprintsOf(name: string, value: string): Result<readonly KeyId[], "usage"> {
   const written = parseFingerprints(value);
   if (written !== null) return accepted(written);
-  const advice = "name the fingerprint that `ciruela-server keygen` has printed, or a file with it";
+  const advice = "give the fingerprint printed by `ciruela-server keygen`, or a file that contains it";
   if (value === "" || value.startsWith("SHA256:"))
     return refused("usage", `${name} ${quoted(value)} is not a fingerprint; ${advice}`);
   const read = readTextFile(value);
   const wrong =
     read.kind === "read"
-      ? (wideEncoding(value, read.bytes)?.what ?? "has no fingerprint")
+      ? (wideEncoding(value, read.bytes)?.what ?? "contains no fingerprint")
       : read.kind === "wrong"
         ? read.what
         : "no such file";

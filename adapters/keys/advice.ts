@@ -12,16 +12,16 @@ export function makeKey(file: string): string {
 export const PROTECTED = "protected by a passphrase";
 
 export function encrypted(file: string): string {
-  return `${PROTECTED}: add it to an agent with \`ssh-add\`, or make a copy without one (\`ssh-keygen -p -N '' -f COPY\`) or another key with \`${makeKey(`${file}_ciruela`)}\`, and name that with -i`;
+  return `${PROTECTED}: add it to an agent with \`ssh-add\`, or use -i with an unencrypted copy (\`ssh-keygen -p -N '' -f COPY\`) or a new key (\`${makeKey(`${file}_ciruela`)}\`)`;
 }
 
 export function unsupported(type: string, file: string): string {
-  return `a key of type ${type}, but only ssh-ed25519 keys can sign: make one with \`${makeKey(`${file}_ed25519`)}\``;
+  return `a key of type ${type}, but only ssh-ed25519 keys can sign: create one with \`${makeKey(`${file}_ed25519`)}\``;
 }
 
 /** The passphrase may be right. */
 export function unreadable(cipher: string): string {
-  return `encrypted with ${brief(cipher)}, which ciruela cannot read: add it to an agent with \`ssh-add\`, or encrypt a copy again with \`ssh-keygen -p -Z aes256-ctr -f COPY\``;
+  return `encrypted with ${brief(cipher)}, which ciruela cannot read: add it to an agent with \`ssh-add\`, or re-encrypt a copy with \`ssh-keygen -p -Z aes256-ctr -f COPY\``;
 }
 
 export function damaged(what: string): string {

@@ -27,7 +27,7 @@ export async function gatherKeys(
   const silent =
     typeof listed === "string"
       ? [
-          `SSH_AUTH_SOCK: the keys of the ssh-agent cannot be read (${listed}): restart it, or unset the variable`,
+          `SSH_AUTH_SOCK: cannot list the keys in ssh-agent (${listed}): restart the agent, or unset the variable`,
         ]
       : [];
   if (found.problems.length > 0) return { ...found, problems: [...found.problems, ...silent] };

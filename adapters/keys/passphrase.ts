@@ -34,7 +34,7 @@ export function askPassphrase(
   rounds: number,
   environment: Environment,
 ): string | null {
-  const slow = rounds > SLOW_ROUNDS ? ` (its ${rounds} rounds take some seconds)` : "";
+  const slow = rounds > SLOW_ROUNDS ? ` (${rounds} KDF rounds, which take a few seconds)` : "";
   const prompt = `${again ? "Bad passphrase, try again" : "Enter passphrase"} for ${escaped(where)}${slow}: `;
   const program = environment["SSH_ASKPASS"] ?? "";
   const rule = environment["SSH_ASKPASS_REQUIRE"]?.toLowerCase() ?? "";

@@ -9,6 +9,7 @@ import { linesOf } from "../../kernel/text.ts";
 import { BoundedMap } from "../bounded-map.ts";
 import { type Problem, shown, wholeFile } from "../config/problem.ts";
 import { fenceProblem, foreignEncoding, strangeBlank } from "../config/text-file.ts";
+import { counted } from "../plural.ts";
 
 export type PublicKeys = {
   /** Each key once, in the order of the file. */
@@ -26,17 +27,17 @@ const ED25519 = "ssh-ed25519";
 const RSA = "ssh-rsa";
 /** What any version of OpenSSH calls a key type; without it, an unsupported type would pass for options. */
 const TYPE = /^(ssh|ecdsa|sk)-[a-z0-9@.-]+$/;
-const OWN_KEY = "use a line of a .pub file made by `ssh-keygen -t ed25519`";
+const OWN_KEY = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
 /** The beginning of a key of any type, as a .pub file has it. */
 const KEY_BEGINS =
   /(?:(?:sk-)?(?:ssh-(?:ed25519|rsa|dss)|ecdsa-sha2-nistp\d{3})(?:@openssh\.com)?)[ \t]+AAAA[\w+/]{16}/g;
 /** Options with which sshd restricts a key, and what it means that they have no effect here. */
 const IGNORED_RESTRICTIONS: ReadonlyMap<string, string> = new Map([
   ["from", "is accepted from any address"],
-  ["command", "may upload like any other"],
+  ["command", "can deploy without that restriction"],
 ]);
 /** What `cat a.pub >> FILE` makes of a file without a last line end. */
-export const LINE_END_MISSING = "a line end is missing before this key, so it does not count";
+export const LINE_END_MISSING = "this key is ignored because there is no newline before it";
 
 /** Bytes, not text: a comment may be in any encoding. */
 export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
@@ -45,8 +46,8 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
   if (foreign !== null) return { ...none, problems: [foreign] };
   const text = Buffer.from(bytes).toString("latin1");
   if (/^-----BEGIN /m.test(text)) {
-    const mend = "put the .pub file here, and treat the private key as disclosed";
-    return { ...none, problems: [wholeFile(file, "a private key where public keys belong", mend)] };
+    const mend = "put the .pub file here, and treat the private key as compromised";
+    return { ...none, problems: [wholeFile(file, "expected a public key, but found a private key", mend)] };
   }
   const keys = new Set<PublicKey>();
   const ending = new Map<PublicKey, number>();
@@ -113,7 +114,7 @@ function endOf(line: string): number {
 export function joinedKeys(file: string, line: number, text: string): readonly Problem[] {
   const start = Math.max(0, text.search(/[^ \t]/));
   const at = joinedKeyIn(text.slice(start));
-  const mend = "put each key on a line of its own";
+  const mend = "put each key on its own line";
   return at === null ? [] : [{ file, line, col: start + at + 1, what: LINE_END_MISSING, mend }];
 }
 
@@ -138,8 +139,8 @@ function parseLine(line: string): Line {
     return {
       kind: "wrong",
       offset: 0,
-      what: "a cluster key where public keys belong",
-      mend: "move it to cluster.key in the configuration folder",
+      what: "expected a public key, but found a cluster key",
+      mend: "move it to cluster.key in the configuration directory",
     };
   if (!TYPE.test(type))
     return {
@@ -156,7 +157,7 @@ function parseLine(line: string): Line {
   const blob = decodeBase64(fieldAt(line, blobAt));
   if (blob === null) return wrong("the key is not valid base64");
   const inner = readString(blob, 0);
-  if (inner === null) return wrong("the key is cut short");
+  if (inner === null) return wrong("the key is truncated");
   if (inner.toString("latin1") !== type) {
     return wrong(`a key of type ${shown(inner.toString("latin1"))} on a line of type ${shown(type)}`);
   }
@@ -175,8 +176,8 @@ function parseLine(line: string): Line {
   const names = optionsIn(options).map(({ name }) => name);
   const ignored = [...IGNORED_RESTRICTIONS.keys()].filter((name) => names.includes(name));
   if (until !== "bad_date") return { kind: "key", key: key.key, until, comment, ignored };
-  const mend = 'write expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ"; without Z it is local time';
-  return { kind: "wrong", offset: 0, what: "expiry-time is not a date", mend };
+  const mend = 'use expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ", or omit the Z for local time';
+  return { kind: "wrong", offset: 0, what: "expiry-time is not a valid date", mend };
 }
 
 /** Text of a user: it stays as it is, and is made harmless where it is shown. */
@@ -228,11 +229,11 @@ function dateOf(text: string): number | null {
 export function keyOfBlob(blob: Buffer): { readonly key: PublicKey } | string {
   const inner = readString(blob, 0);
   const bytes = inner === null ? null : readString(blob, 4 + inner.length);
-  if (inner === null || bytes === null) return "the key is cut short";
+  if (inner === null || bytes === null) return "the key is truncated";
   if (inner.toString("latin1") !== ED25519) return "not an ssh-ed25519 key";
   if (bytes.length !== 32) return `a key of ${bytes.length} bytes instead of 32`;
   const end = 4 + inner.length + 4 + bytes.length;
-  if (end !== blob.length) return `${blob.length - end} bytes after the end of the key`;
+  if (end !== blob.length) return `${counted(blob.length - end, "extra byte")} after the end of the key`;
   const text = bytes.toString("hex");
   const key = judged.get(text) ?? parsePublicKey(bytes);
   judged.set(text, key);

@@ -37,7 +37,7 @@ export function createKeySigner(warn: (warning: AgentWarning) => void): KeySigne
         throw new AgentRefused([...refusals.values()].join("; "));
       for (const [publicKey, why] of refusals) {
         skipped.add(publicKey);
-        const message = `skipping a key that the ssh-agent did not sign with (${why}); to use one key only, name it with -i KEY.pub`;
+        const message = `skipping a key that ssh-agent did not sign with (${why}); to use only one key, choose it with -i KEY.pub`;
         warn({ reason: "key_skipped", message });
       }
       return signatures;

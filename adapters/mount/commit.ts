@@ -64,7 +64,7 @@ export async function commitChanges(
     );
   const loss = options.allowEmpty ? null : lossOf(index, draft);
   if (loss !== null) {
-    const todo = `to upload it all the same, add --allow-empty; \`ciruela mount discard\` brings the files back`;
+    const todo = `add --allow-empty to upload it anyway, or run \`ciruela mount discard\` to restore the files`;
     const message = `${lossSentence(directory, options.path, loss)}: nothing was uploaded; ${todo}`;
     return failed(voice, SOURCE_EMPTY, message, SYSEXIT.data);
   }
@@ -126,8 +126,8 @@ function troubleOf(
     const code = OF_VERSION.get(error.errno as "EIO") ?? "unreachable";
     const what =
       code === "gone"
-        ? "no server has the mounted version any more, of which a changed file needs a part"
-        : "the part of a changed file that is not on this machine cannot be read from the servers";
+        ? "a modified file needs data from the mounted version, which no server has any more"
+        : "the unmodified part of a modified file cannot be downloaded from the servers";
     return failed(voice, code, `${printable(path)}: ${code}: ${what}; ${kept}`, EXIT_OF_READING[code]);
   }
   if (osErrorName(error) === null) throw error;
@@ -136,13 +136,13 @@ function troubleOf(
     return failed(
       voice,
       "local_disk",
-      `${quoted(changes)} cannot be written (${errno}): free space there; ${kept}`,
+      `${quoted(changes)} cannot be written (${errno}): free some disk space; ${kept}`,
       SYSEXIT.local,
     );
   return failed(
     voice,
     "source",
-    `${quoted(changes)} cannot be used (${describeOsError(error)}): check that disk; ${kept}`,
+    `${quoted(changes)} cannot be used (${describeOsError(error)}): check the disk; ${kept}`,
     SYSEXIT.local,
   );
 }

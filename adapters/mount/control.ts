@@ -35,8 +35,8 @@ export type Talk = {
 /** A socket, as long as the directory is mounted. */
 export const CONTROL = "control";
 /** Of a command that came just after an unmount. */
-export const ENDED = "the process of the mount has ended";
-export const BUSY = "another command is uploading its changes: try again when that has ended";
+export const ENDED = "the mount process has exited";
+export const BUSY = "another command is uploading its changes: try again when it has finished";
 
 /**
  * The name of a socket has at most 107 bytes: a short one leads to any folder through its open descriptor.

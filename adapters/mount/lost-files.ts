@@ -6,6 +6,7 @@ import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { KIND_DIRECTORY } from "../../kernel/index/packed.ts";
 import { kindOf, pathOf } from "../../kernel/index/view.ts";
 import { printable, quoted } from "../cli/output/text.ts";
+import { counted } from "../plural.ts";
 import type { Draft } from "./draft.ts";
 
 /** `hidden`: files that are left, whose names begin with a dot; `rm -rf ./site/*` leaves them. */
@@ -23,8 +24,8 @@ export function lossOf(index: PackedIndex, { entries }: Draft): Loss | null {
 }
 
 export function lossSentence(directory: string, path: string, { before, hidden }: Loss): string {
-  const what = hidden === 0 ? "has no files any more" : `has only ${hidden} hidden files any more`;
-  return `${quoted(directory)} ${what}, but ${printable(path)} has ${before}`;
+  const what = hidden === 0 ? "has no files left" : `has only ${counted(hidden, "hidden file")} left`;
+  return `${quoted(directory)} ${what}, but ${printable(path)} has ${counted(before, "file")}`;
 }
 
 function* pathsIn(index: PackedIndex): Generator<string> {

@@ -56,12 +56,12 @@ export async function upload(
   const { path } = options;
   const { directory, kept, version } = mounted;
   const superseded = (winner: ImageId): CommitEnd => {
-    const todo = "to put them on top of it, use `ciruela mount commit --redo`";
+    const todo = "to reapply them on top of it, run `ciruela mount commit --redo`";
     const message = `${supersededSentence(path, winner)}: ${kept}; ${todo}`;
     return failed(voice, "superseded", message, SYSEXIT.again, { winner });
   };
   const tellRedo = (winner: ImageId): void =>
-    voice.note(`${supersededSentence(path, winner)}: applying the changes to it`);
+    voice.note(`${supersededSentence(path, winner)}: reapplying your changes on top of it`);
   const { image } = version.index;
   const known = await mounted.sent.read(image);
   const noted = mounted.sent.begin(image, own.printed);
@@ -100,7 +100,7 @@ export async function upload(
       const isThere = isSameTree(tree, index);
       if (isThere && (await servers.isOnHalf(index.image))) {
         noted.add(index.image);
-        voice.note(`the servers have what ${quoted(directory)} has: nothing was uploaded`);
+        voice.note(`the servers already have the contents of ${quoted(directory)}: nothing was uploaded`);
         return { kind: "made", status: SYSEXIT.ok, image: index.image };
       }
       const runs = withMovedBlocks(tree, version.index, own, runsIn(tree, own));
@@ -140,9 +140,14 @@ function conflict(voice: Voice, path: string, kept: string, paths: readonly Byte
   const names = paths
     .slice(0, PATHS_MAX)
     .map((each) => quoted(textOfPath(each === "" ? ("/" as ByteString) : each)));
-  const what = `another upload has changed the same files or directories: ${names.join(", ")}${more}`;
-  const todo = "copy these to another place, run `ciruela mount discard`, and change the newest version";
-  return failed(voice, "conflict", `${printable(path)}: ${what}; ${kept}. To go on, ${todo}`, SYSEXIT.data);
+  const what = `another deployment changed the same files or directories: ${names.join(", ")}${more}`;
+  const todo = "copy these files elsewhere, run `ciruela mount discard` and make your changes again";
+  return failed(
+    voice,
+    "conflict",
+    `${printable(path)}: ${what}; ${kept}. To continue, ${todo}`,
+    SYSEXIT.data,
+  );
 }
 
 export function failed(

@@ -101,7 +101,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       if (next !== undefined) return connect(address, localAddress, turn + 1);
       tried(address, "other_cluster");
       tell({ kind: "other_cluster", host, key, expected: expected[0] });
-      throw new Error(`${host} has the key ${key}, which is not believed`);
+      throw new Error(`${host} presented the untrusted cluster key ${key}`);
     }
     const isNew = expected === null && !known.has(key) && !met.has(key);
     met.add(key);

@@ -58,13 +58,13 @@ export async function connectTls({ address, localAddress, serverName }: ConnectO
   return new Promise((opened, failed) => {
     const cancelTimeout = startTimeout(HANDSHAKE_MS, () => {
       socket.destroy(
-        new Error(`${address} made no TLS session within ${HANDSHAKE_MS} ms`, { cause: NO_ANSWER }),
+        new Error(`${address} did not complete the TLS handshake within ${HANDSHAKE_MS} ms`, {
+          cause: NO_ANSWER,
+        }),
       );
     });
     const closed = (): void =>
-      failed(
-        new Error(`${address} ended the connection before there was a TLS session`, { cause: NO_SESSION }),
-      );
+      failed(new Error(`${address} closed the connection during the TLS handshake`, { cause: NO_SESSION }));
     socket.once("error", failed);
     socket.once("close", closed);
     socket.once("secureConnect", () => {

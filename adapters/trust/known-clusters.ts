@@ -158,8 +158,8 @@ function readLines(file: string | null): Lines {
   if (foreign !== null) return { lines: [], unreadable: foreign.what, problem: foreign };
   const lines = linesOf(found.bytes.toString("utf8")).map(parseLine);
   const at = lines.findIndex(({ isUnclear }) => isUnclear);
-  const what = `the host of this line cannot be read: ${shown(lines[at]?.text ?? "")}`;
-  const mend = "write HOST:PORT, a space and the fingerprint, or remove the line";
+  const what = `invalid host in this line: ${shown(lines[at]?.text ?? "")}`;
+  const mend = "use HOST:PORT, a space and the fingerprint, or remove the line";
   const problem = at < 0 ? null : { file, line: at + 1, col: 1, what, mend };
   return { lines: lines.filter(({ text }) => text !== ""), unreadable: null, problem };
 }

@@ -25,7 +25,7 @@ export function createPeerDialler(keyring: Keyring): Dialler {
       const shared = keyring.now().keys.find(({ id }) => id === server);
       if (shared === undefined) {
         socket.destroy();
-        throw new Error(`${address} has the key ${server}, which is none of this cluster`);
+        throw new Error(`${address} presented the key ${server}, which is not one of this cluster's keys`);
       }
       watch(socket, ({ keys }) => keys.some(({ id }) => id === shared.id));
       return {

@@ -67,7 +67,7 @@ export function createSessionProver(
       isLate = true;
       warn({
         reason: "signature_late",
-        message: `the ssh-agent has not signed yet, and ${LIMIT}: answer its prompt`,
+        message: `ssh-agent has not signed yet, and ${LIMIT}: confirm its prompt`,
       });
     }, PROOF_MS);
     const proved = await sign(connected, keys).finally(() => clearTimeout(timer));
@@ -75,11 +75,8 @@ export function createSessionProver(
     if (!isLate) return proved;
     connected.socket.destroy();
     if (lateSignatures < LATE_SIGNATURES_MAX) return null;
-    const advice = "answer its prompt sooner, or add the key without `ssh-add -c`";
-    return fail(
-      connected,
-      new KeysWrong(`the signature of the ssh-agent came too late; ${LIMIT}: ${advice}`),
-    );
+    const advice = "confirm its prompt sooner, or add the key without `ssh-add -c`";
+    return fail(connected, new KeysWrong(`ssh-agent signed too late; ${LIMIT}: ${advice}`));
   }
 
   return {

@@ -30,7 +30,7 @@ export type Trusted = Pick<PublicKeys, "keys" | "ending" | "comments" | "problem
 type Host = { readonly name: string; readonly port: number | null };
 
 const NONE: Trusted = { keys: [], ending: [], comments: new Map(), problems: [] };
-const FORM = "write HOSTS DIRECTORY KEY, such as node1.example.org /site ssh-ed25519 AAAA...";
+const FORM = "use the form HOSTS PATH KEY, such as web1 /site ssh-ed25519 AAAA...";
 const FIELDS = /^[ \t]*([^ \t]+)[ \t]+([^ \t]+)(?=[ \t]+[^ \t])/;
 const HOST = /^(?:\[([^\]]+)\]|([a-z0-9*._-]+))(?::([0-9]{1,5}))?$/;
 const COMMENT_MAX = 100;
@@ -75,10 +75,10 @@ function headOf(
   line: string,
 ): { readonly hosts: readonly Host[]; readonly directory: string; readonly length: number } | string {
   const [whole = "", written = "", path = ""] = FIELDS.exec(line) ?? [];
-  if (!path.startsWith("/")) return "a line that does not begin with hosts and a directory";
+  if (!path.startsWith("/")) return "the line does not start with hosts and a path";
   const directory = textOf(path).replace(/\/$/, "");
   if (directory !== "" && (parseVPath(directory) === null || directory.includes("*")))
-    return `${shown(textOf(path))} is not a directory of a cluster`;
+    return `${shown(textOf(path))} is not a valid path`;
   const hosts = written.split(",").map(parseHost);
   if (hosts.every((host) => host !== null)) return { hosts, directory, length: whole.length };
   return `${shown(textOf(written))} is not a list of hosts`;

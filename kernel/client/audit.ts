@@ -87,10 +87,10 @@ export function judged(
     state === "downloading" && (named === null || image === named);
   const own = server.holdings.find(isWanted);
   if (own !== undefined && (finding !== null || named === null))
-    return { kind: "arriving", detail: `downloads ${own.image}` };
+    return { kind: "arriving", detail: `downloading ${own.image}` };
   const elsewhere = all.flatMap(({ holdings }) => holdings).find(isWanted);
   if (finding === null || elsewhere === undefined || !isBefore(server, elsewhere)) return finding;
-  return { kind: "arriving", detail: `other servers download ${elsewhere.image}` };
+  return { kind: "arriving", detail: `other servers are downloading ${elsewhere.image}` };
 }
 
 /** The image that a server downloads although one of its problems keeps it away. */

@@ -83,7 +83,7 @@ const AGAIN_MS = 500;
 const ENDED_WORDS: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
   refused: "the connection was refused",
   closed: "the server closed the connection",
-  broken: "the connection broke",
+  broken: "the connection was lost",
   asked: "the client closed the connection",
 };
 
@@ -274,7 +274,7 @@ function indexCame(
   if (!isDifference) return checkIndex(state, { kind: "check", conn, text: data, hosts }, out);
   const { last: like } = state.config;
   if (like === undefined || state.sums === null)
-    return giveUp(state, "index_invalid", "a difference that was not asked for", out);
+    return giveUp(state, "index_invalid", "the server sent an index difference that was not requested", out);
   const op = operation(state, { kind: "join", conn, hosts });
   out.push({ kind: "disk", op, request: { kind: "join_index", like, difference: data } });
 }
@@ -312,7 +312,7 @@ function frame(state: ReaderState, conn: ConnId, bytes: Uint8Array, now: Now, ou
   prolong(state.links, conn, (now.mono + state.limits.requestMs) as MonoMs);
   answerCame(state, tag, now);
   // An answer that cannot be read is a refusal: no other one will come.
-  const refusal: Response = { type: "Error", text: "an invalid answer" };
+  const refusal: Response = { type: "Error", text: "invalid response" };
   const response = decoded.ok && decoded.message.kind === "response" ? decoded.message.response : refusal;
   if (state.givers === null) return answer(state, tag, response, now, out);
   heardFrom(state.givers, conn, now);
@@ -362,7 +362,7 @@ function answer(
   } else if (typeof what === "number" && response.type === "GetBlock") {
     received(state, conn, what, response.data, now, out);
   } else {
-    giveUp(state, "unreachable", "an answer to another question", out);
+    giveUp(state, "unreachable", "the response does not match the request", out);
   }
 }
 
@@ -403,7 +403,7 @@ function diskDone(state: ReaderState, op: OpId, result: DiskResult, now: Now, ou
   state.candidate = { index: result.value.index, text, hosts };
   const { version = null } = state.config;
   if (version !== null && version !== result.value.index.image)
-    return giveUp(state, "index_invalid", "the index of another image", out, text);
+    return giveUp(state, "index_invalid", "the server sent the index of a different version", out, text);
   if (version !== null) return listed(state, waiting.conn, UNLISTED, [], now, out);
   const parent = parentOf(state.config.path);
   if (parent === null) return listed(state, waiting.conn, UNLISTED, [], now, out);
@@ -418,7 +418,7 @@ function checkedOwn(state: ReaderState, text: Uint8Array, result: DiskResult, no
     const origin = { address: null, ...UNLISTED, signers: [], hosts };
     return begin(state, { index, text, hosts, origin }, now, out);
   }
-  const detail = result.ok ? "the index of another image" : result.detail;
+  const detail = result.ok ? "the server sent the index of a different version" : result.detail;
   end(state, { ok: false, code: "index_invalid", detail, text }, out);
 }
 
@@ -500,11 +500,11 @@ function listed(
   if (candidate === null || address === undefined) return;
   const { signers, expired } = signedBy(config, timestamp ?? 0, holds);
   if (config.mustBeSigned && signers.length === 0) {
-    const late = "its image was signed after the expiry-time of the key";
+    const late = "the version was signed after the key's expiry-time";
     return giveUp(
       state,
       "not_signed",
-      expired.length > 0 ? late : "no trusted key has signed its image",
+      expired.length > 0 ? late : "the version is not signed by a trusted key",
       out,
     );
   }
@@ -534,5 +534,5 @@ function failureOf(state: ReaderState, late: "deadline" | null): Reading {
   const code = late !== null && !isKnown ? late : telling;
   const last = failures.findLast((each) => each.code === telling);
   const text = code === "index_invalid" ? last?.text : undefined;
-  return { ok: false, code, detail: last?.detail ?? "no answer", ...(text === undefined ? {} : { text }) };
+  return { ok: false, code, detail: last?.detail ?? "no response", ...(text === undefined ? {} : { text }) };
 }

@@ -366,12 +366,12 @@ function diskDone(state: UploaderState, op: OpId, result: DiskResult, now: Now, 
   const { value } = result;
   if (value.kind !== "sealed") return;
   if (value.text.length > INDEX_FRAME_BYTES_MAX) {
-    const detail = `${value.text.length} bytes of index, at most ${INDEX_FRAME_BYTES_MAX}`;
+    const detail = `the index is ${value.text.length} bytes, and the limit is ${INDEX_FRAME_BYTES_MAX}`;
     return sourceFailed(state, waiting.source, "index_too_large", detail, out);
   }
   sealed(state, waiting.source, value.index, value.text, out);
   if (isRefusedAsEmpty(state, waiting.source))
-    sourceFailed(state, waiting.source, SOURCE_EMPTY, "neither file nor link", out);
+    sourceFailed(state, waiting.source, SOURCE_EMPTY, "not a regular file or symbolic link", out);
 }
 
 /** One source that cannot be read ends everything: nothing has been announced yet. */

@@ -198,7 +198,7 @@ export function createReaders(): Readers {
     if (!reading.ok && silent !== null)
       throw new Violation("reading_failed", `${name} has waited too long for ${silent}, which sent nothing`);
     const waited = cluster.world.timeline.now() - since;
-    const isSilence = !reading.ok && reading.code === "unreachable" && reading.detail.endsWith("no answer");
+    const isSilence = !reading.ok && reading.code === "unreachable" && reading.detail.endsWith("no response");
     if (isSilence && verb.wanted !== "blocks" && waited < Math.min(ANSWER, verb.deadline) - END)
       throw new Violation("reading_failed", `${name} has not waited for a server that was silent`);
     const [server] = steady;

@@ -166,7 +166,7 @@ test("all problems of all files come at once", () => {
   symlinkSync("loop.key", join(folder, "keys/loop.key"));
   writeFileSync(join(folder, "keys/large.key"), Buffer.alloc(1024 * 1024 + 1));
   execFileSync("mkfifo", [join(folder, "keys/pipe.key")]);
-  const advice = "use a line of a .pub file made by `ssh-keygen -t ed25519`";
+  const advice = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
   expect(read()).toEqual({
     ok: false,
     problems: [

@@ -149,7 +149,7 @@ test("a cipher that cannot be read is told as that, and no passphrase is asked f
   body.write("aes256-xyz", body.indexOf("aes256-ctr"));
   const text = `-----BEGIN OPENSSH PRIVATE KEY-----\n${body.toString("base64")}\n-----END OPENSSH PRIVATE KEY-----\n`;
   const advice =
-    "add it to an agent with `ssh-add`, or encrypt a copy again with `ssh-keygen -p -Z aes256-ctr -f COPY`";
+    "add it to an agent with `ssh-add`, or re-encrypt a copy with `ssh-keygen -p -Z aes256-ctr -f COPY`";
   expect(unlock(text, "geheim")).toEqual([
     `/locked: encrypted with aes256-xyz, which ciruela cannot read: ${advice}`,
     0,
@@ -181,9 +181,9 @@ test.each<[string, () => string]>([
 
 const NEW = "make one with `ssh-keygen -t ed25519 -N '' -f K`";
 const NEW_TYPE =
-  "but only ssh-ed25519 keys can sign: make one with `ssh-keygen -t ed25519 -N '' -f K_ed25519`";
+  "but only ssh-ed25519 keys can sign: create one with `ssh-keygen -t ed25519 -N '' -f K_ed25519`";
 const PASSPHRASE =
-  "protected by a passphrase: add it to an agent with `ssh-add`, or make a copy without one (`ssh-keygen -p -N '' -f COPY`) or another key with `ssh-keygen -t ed25519 -N '' -f K_ciruela`, and name that with -i";
+  "protected by a passphrase: add it to an agent with `ssh-add`, or use -i with an unencrypted copy (`ssh-keygen -p -N '' -f COPY`) or a new key (`ssh-keygen -t ed25519 -N '' -f K_ciruela`)";
 /** Another private half in the same file: the public one no longer belongs to it. */
 function mismatched(): string {
   const body = Buffer.from(VECTOR_1.replace(/-----[^\n]*-----/g, ""), "base64");

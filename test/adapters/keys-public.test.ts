@@ -9,7 +9,7 @@ import { printProblem } from "../../adapters/config/problem.ts";
 const VECTOR_1 =
   "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4 spec-test-key-1";
 const VECTOR_1_HEX = "03a107bff3ce10be1d70dd18e74bc09967e4d6309ba50d5f1ddc8664125531b8";
-const ADVICE = "use a line of a .pub file made by `ssh-keygen -t ed25519`";
+const ADVICE = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
 
 let folder = "";
 beforeAll(() => {
@@ -90,7 +90,7 @@ test.each(["20261301Z", "20260631Z", "2026", "", "tomorrow", "20261126T00Z", "20
     const found = parsePublicKeys("k", Buffer.from(`expiry-time="${date}" ${VECTOR_1}\n`));
     expect([found.keys, found.ending]).toEqual([[], []]);
     expect(found.problems.map(printProblem)).toEqual([
-      'k:1:1: expiry-time is not a date: write expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ"; without Z it is local time',
+      'k:1:1: expiry-time is not a valid date: use expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ", or omit the Z for local time',
     ]);
   },
 );
@@ -145,16 +145,16 @@ test.each([
   [`x${VECTOR_1}`, `k:1:1: not a key: "${`x${VECTOR_1}`.slice(0, 60)}"...`],
   ['command="open ssh-ed25519 AAAA', 'k:1:1: not a key: "command=\\"open ssh-ed25519 AAAA"'],
   ["ssh-ed25519", "k:1:12: the key is not valid base64"],
-  ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDd", "k:1:13: the key is cut short"],
+  ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDd", "k:1:13: the key is truncated"],
   ["ssh-ed25519 AAAA!", "k:1:13: the key is not valid base64"],
-  ["ssh-ed25519 AAAA", "k:1:13: the key is cut short"],
+  ["ssh-ed25519 AAAA", "k:1:13: the key is truncated"],
   [
     lineOf("ssh-ed25519", [Buffer.from("ssh-rsa"), POINT]),
     'k:1:13: a key of type "ssh-rsa" on a line of type "ssh-ed25519"',
   ],
   [lineOf("ssh-rsa", [ED, POINT]), 'k:1:9: a key of type "ssh-ed25519" on a line of type "ssh-rsa"'],
   [lineOf("ssh-ed25519", [ED, POINT.subarray(1)]), "k:1:13: a key of 31 bytes instead of 32"],
-  [lineOf("ssh-ed25519", [ED, POINT], Buffer.from("x")), "k:1:13: 1 bytes after the end of the key"],
+  [lineOf("ssh-ed25519", [ED, POINT], Buffer.from("x")), "k:1:13: 1 extra byte after the end of the key"],
   [lineOf("ssh-ed25519", [ED, Buffer.alloc(32)]), "k:1:13: an unsafe key (small order)"],
   [
     lineOf("ssh-ed25519", [ED, Buffer.from(`01${"00".repeat(31)}`, "hex")]),
@@ -177,7 +177,7 @@ test("a private key is refused with a warning about disclosure", () => {
   expect(parse(readFileSync(file))).toEqual({
     keys: [],
     problems: [
-      "k:1:1: a private key where public keys belong: put the .pub file here, and treat the private key as disclosed",
+      "k:1:1: expected a public key, but found a private key: put the .pub file here, and treat the private key as compromised",
     ],
     warnings: [],
   });

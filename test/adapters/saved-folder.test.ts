@@ -145,7 +145,11 @@ test.each<[string, string, RegExp]>([
     /keys\/master\.key:1:1: ignored: master\.key is read only from the parent directory/,
   ],
   ["keys/CI.key", KEY, /rename the file to ci\.key/],
-  ["keys/cluster.key", printClusterKey(), /^(?![^]*cluster-key-1)[^]*a cluster key where public keys belong/],
+  [
+    "keys/cluster.key",
+    printClusterKey(),
+    /^(?![^]*cluster-key-1)[^]*expected a public key, but found a cluster key/,
+  ],
   ["retired-keys/old.key", OLD, /have no effect[^]*old\.key, unused/],
   ...["false", "no", "off", "null", "~", "None", "OFF", "[off]"].flatMap((word) =>
     ["check", "after"].map((hook): [string, string, RegExp] => ["server.yaml", `${hook}: ${word}`, NO_HOOK]),
@@ -264,11 +268,11 @@ describe("a wrong key file", () => {
     ["a key and a blank", `${KEY.trimEnd()} `],
     ["a key without a comment", KEY.split(" ").slice(0, 2).join(" ")],
     ["a note", "# our team"],
-  ])("with a key behind %s on one line says that a line end is missing", (_, before) => {
+  ])("with a key behind %s on one line says that there is no newline before it", (_, before) => {
     const look = running();
     look();
     write("keys/team.key", before + carl);
-    const says = `keys/team.key:1:${before.length + 1}: a line end is missing before this key`;
+    const says = `keys/team.key:1:${before.length + 1}: this key is ignored because there is no newline before it`;
     expect(checked().text).toContain(says);
     expect(checked().text).toContain("starts, but: ");
     expect(look().logged).toContain(says);
@@ -277,7 +281,7 @@ describe("a wrong key file", () => {
   test("keeps the first of two keys on a line, and a key behind # is a note", () => {
     write("keys/ci.key", KEY.trimEnd() + carl);
     expect(checked().text).toMatch(/^key \S+ test.* in keys\/ci\.key$/m);
-    expect(running()().page).toEqual([expect.stringContaining("a line end is missing")]);
+    expect(running()().page).toEqual([expect.stringContaining("there is no newline before it")]);
     write("keys/ci.key", `${KEY}# ${carl}#${carl}# left: ${carl}`);
     expect(checked().text).toContain(": sound (");
   });

@@ -69,13 +69,13 @@ test("a key with a date keeps it", () => {
 });
 
 test.each([
-  [LINE, ":1:1: a line that does not begin with hosts and a directory: write HOSTS DIRECTORY KEY"],
-  [`node1 site ${LINE}`, ":1:1: a line that does not begin with hosts and a directory"],
-  [`node1 /site/* ${LINE}`, ':1:1: "/site/*" is not a directory'],
+  [LINE, ":1:1: the line does not start with hosts and a path: use the form HOSTS PATH KEY"],
+  [`node1 site ${LINE}`, ":1:1: the line does not start with hosts and a path"],
+  [`node1 /site/* ${LINE}`, ':1:1: "/site/*" is not a valid path'],
   [`https://node1 /site ${LINE}`, ':1:1: "https://node1" is not a list of hosts'],
   [`node1\u00a0/site ${LINE}`, ":1:6: U+00A0, a no-break space"],
-  ["\nnode1 /site ssh-ed25519 AAAA", ":2:25: the key is cut short"],
-  [`node1 /site expiry-time="soon" ${LINE}`, ":1:13: expiry-time is not a date"],
+  ["\nnode1 /site ssh-ed25519 AAAA", ":2:25: the key is truncated"],
+  [`node1 /site expiry-time="soon" ${LINE}`, ":1:13: expiry-time is not a valid date"],
   [Buffer.from(`\ufeffnode1 /site ${LINE}`, "utf16le"), "encoded as UTF-16"],
 ])("%s gives no trust, and is named", (text, said) => {
   const { keys, problems } = withFile(text);
@@ -105,5 +105,7 @@ test("a new file is for its user alone, and one in another encoding is left as i
 
 test.each(["node1", "node2"])("a line that goes on behind that of %s is told, with the cause", (first) => {
   const { problems } = withFile(`${first} /site ${LINE}node1 /site ${LINE}\n`);
-  expect(problems).toMatchObject([{ line: 1, what: expect.stringContaining("a line end is missing") }]);
+  expect(problems).toMatchObject([
+    { line: 1, what: expect.stringContaining("there is no newline before it") },
+  ]);
 });

@@ -77,7 +77,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ["BL1", WORDS, "no destination"],
   ["BL3", WORDS, "--early-fraction"],
   ["BL4", WORDS, "two uploads"],
-  ["BL5", WORDS, "is not an image id"],
+  ["BL5", WORDS, "is not an image ID"],
   ["BL6", CLIENT, "a client that reaches no server ends soon, and names the servers"],
   ["BL7", "test/cli/text.test.ts", "no text makes a terminal do anything, whatever it holds"],
   ["BL8", CLIENT, "a reader that leaves is no crash, and the upload goes on"],

@@ -80,9 +80,9 @@ test("what is wrong from the start ends with its status, one line, and no connec
     [2, /unknown option/, ["sync", "--wrong", to]],
     [2, /no server/, ["sync", "--replace", `${source}:/site/x`]],
     [2, /not a valid host/, ["sync", "--replace", `${source}:/site/x`, "not/a/host"]],
-    [1, /one part/, ["sync", "--replace", `${source}:/site`, to]],
+    [1, /needs at least two components/, ["sync", "--replace", `${source}:/site`, to]],
     [1, /"\."\s+or "\.\."/, ["sync", "--replace", `${source}:/site/../etc`, to]],
-    [1, /names no directory/, ["sync", "--replace", `${source}:/`, to]],
+    [1, /is the root directory/, ["sync", "--replace", `${source}:/`, to]],
     [2, /no such file/, ["sync", "-i", rig.path("absent"), "--replace", `${source}:/site/x`, to]],
     [2, /variable ABSENT: not set/, ["sync", "-k", "ABSENT", "--replace", `${source}:/site/x`, to]],
     [1, /no such directory/, ["sync", "-i", key, "--replace", `${rig.path("absent")}:/site/x`, to]],
@@ -203,7 +203,7 @@ test("a server whose directory is not on its disk says so, and what to do", asyn
   for (const each of [1, 2]) rmSync(rig.rootOf(each, "lost"), { recursive: true });
   const run = await rig.sync("--replace", `${source}:/lost/x`, host);
   expect(run.status).toBe(3);
-  expect(run.stderr).toMatch(/ by \S+: missing: the server's directory .* does not exist; create it/);
+  expect(run.stderr).toMatch(/ by \S+: missing: the base directory does not exist on the server; create it/);
 });
 
 test("a client that reaches no server ends soon, and names the servers", async () => {

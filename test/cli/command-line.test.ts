@@ -130,17 +130,20 @@ test.each([
 });
 
 test.each([
-  ["destination", ["sync", "--replace", "a:/", "n1"], /names no directory/],
+  ["destination", ["sync", "--replace", "a:/", "n1"], /is the root directory/],
   ["destination", ["sync", "--replace", "a:/site", "n1"], /--replace a:\/site\/current/],
   ["destination", ["sync", "--replace", "a:/site/../etc", "n1"], /"\.\."/],
   ["destination", ["sync", "--replace", "a:/site/x/", "n1"], /ends with a slash.*a:\/site\/x$/],
-  ["destination", ["sync", "--replace", "a:/site//x", "n1"], /empty part/],
-  ["destination", ["sync", "--replace", "a", "n1"], /no destination/],
+  ["destination", ["sync", "--replace", "a:/site//x", "n1"], /empty component/],
+  ["destination", ["sync", "--replace", "a", "n1"], /the destination is missing/],
   ["destination", ["sync", "--replace", ":/site/x", "n1"], /no source/],
-  ["destination", ["sync", "--replace", "a:/site/x:12", "n1"], /is not an image id/],
+  ["destination", ["sync", "--replace", "a:/site/x:12", "n1"], /is not an image ID/],
   ["destination", ["sync", "--append", `a:/site/x:${ID}`, "n1"], /only --replace/],
   ["destination", ["sync", "--append", "a:/k/1", "--replace", "b:/k/1", "n1"], /two uploads/],
   ["destination", ["sync", "--append", "a:/k/.tmp", "n1"], /starts with a dot/],
+  ["host", ["status", "./site:/site/current", "n1"], /use `ciruela sync --replace SRC:DEST HOST`/],
+  ["host", ["status", "/site/current", "n1"], /use -d PATH$/],
+  ["host", ["sync", "--append", "a:/k/1", "http://n1:24783"], /remove the URL scheme/],
   ["host", ["sync", "--append", "a:/k/1", "no host"], /"no host": not a valid host/],
   ["host", ["sync", "--append", "a:/k/1", "n1:0"], /port/],
   ["host", ["sync", "--append", "a:/k/1", "1.2.3"], /not a valid host/],
@@ -275,7 +278,7 @@ test("a file of changes has one a line, and says which is wrong", () => {
       detail: expect.stringMatching(/^line 2(?!.*--)/),
     });
   expect(parseChanges("put f/flags.json /w.json" as ByteString)).toMatchObject({
-    detail: expect.stringMatching(/write it as in put \.\/file:\/path\/of\/file$/),
+    detail: expect.stringMatching(/expected a form such as put \.\/file:\/path\/of\/file$/),
   });
 });
 

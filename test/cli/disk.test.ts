@@ -62,7 +62,8 @@ test("without a place for temporary files the trouble is told, with the folder a
   ];
   for (const { status, words } of commands) {
     const missing = await rig.client(words, { TMPDIR: "/no/such", EDITOR: "true" });
-    const says = /^error: temporary files cannot be written in "\/no\/such" \(ENOENT\): .* TMPDIR$/m;
+    const says =
+      /^error: temporary files cannot be written in "\/no\/such" \(ENOENT\): .* set TMPDIR to another directory$/m;
     expect(missing, words[0]).toMatchObject({ status, stderr: expect.stringMatching(says) });
     // The disk is full after so many KiB.
     const full = await inShell("ulimit -f 100;", words);

@@ -79,7 +79,7 @@ test("what an agent holds signs: by default, and named by its public file alone"
   expect(gone.stderr).toContain(`${half}: no such file`);
   const silent = await sync(["-i", `${half}.pub`], { SSH_AUTH_SOCK: rig.path("no-agent") });
   expect(silent.stderr).toMatch(
-    /^error: SSH_AUTH_SOCK: the keys of the ssh-agent cannot be read \(.+\): restart it, or /m,
+    /^error: SSH_AUTH_SOCK: cannot list the keys in ssh-agent \(.+\): restart the agent, or /m,
   );
 });
 

@@ -34,7 +34,7 @@ test.each([
 ])("%s with a name that is no UTF-8 is refused, and nothing is made", async (name, words, more, status) => {
   const ended = await client([...rig.signed(name), ...words], more);
   expect(ended).toMatchObject({ status, stdout: "" });
-  expect(ended.stderr).toMatch(/^error: "\S*caf\\xe9\S*" is not UTF-8.*a whole directory/);
+  expect(ended.stderr).toMatch(/^error: "\S*caf\\xe9\S*" is not valid UTF-8.*the whole directory/);
   expect(existsSync(`${rig.rootOf(1)}/y`)).toBe(false);
 });
 

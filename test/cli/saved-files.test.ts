@@ -34,8 +34,8 @@ function outcomeOf(text: string | Buffer): string {
   return noteInSources(changes.value) ?? noteInTargets(changes.value, image.value) ?? paths.join("|");
 }
 
-const NOTE = /^line 1: .*note on a line of its own/;
-const BLANK = /^line 1: .* ends with a blank/;
+const NOTE = /^line 1: .*comments must be on their own line/;
+const BLANK = /^line 1: .* has trailing whitespace/;
 
 test.each<[string, string | Buffer, string | RegExp]>([
   ["a note", `put ${plain}:/app.js  # new release`, NOTE],

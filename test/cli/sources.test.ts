@@ -36,7 +36,7 @@ test("a source without files replaces files only with --allow-empty", async () =
   const words = ["--replace", `${source}:/site/shop`, host];
   const refused = await rig.sync(...words);
   expect(refused).toMatchObject({ status: 1, stdout: "" });
-  const what = `error: "${source}" has no files, but ${host}:/site/shop has 2: nothing was uploaded; to upload it all the same, add --allow-empty`;
+  const what = `error: "${source}" has no files, but ${host}:/site/shop has 2 files: nothing was uploaded; to upload it anyway, add --allow-empty`;
   expect(refused.stderr.split("\n")).toContain(what);
   const json = await rig.sync("--json", ...words);
   expect(resultOf(json)).toMatchObject({ ok: false, status: 1, reason: "source_empty" });
@@ -60,7 +60,7 @@ test("an empty directory can be uploaded where nothing is, and not where no serv
   const nobody = await rig.sync("-t", "5s", "--replace", `${source}:/site/new`, "127.0.72.9");
   expect(nobody).toMatchObject({
     status: 3,
-    stderr: expect.stringContaining("the client could not read the image that it would replace"),
+    stderr: expect.stringContaining("the client could not read the version that it would replace"),
   });
 });
 

@@ -72,15 +72,15 @@ test("stdout has one line about safety, at the first server; the rest is on stde
 test("a refusal is one line with server, reason and advice, and with the keys when it is about keys", () => {
   const { err } = linesOf([SCANNED, rejected("signature_mismatch"), rejected("x\nunheard of"), ABORTED]);
   expect(err[3]).toMatch(
-    /^n1.example.org:\/site\/current: rejected by 10.0.0.1:24783: signature_mismatch: none of your keys may upload to this destination; .*; public keys tried: ssh-ed25519 AAAA, ssh-ed25519 BBBB$/,
+    /^n1.example.org:\/site\/current: rejected by 10.0.0.1:24783: signature_mismatch: none of your keys is authorised to deploy to this path; .*; public keys tried: ssh-ed25519 AAAA, ssh-ed25519 BBBB$/,
   );
   expect(err[4]).toBe("n1.example.org:/site/current: rejected by 10.0.0.1:24783: x\\nunheard of");
   const barred = linesOf([SCANNED, rejected("not_permitted")]).err.at(-1);
-  expect(barred).toMatch(/; check the owner of its directory and of its database$/);
-  expect(err[5]).toMatch(/aborted by n2: disk_full: the disk of the server is full; free space/);
+  expect(barred).toMatch(/; check the ownership of its base directory and database directory$/);
+  expect(err[5]).toMatch(/aborted by n2: disk_full: the server's disk is full; free some disk space/);
   const sourceless = { ...ABORTED, reason: "cluster_abort_no_file_source" } as Report;
   expect(linesOf([SCANNED, sourceless]).err.at(-1)).toMatch(
-    /: some blocks are on no server, .*; upload the complete directory again/,
+    /: some blocks are unavailable, .*; deploy the whole directory again/,
   );
 });
 
@@ -148,7 +148,7 @@ test("a source that is not there is told apart from an entry that went away mean
     { ...failed, detail: "open: ENOENT" },
   ]);
   expect(err[0]).toContain('"./biuld": no such directory: check the path');
-  expect(err[1]).toContain('"./biuld": a file or directory of the source was removed');
+  expect(err[1]).toContain('"./biuld": a file or directory in the source was removed');
 });
 
 test("JSON has one object a line with the fields of its type, and the result as the last", () => {
@@ -182,7 +182,7 @@ test("JSON tells refusals with their code, in words, and with the keys", () => {
   expect(objects[2]).toMatchObject({
     type: "aborted",
     reason: "disk_full",
-    message: expect.stringContaining("the disk"),
+    message: expect.stringContaining("disk is full"),
   });
   expect(objects.at(-1)).toMatchObject({ ok: false, status: 3, reason: "rejected", partial: false });
 });
@@ -277,8 +277,8 @@ test("a read that a server refuses at a mount point names the mount as the cause
   const message = (refusal: string): string =>
     readingSentence("/site/x", { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` });
   expect(message("other_device")).toMatch(/^\/site\/x: incomplete: a mount .*unmount it.*10\.0\.0\.3/);
-  expect(message("other_device")).not.toContain("upload the image again");
-  expect(message("missing")).toContain("upload the image again");
+  expect(message("other_device")).not.toContain("redeploy the version");
+  expect(message("missing")).toContain("redeploy the version");
 });
 
 const N3 = { machine: null, address: "10.0.0.3:24783" as Address, hostname: "n3" };

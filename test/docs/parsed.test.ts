@@ -19,7 +19,7 @@ const REDIRECTION = /^\d?[<>]/;
 const HOST = /^(?:HOST|(?:node|mirror)\d.*|127\.0\.0\.1)$/;
 /** A sentence may name a command without all that it needs, as in `ciruela mount commit`; with a host it is one to type. */
 const INCOMPLETE =
-  /required option|missing required|argument missing|^no server|^nothing to |^name the uploaded|^no directory/;
+  /required option|missing required|argument missing|^no server|^nothing to |^give the path to mount|^no directory/;
 
 /** Why its program refuses a command line; null where it takes it. */
 async function refusalOf([program, ...written]: readonly string[]): Promise<string | null> {

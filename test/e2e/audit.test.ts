@@ -93,7 +93,7 @@ test("a server that stands still is silent, and not all is as expected", async (
     const { status, rows } = await audit("-t", "4s", rig.addressOf(1));
     expect([status, ...states(rows)]).toEqual([75, "ok", "silent"]);
     const [, still] = rows.filter(({ type }) => type === "server");
-    expect(still?.["detail"]).toMatch(/: no answer$/);
+    expect(still?.["detail"]).toMatch(/: no response$/);
   } finally {
     process.kill(rig.pidOf(2), "SIGCONT");
   }
@@ -156,7 +156,7 @@ test("what cannot be asked or read has its own status", async () => {
 });
 
 test.each([
-  ["/site/curent", "no server has an image at this path"],
+  ["/site/curent", "no server has a version at this path"],
   ["/stie/current", "no server is configured for this path"],
 ])("of the mistyped path %s it is said: %s", async (path, words) => {
   const { status, stderr } = await rig.client(["audit", "-d", path, rig.addressOf(1)]);

@@ -72,5 +72,7 @@ test("a file whose name is not UTF-8 is not sent", async () => {
   chmodSync(folder, 0o755);
   const sent = await rig.sync("--append", `${folder}:/site/latin`, "-t", "5s", address);
   expect([sent.status, old.hasCrashed]).toEqual([3, false]);
-  expect(sent.stderr).toContain(`/J\\xfcrgen.txt; 0.6.12 runs at ${address}:${rig.port}; nothing was sent`);
+  expect(sent.stderr).toContain(
+    `/J\\xfcrgen.txt; 0.6.12 is running on ${address}:${rig.port}; nothing was sent`,
+  );
 });

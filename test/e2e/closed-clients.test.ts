@@ -106,7 +106,7 @@ test.each(["all", "2"])(
     const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
     const ended = await as(team, "sync", "--confirm", count, ...upload);
     expect([ended.status, resultOf(ended)]).toMatchObject([3, { reason: "may_not_read" }]);
-    expect(JSON.stringify(resultOf(ended))).toContain("--confirm needs a key that may read");
+    expect(JSON.stringify(resultOf(ended))).toContain("--confirm needs read access");
     expect(await as(team, "sync", "-i", reader.file, "--confirm", count, ...upload)).toMatchObject({
       status: 0,
     });
@@ -169,7 +169,7 @@ test("watch tells versions of a directory that a key may read", async () => {
   expect(await watch(reader, "/secret/a")).toMatchObject({ status: 143, stdout: "/secret/a\n" });
   const refused = await watch(team, "/secret/a");
   expect(refused).toMatchObject({ status: 77, stdout: "" });
-  expect(refused.stderr).toContain("none of your keys may read this directory");
+  expect(refused.stderr).toContain("none of your keys has read access to this path");
   expect(await watch(stranger, "/site/a")).toMatchObject({ status: 77, stdout: "" });
 }, 30_000);
 
@@ -226,8 +226,8 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
       await until("watch has begun", () => said.includes("signed"));
       for (const each of NUMBERS)
         writeFileSync(join(rig.configOf(each), "keys/team.key"), `${team.publicLine}\n`);
-      await until("watch is refused", () => said.includes("none of your keys may read it any more"));
-      expect(said).not.toContain("no server answers");
+      await until("watch is refused", () => said.includes("your keys no longer have read access"));
+      expect(said).not.toContain("no server is responding");
       await expect(readFile(join(at, "b/c.txt"))).rejects.toMatchObject({ code: "EACCES" });
       const dropped = await rig.client(["mount", "discard", at]);
       expect([dropped.status, existsSync(join(at, "new"))]).toEqual([0, false]);
@@ -279,7 +279,7 @@ test("a server with another key than before is refused, and so is one without TL
   for (const words of [upload, [...upload, "--dry-run"], ...others]) {
     const { stderr } = await rig.client([...words, "-i", team.file, rig.addressOf(4)], { HOME: home });
     expect(stderr, words.join(" ")).toContain("server runs, but does not speak TLS");
-    expect(stderr).not.toContain("ciruela-server runs there");
+    expect(stderr).not.toContain("check the host");
   }
 }, 30_000);
 

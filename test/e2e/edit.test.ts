@@ -157,7 +157,7 @@ describe("nothing is changed", () => {
 
   test.each([
     ["ends with an error", "exit 7", 1, /ended with status 7: nothing was uploaded/],
-    ["is killed", "kill -KILL $$", 1, /was ended by SIGKILL: nothing was uploaded/],
+    ["is killed", "kill -KILL $$", 1, /was terminated by SIGKILL: nothing was uploaded/],
     ["still runs when the client is ended", "kill -TERM $PPID; sleep 1", 143, /SIGTERM/],
   ])("by an editor that has written and %s: the text is kept", async (_, script, status, says) => {
     const trees = before();

@@ -83,7 +83,7 @@ test("get makes a new directory that is the same, and leaves nothing beside it",
   expect(readTree(out).digest).toBe(readTree(source).digest);
   expect(readdirSync(rig.folder).filter((name) => name.startsWith(".tmp"))).toEqual([]);
   const again = await client("get", ...dir, "-o", out, rig.addressOf(1));
-  expect(again).toMatchObject({ status: 74, stderr: expect.stringMatching(/exists already/) });
+  expect(again).toMatchObject({ status: 74, stderr: expect.stringMatching(/already exists/) });
 });
 
 test("status names each server, its images and when they were signed, also servers that the command line does not name", async () => {
@@ -115,7 +115,7 @@ test("what a server has no such path for is read from another that it names; the
   expect(rowsOf(ended)[0]).toMatchObject({ type: "image", address: `${rig.addressOf(1)}:${rig.port}` });
   const absent = await client("ls", "-d", "/alone/absent", rig.addressOf(2));
   expect(absent).toMatchObject({ status: 66, stdout: "" });
-  expect(absent.stderr).toContain("none of the servers asked has an image at this path");
+  expect(absent.stderr).toContain("none of the servers queried has a version at this path");
   expect(absent.stderr).toContain("`ciruela status -d PATH`");
   const status = await client("status", "-d", "/alone/x", rig.addressOf(2));
   expect(status.stdout).toMatch(/n1 \(\S+\) {2}\/alone\/x .* complete/);

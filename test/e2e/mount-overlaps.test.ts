@@ -136,7 +136,7 @@ describe.runIf(canMount)("a mount with a change", () => {
       command.kill("SIGINT");
       await ended;
     });
-    expect(await succeeds("discard")).toContain("servers may take it all the same");
+    expect(await succeeds("discard")).toContain("the servers may still activate it");
   });
 
   test("a redo applies changes that one server alone had before another upload", async () => {

@@ -224,7 +224,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     for (const name of ["/one", "/two"]) truncateSync(at("huge", name), 30 * 2 ** 30);
     const refused = await mounts.later("commit", "huge");
     expect(refused.status, refused.stderr).toBe(SYSEXIT.data);
-    expect(refused.stderr).toContain("more files or bytes than an image can hold");
+    expect(refused.stderr).toContain("exceeds the maximum size or file count of a version");
     expect((await mounts.later("discard", "huge")).status).toBe(0);
     expect((await mounts.later("end", "huge")).status).toBe(0);
   });
@@ -281,7 +281,7 @@ describe.runIf(canMount)("a mounted directory", () => {
       let said = "";
       command.stderr?.on("data", (text: Buffer) => (said += text.toString()));
       try {
-        await until("it waits", () => said.includes("waiting until"));
+        await until("it waits", () => said.includes("waiting for the changes"));
       } finally {
         process.kill(pid, "SIGCONT");
       }
@@ -355,7 +355,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     });
     const { status, stderr } = await endOf(command);
     expect(status, stderr).toBe(SYSEXIT.usage);
-    expect(stderr).toContain("whole path");
+    expect(stderr).toContain("absolute path");
   });
 
   test("a folder for changes that cannot be made is named", async () => {

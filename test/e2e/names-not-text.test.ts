@@ -52,7 +52,7 @@ test("the client sends it to no cluster that has a server of 0.6.12, and names f
     expect(sent.status).toBe(3);
     const error = rowsOf(sent).find(({ type }) => type === "error");
     expect(error).toMatchObject({ reason: "index_not_text", source: folder });
-    expect(error?.["message"]).toContain("/J\\xfcrgen.txt; 0.6.12 runs at");
+    expect(error?.["message"]).toContain("/J\\xfcrgen.txt; 0.6.12 is running on");
     expect(error?.["message"]).toContain(`${address}:${rig.port}; nothing was sent`);
   }
   expect(pages).toContain("/status/");

@@ -124,8 +124,8 @@ describe("nothing is changed", () => {
   });
 
   test.each([
-    ["put LOCAL:/app.js  # new release\n", 64, /line 1: .* may have a note in it/],
-    ["remove /no # old\n", 66, /no_such_entry.*the path in line 1 may have a note in it/],
+    ["put LOCAL:/app.js  # new release\n", 64, /line 1: .* appears to contain a comment/],
+    ["remove /no # old\n", 66, /no_such_entry.*the path in line 1 appears to contain a comment/],
   ])("by the line %j", async (line, status, says) => {
     const ended = await patch(1, "--changes", file("noted", line.replace("LOCAL", file("app", "app"))));
     expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
@@ -149,7 +149,7 @@ test("a change with --old-image is made only while the directory is that image",
   const image = String(rowsOf(read).find(({ type }) => type === "image")?.["image"]);
   const [first, late] = [file("first", "first"), file("late", "late")];
   expect(await patch(1, "--old-image", image, "--put", `${first}:/list`)).toMatchObject({ status: 0 });
-  const stderr = expect.stringContaining(`not ${image} of --old-image`);
+  const stderr = expect.stringContaining(`--old-image expects ${image}`);
   const patched = await patch(1, "--old-image", image, "--redo", "3", "--put", `${late}:/list`);
   expect(patched).toMatchObject({ status: 75, stderr });
   const put = await rig.client(

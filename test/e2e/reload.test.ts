@@ -20,7 +20,7 @@ const reload = (server: number): void => void process.kill(rig.pidOf(server), "S
 const page = async <T>(server: number, path: string): Promise<T> => (await rig.page(server, path)) as T;
 const keysOf = async (server: number): Promise<readonly string[]> =>
   Object.keys(await page<object>(server, "/configs/"));
-const NOT_CONFIGURED = "the server does not serve this destination";
+const NOT_CONFIGURED = "the server has no configuration for this base directory";
 type Problem = { readonly about: string; readonly what: string };
 const problemsOf = async (server: number): Promise<readonly Problem[]> =>
   (await page<{ problems: readonly Problem[] }>(server, "/status/")).problems;
@@ -62,7 +62,7 @@ test("directories come, change and go without a restart, and come again with all
     JSON.stringify(await rig.page(1, "/configs/")).includes('"late":{"append_only":true'),
   );
   expect((await upload("--replace", "two", "/late/x")).stderr).toContain(
-    "does not allow images here to be replaced",
+    "is append-only, so its versions cannot be replaced",
   );
 
   renameSync(yaml(1, "late"), rig.path("late.yaml"));

@@ -129,10 +129,10 @@ test("a canary release does the same for its way back", async () => {
 
 test("the line of the warning ends it, for readers too; a wrong line is named", async () => {
   writeFileSync(file, other.publicLine);
-  expect((await run("ls")).stderr).toMatch(/trusted_keys:1:1: a line that does not[^]*by an unknown key/);
+  expect((await run("ls")).stderr).toMatch(/trusted_keys:1:1: the line does not start[^]*by an unknown key/);
   writeFileSync(file, line);
   expect((await run("ls")).stderr).not.toContain("unknown");
-  expect((await run("ls", "--trusted-keys", file)).stderr).toContain("leave out hosts and directory");
+  expect((await run("ls", "--trusted-keys", file)).stderr).toContain("remove the hosts and the path");
   expect((await run(PUT)).stderr).not.toContain("warning");
   rmSync(file);
   expect((await run("patch --remove /readme")).stderr).not.toContain("warning"); // the own key has signed that
@@ -146,7 +146,7 @@ test("what a key has signed after its expiry-time does not count", async () => {
   expect(await run("history", "--trusted-keys", `${keys}/past`)).toMatchObject({ status: 65 });
   expect(await run("cat -f /price", "--trusted-keys", `${keys}/future`)).toMatchObject({ status: 0 });
   writeFileSync(file, `* / ${dated("20200101")}`);
-  expect((await run(PUT)).stderr).toContain(`was signed after the expiry-time of its key: ${fingerprint}`);
+  expect((await run(PUT)).stderr).toContain(`was signed by a key that had expired: ${fingerprint}`);
 });
 
 async function editAtTerminal(
@@ -216,6 +216,8 @@ test.each(["ls", "history", PUT])(
   async (command) => {
     const keys = plant(rig.path("joined"), { keys: rig.publicKey.trim() + other.publicLine });
     const ended = await run(command, "--trusted-keys", `${keys}/keys`);
-    expect(ended.stderr).toMatch(/do not trust yet.*keys:1:\d+: a line end is missing/);
+    expect(ended.stderr).toMatch(
+      /do not trust yet.*keys:1:\d+: this key is ignored because there is no newline/,
+    );
   },
 );

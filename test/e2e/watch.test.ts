@@ -113,12 +113,14 @@ test("while the server is away it asks again, and tells what came after", async 
   client.stderr?.on("data", (bytes: Buffer) => (seen.stderr += bytes.toString()));
   await until("it tells the first version", () => seen.stdout === "1");
   await rig.stop(1);
-  await until("it misses the server", () => seen.stderr.includes("no server answers; asking again"));
+  await until("it misses the server", () => seen.stderr.includes("no server is responding; retrying"));
   await rig.start(1);
   await put("away", "2");
   await until("it tells the second version", () => seen.stdout === "12");
   expect((await stopped(client)).status).toBe(143);
-  expect(seen.stderr).toMatch(/^warning: .*: no server answers; asking again\n.*: a server answers again\n$/);
+  expect(seen.stderr).toMatch(
+    /^warning: .*: no server is responding; retrying\n.*: a server is responding again\n$/,
+  );
 });
 
 test("a command that is missing when a later version comes is reported, and runs for the next one", async () => {
@@ -175,12 +177,12 @@ test("mistakes end it at the start, with what to do", async () => {
   mkdirSync(rig.path("folder"));
   const watch = (...words: readonly string[]) => rig.client(["watch", "-d", ...words]);
   const cases = [
-    [await watch("/no/such/folder"), 66, "name one of its servers"],
+    [await watch("/no/such/folder"), 66, "add one of its servers as HOST"],
     [await watch(rig.keyFile), 66, "is not a directory"],
     [await watch(rig.path("folder"), "--", "no-such-program"), 66, '"no-such-program" cannot be started'],
-    [await watch("/other/current", host), 66, "for a directory of this machine name no host"],
-    [await watch("/site/current", `${rig.addressOf(9)}:1`), 69, "a command to run comes behind --"],
-    [await watch("/site/current", "./program"), 64, "a command to run comes behind --"],
+    [await watch("/other/current", host), 66, "omit the host to watch a local directory"],
+    [await watch("/site/current", `${rig.addressOf(9)}:1`), 69, "to run a command, put it after --"],
+    [await watch("/site/current", "./program"), 64, "to run a command, put it after --"],
   ] as const;
   for (const [ended, status, words] of cases) {
     expect(ended.stderr).toContain(words);

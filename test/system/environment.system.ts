@@ -224,7 +224,9 @@ test("BL2 a folder of a source that its user may not read is named, and nothing 
   );
   expect([status, stderr]).toEqual([
     1,
-    expect.stringMatching(/closed": a file or directory of the source cannot be read.*EACCES at \/secret\b/),
+    expect.stringMatching(
+      /closed": you do not have permission to read a file or directory in the source.*EACCES at \/secret\b/,
+    ),
   ]);
   expect(has(1, "closed")).toBe(false);
 });

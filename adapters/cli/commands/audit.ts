@@ -100,7 +100,7 @@ export default command({
 
 function imageId(text: string): ImageId {
   const image = parseImageId(text.toLowerCase());
-  if (image === null) throw new InvalidArgumentError("Write the 64 digits of an image id.");
+  if (image === null) throw new InvalidArgumentError("Expected a full image ID of 64 hexadecimal digits.");
   return image;
 }
 
@@ -217,7 +217,7 @@ async function readAll(command: AuditCommand, trust: Trust): Promise<readonly Au
       const from = { port, features, entryPoints: [server.address], deadlineMs, asksOthers: false };
       const isUnheard = !server.answered && server.machine === null && server.silence !== null;
       const reading: Reading = isUnheard
-        ? { ok: false, code: "unreachable", detail: `${server.address}: no answer` }
+        ? { ok: false, code: "unreachable", detail: `${server.address}: no response` }
         : (readingOfDenied(server) ??
           readingOfRelayed(server) ??
           (await read(command.path, { kind: "index" }, from, trust)));
@@ -251,7 +251,7 @@ function compare(named: readonly Expected[], audited: readonly Audited[]): reado
     }),
   });
   if (named.length > 0) return named.map((each) => compared(complete(each, readings), each.image));
-  return [compared(among === null ? null : { ...among, name: "the newest signature" }, null)];
+  return [compared(among === null ? null : { ...among, name: "the most recently signed version" }, null)];
 }
 
 /** The entries of one image are told once, for the first server that has sent it. */
@@ -267,11 +267,9 @@ function tellCompared({ expected, rows }: Compared, voice: Voice): void {
 function tellNowhere(path: VPath, rows: readonly Row[], voice: Voice): void {
   const why = nowhere(rows);
   if (why === null) return;
-  const none = rows.some(({ finding }) => finding?.kind === "silent")
-    ? "no server that answers"
-    : "no server";
-  const what = why === "absent" ? "has an image at this path" : "is configured for this path";
-  voice.note(`${printable(path)}: ${none} ${what}: check the path; \`ciruela status\` lists all images`);
+  const none = rows.some(({ finding }) => finding?.kind === "silent") ? "no reachable server" : "no server";
+  const what = why === "absent" ? "has a version at this path" : "is configured for this path";
+  voice.note(`${printable(path)}: ${none} ${what}: run \`ciruela status\` to list the deployed paths`);
 }
 
 function tellRow({ server, reading, finding }: Row, expected: Expected | null, voice: Voice): void {
@@ -279,7 +277,7 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, v
   const denial = finding?.kind === "silent" ? server.denial : null;
   const state = denial === null ? (finding?.kind ?? "ok") : "refused";
   const stalled = finding === null ? null : stalledAt(server);
-  const standing = stalled === null ? "" : `its download of ${stalled} stands still`;
+  const standing = stalled === null ? "" : `its download of ${stalled} has stalled`;
   const detail = finding !== null && "detail" in finding ? finding.detail : standing;
   const image = reading.ok ? reading.index.image : null;
   const said = reading.ok ? `  ${originSentence("sent", reading.index.image, reading.origin)}` : "";
@@ -319,7 +317,7 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, v
     voice.data(differing, jsonObject("difference", { address, kind, path: textOfPath(path) }));
   }
   if (differences.length > LINES_MAX)
-    voice.note(`  and ${differences.length - LINES_MAX} more, which --json lists`);
+    voice.note(`  and ${differences.length - LINES_MAX} more (use --json to list them all)`);
 }
 
 /** The index is written when nothing differs; one that is there has been compared with. */

@@ -43,6 +43,6 @@ function parse({ dir, file }: Values<typeof OPTIONS>, hosts: readonly string[]) 
   return allOf({
     entryPoints: entryPointsOf(hosts),
     path: dirOf(dir),
-    file: file === "/" ? refused("destination", '--file "/" names no file') : fileOf(file),
+    file: file === "/" ? refused("destination", '--file "/" is not a file') : fileOf(file),
   });
 }

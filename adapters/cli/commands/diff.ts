@@ -52,7 +52,7 @@ export default command({
       return failedVersions(
         voice,
         path,
-        silenceRefusal(found) ?? refused("no_such_version", "there is no version before it"),
+        silenceRefusal(found) ?? refused("no_such_version", "there is no earlier version to compare with"),
       );
     const [other] = [newer.value, older.value].filter((each) => acceptedIn([each], trust).length === 0);
     if (other !== undefined)

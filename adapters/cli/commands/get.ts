@@ -16,6 +16,7 @@ import { DIR, readOptions, required } from "../words/options.ts";
 import { READING_STATUSES, tellOrigin, VERIFIED } from "../steps/look.ts";
 import { failed, read } from "../steps/read.ts";
 import { beginsNowhere } from "../steps/working-directory.ts";
+import { counted } from "../../plural.ts";
 
 export default command({
   options: {
@@ -53,7 +54,7 @@ export default command({
     tellOrigin(voice, path, found, trust);
     const { totalBytes, entryCount, image } = found.index;
     voice.data(
-      `${quoted(output)}: ${entryCount} entries, ${formatBytes(totalBytes)}`,
+      `${quoted(output)}: ${counted(entryCount, "entry", "entries")}, ${formatBytes(totalBytes)}`,
       jsonObject("fetched", { output, image, entries: entryCount, bytes: totalBytes }),
     );
     return SYSEXIT.ok;
@@ -63,11 +64,11 @@ export default command({
 /** Null when the directory can be created. */
 function wrongTarget(output: string): string | null {
   if (beginsNowhere(output))
-    return "cannot be created: the working directory was removed; change to another one";
+    return "cannot be created: the working directory was removed; change to another directory";
   const target = resolve(output);
   if (Buffer.byteLength(basename(target)) > IMAGE_NAME_BYTES_MAX || basename(target) === "")
-    return "is not a valid name for a directory: choose another one";
-  if (existsSync(target)) return "exists already: name a new directory";
+    return "is not a valid directory name: choose another name";
+  if (existsSync(target)) return "already exists: choose a new directory";
   try {
     return statSync(dirname(target)).isDirectory()
       ? null

@@ -106,7 +106,7 @@ export default command({
 function size(text: string): number {
   const parsed = parseSize(text);
   if (parsed.ok) return parsed.value;
-  throw new InvalidArgumentError(`Write a number of bytes, such as 500Mi or 4Gi.`);
+  throw new InvalidArgumentError(`Expected a size in bytes, such as 500Mi or 4Gi.`);
 }
 
 /** @param words  the directory and hosts; or what is to be done with a mount, and its directory */
@@ -122,16 +122,16 @@ function parse(values: Values<typeof OPTIONS>, words: readonly string[]) {
     if (verb !== undefined && directory !== undefined && more.length === 0)
       return decided({ kind: verb, directory });
     const verbs = "`status DIR`, `commit DIR`, `discard DIR`, `end DIR` or `list`";
-    return refused("see_help", `name the uploaded directory with -d, or write ${verbs}`);
+    return refused("see_help", `give the path to mount with -d, or use ${verbs}`);
   }
   const path = dirOf(dir);
   if (!path.ok) return path;
   if (first === undefined || first === "")
-    return refused("see_help", "name the directory of this machine to mount at");
+    return refused("see_help", "no mount point given: add a local directory");
   const clusters = parseClusters(others, true);
   if (!clusters.ok) return clusters;
   if (clusters.value.length === 0)
-    return refused("see_help", `no server: add a host behind ${quoted(first)}, the directory to mount at`);
+    return refused("see_help", `no server given: add a host after the mount point ${quoted(first)}`);
   if (write && follow)
     return refused("see_help", "--write and --follow exclude each other: changes need a version that stays");
   const way = write ? "write" : follow ? "follow" : "pinned";

@@ -58,21 +58,21 @@ export default command({
 
 /** Each part is an upload to all hosts that were named with one path. */
 function parse({ directory, replace, failOnConflict }: Values<typeof OPTIONS>, words: readonly string[]) {
-  if (directory === null) return refused("destination", "no directory: add -d DIR");
+  if (directory === null) return refused("destination", "no directory given: add -d DIR");
   const mode: UploadMode = replace ? "replace" : failOnConflict ? "append" : "append_weak";
   const hosts = new Map<string, string[]>();
   for (const word of words) {
     const at = word.indexOf(":/");
-    if (at < 1)
-      return refused("usage", `${quoted(word)} is not HOST:/PATH: write it as in node1.example.org:/site/v1`);
+    if (at < 1) return refused("usage", `${quoted(word)} is not HOST:/PATH; for example: web1:/site/v1`);
     const path = word.slice(at + 1);
     hosts.set(path, [...(hosts.get(path) ?? []), word.slice(0, at)]);
   }
-  if (hosts.size === 0) return refused("usage", "no destination: add HOST:/PATH at the end");
+  if (hosts.size === 0)
+    return refused("usage", "no destination given: add HOST:/PATH at the end of the command");
   const parts: { readonly job: UploadJob; readonly clusters: readonly ClusterJob[] }[] = [];
   for (const [text, names] of hosts) {
     const path = parseDestination(text);
-    if (!path.ok) return refused("usage", `${path.detail}; write it as in HOST:${path.code}`);
+    if (!path.ok) return refused("usage", `${path.detail}; for example: HOST:${path.code}`);
     const clusters = parseClusters(names, false);
     if (!clusters.ok) return clusters;
     const job = { source: directory as RootName, path: path.value, mode, oldImage: null };

@@ -91,11 +91,11 @@ function parse({ dir }: Values<typeof OPTIONS>, words: readonly string[]) {
 
 function watchedBy(dir: string, hosts: readonly string[]): Result<Watched, Trouble> {
   const clusters = parseClusters(hosts, true);
-  if (!clusters.ok) return refused(clusters.code, `${clusters.detail}; a command to run comes behind --`);
+  if (!clusters.ok) return refused(clusters.code, `${clusters.detail}; to run a command, put it after --`);
   const [cluster] = clusters.value;
   if (cluster === undefined) {
     if (dir === "" || dir.includes("\0"))
-      return refused("destination", `--dir ${quoted(dir)} is not the name of a directory`);
+      return refused("destination", `--dir ${quoted(dir)} is not a valid directory name`);
     return accepted({ kind: "directory", directory: dir });
   }
   const path = dirOf(dir);
@@ -136,7 +136,7 @@ async function dealWith(
   }
   const { status, signal } = ran;
   voice.data(null, jsonObject("version", { ...members, status }));
-  const how = status === null ? `was ended by ${signal}` : `ended with status ${status}`;
+  const how = status === null ? `was terminated by ${signal}` : `exited with status ${status}`;
   if (status !== 0 && !stop.aborted) voice.note(`warning: ${program} ${how}`);
   return null;
 }
@@ -194,10 +194,10 @@ function modifiedAt({ path }: Version): Date {
 
 /** Why no version can come to a directory of this machine; null where one can. */
 function wrongIn(directory: string): string | null {
-  const hint = "to watch a path of a cluster, name one of its servers";
+  const hint = "to watch a path on a cluster, add one of its servers as HOST";
   try {
     const above: Stats | undefined = statSync(dirname(directory), { throwIfNoEntry: false });
-    if (above === undefined) return `cannot be watched: the folder above it does not exist; ${hint}`;
+    if (above === undefined) return `cannot be watched: its parent directory does not exist; ${hint}`;
     const there = statSync(directory, { throwIfNoEntry: false });
     return there?.isDirectory() === false ? "is not a directory" : null;
   } catch (error) {
@@ -278,20 +278,20 @@ function failureOf(
 ): number | null {
   if (kind === "silent") {
     const sentence = readingSentence(path, { ok: false, code: "unreachable", detail: entryPoints.join(" ") });
-    return voice.fail("unreachable", `${sentence}; a command to run comes behind --`, SYSEXIT.unreachable);
+    return voice.fail("unreachable", `${sentence}; to run a command, put it after --`, SYSEXIT.unreachable);
   }
   if (kind === "refused")
     return voice.fail("may_not_read", readingSentence(path, MAY_NOT_READ), SYSEXIT.refused);
   if (kind !== "not_configured") return null;
-  const what = "the server is not configured for it";
-  const advice = "check the path; for a directory of this machine name no host";
+  const what = "the server is not configured for this path";
+  const advice = "check the path, or omit the host to watch a local directory";
   return voice.fail("nothing_there", `${path}: ${what}; ${advice}`, SYSEXIT.noInput);
 }
 
 function tellChange(kind: Answer["kind"], before: Answer["kind"] | null, path: VPath, voice: Voice): void {
-  const warn = (what: string): void => voice.note(`warning: ${path}: ${what}; asking again`);
-  if (kind === "silent") warn(lastingRefusal() ?? "no server answers");
-  else if (kind === "refused") warn("none of your keys may read it any more");
-  else if (before === "silent" || before === "refused") voice.note(`${path}: a server answers again`);
+  const warn = (what: string): void => voice.note(`warning: ${path}: ${what}; retrying`);
+  if (kind === "silent") warn(lastingRefusal() ?? "no server is responding");
+  else if (kind === "refused") warn("your keys no longer have read access");
+  else if (before === "silent" || before === "refused") voice.note(`${path}: a server is responding again`);
   else if (kind === "nothing" && before === null) tellWaiting(path, voice);
 }

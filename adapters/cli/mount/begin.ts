@@ -37,7 +37,7 @@ export async function begin(command: MountCommand, wanted: Begin, run: Run): Pro
     run.manner.hasResult = false;
     const ran = await runInBackground();
     if (ran.ok) return ran.value;
-    return voice.fail("no_mount", `the mount in the background ${ran.detail}`, SYSEXIT.local);
+    return voice.fail("no_mount", `the background mount process ${ran.detail}`, SYSEXIT.local);
   }
   const place = placeFor(wanted.directory, voice);
   if (typeof place === "number") return place;
@@ -87,10 +87,10 @@ async function lock({ directory, folder }: Place): Promise<string | null> {
   while (!folder.lock()) {
     if (await isMounted(folder))
       return isSeen(directory)
-        ? "is mounted already"
-        : "is mounted already, where only other processes see it, such as those of an `unshare` that has ended: `ciruela mount end` ends it";
+        ? "is already mounted"
+        : "is already mounted in another mount namespace, such as one left by `unshare`: run `ciruela mount end` to unmount it";
     if (performance.now() > until)
-      return "was unmounted, and its changes are still being uploaded: `ciruela mount end` waits until they are";
+      return "was unmounted, and its changes are still being uploaded: run `ciruela mount end` to wait for the upload";
     await setTimeout(LOCK_AGAIN_MS);
   }
   return null;
@@ -107,5 +107,5 @@ function isSeen(directory: string): boolean {
 
 function keptSentence({ directory }: Begin, { path }: MountRecord): string {
   const name = quoted(directory);
-  return `${name} has changes of ${path} that were not uploaded: \`ciruela mount commit\` uploads them, \`ciruela mount discard\` drops them, and a mount of ${path} with --write goes on with them`;
+  return `${name} has uncommitted changes to ${path}: deploy them with \`ciruela mount commit\`, discard them with \`ciruela mount discard\`, or mount ${path} with --write to continue editing`;
 }

@@ -28,8 +28,8 @@ export async function endOf(
   const { isCommitOnly, isForeground, path } = wanted;
   const keep = (why: KeptWhy, status: number): number => {
     folder.keepWhy(why);
-    const todo = "`ciruela mount commit` uploads them, `ciruela mount discard` drops them";
-    run.voice.note(`the changes of ${quoted(place.directory)} stay on this machine: ${todo}`);
+    const todo = "deploy them with `ciruela mount commit`, or discard them with `ciruela mount discard`";
+    run.voice.note(`the changes in ${quoted(place.directory)} are kept on this machine: ${todo}`);
     return status;
   };
   if (isCommitOnly) return keep(COMMIT_ONLY, SYSEXIT.ok);
@@ -66,10 +66,10 @@ export async function endOf(
 
 const COMMIT_ONLY: KeptWhy = {
   reason: "commit_only",
-  message: "the mount was begun with --commit-only",
+  message: "the directory was mounted with --commit-only",
 };
 const STOPPED: KeptWhy = {
   reason: "stopped",
-  message: "the process of the mount was ended by a signal, or the system stopped",
+  message: "the mount process was terminated by a signal, or the system shut down",
 };
-const NO_KEYS: KeptWhy = { reason: "keys", message: "there was no key to sign them with" };
+const NO_KEYS: KeptWhy = { reason: "keys", message: "no signing key was available" };

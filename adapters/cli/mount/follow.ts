@@ -45,7 +45,7 @@ export function follow(first: Version, { command, path, newest, voice, next, gon
       await next(opened.value);
     } else if (!opened.ok && wasRefused !== image) {
       wasRefused = image;
-      voice.note(`warning: the newer version ${image} cannot be shown yet: ${opened.code}`);
+      voice.note(`warning: cannot switch to the newer version ${image} yet: ${opened.code}`);
     }
   }
 

@@ -24,9 +24,9 @@ const LOCK_AGAIN_MS = 100;
 const DONE: Reply = { trouble: null };
 const TOLD_MS = 1_000; // most end sooner
 const ACCESS_MS = 30_000; // of blocks that the servers have to give
-const LOOK = "`ciruela history` shows what they have, and `ciruela rollback` takes it back";
-const SENT_BEFORE = `an upload of them had begun, and servers may take it all the same: ${LOOK}`;
-const UPLOADED_BY_END = `the mount has just ended, and has uploaded any changes to the servers: ${LOOK}`;
+const LOOK = "check with `ciruela history`, and use `ciruela rollback` to undo it";
+const SENT_BEFORE = `an upload of these changes had already started, and the servers may still activate it: ${LOOK}`;
+const UPLOADED_BY_END = `the directory was just unmounted, which uploaded any changes to the servers: ${LOOK}`;
 
 type Later = Extract<MountWanted, { kind: "commit" | "discard" | "end" }>;
 
@@ -72,7 +72,7 @@ async function attempt(
     if (kind !== "end" && !isWritable)
       return run.voice.fail(
         "usage",
-        `${quoted(written)} is mounted without --write: it has no changes`,
+        `${quoted(written)} is mounted read-only, so it has no changes`,
         SYSEXIT.usage,
       );
     if (kind === "discard") return await discard(folder, talk, written, run);
@@ -86,9 +86,9 @@ async function attempt(
     const status = isWritable && !isKept ? await upload(talk) : SYSEXIT.ok;
     if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && (await isMounted(folder)))
       run.voice.note(
-        `${quoted(written)} stays mounted: \`umount\` tries once more and keeps the changes here if that fails, \`ciruela mount discard\` drops them`,
+        `${quoted(written)} is still mounted: run \`umount\` to retry the upload and keep the changes locally if it fails, or \`ciruela mount discard\` to discard them`,
       );
-    const kept = `the changes of ${quoted(written)} stay here: \`ciruela mount commit\` uploads them`;
+    const kept = `the changes in ${quoted(written)} are kept on this machine: deploy them with \`ciruela mount commit\``;
     if (isKept && talk === null) run.voice.note(kept);
     if (kind === "commit" || status !== SYSEXIT.ok || talk === null) return status;
     const { trouble } = await askAfterOthers(talk, { ask: "end" });
@@ -98,7 +98,7 @@ async function attempt(
     if (!isWritable) return status;
     // What programs have changed since is uploaded by the process of the mount, which has no terminal to say that it failed.
     if ((await waitForUpload(folder, written, run)) === "mounted") {
-      run.voice.note(`${quoted(written)} was mounted again meanwhile`);
+      run.voice.note(`${quoted(written)} was mounted again in the meantime`);
       return status;
     }
     if ((await changesIn(folder)) === null) return status;
@@ -126,7 +126,7 @@ async function waitForUpload(
     if (await isMounted(folder)) return "mounted";
     hasWaited = true;
     if (!isTold && performance.now() - begun > TOLD_MS) {
-      voice.note(`waiting until the changes of ${quoted(written)} are uploaded`);
+      voice.note(`waiting for the changes in ${quoted(written)} to be uploaded`);
       isTold = true;
     }
     await setTimeout(LOCK_AGAIN_MS);
@@ -151,7 +151,7 @@ async function discard(
       `${quoted(written)}: ${trouble}`,
       trouble === BUSY ? SYSEXIT.again : SYSEXIT.local,
     );
-  run.voice.note(`the changes of ${quoted(written)} were dropped`);
+  run.voice.note(`the changes in ${quoted(written)} were discarded`);
   if (wasSent) run.voice.note(`warning: ${SENT_BEFORE}`);
   if (note !== undefined) run.voice.note(`note: ${quoted(written)} shows ${note}`);
   return SYSEXIT.ok;
@@ -203,7 +203,7 @@ async function commit(
   const { status, image } = await leaveAfter(
     () => uploadChanges(uploading, version, run.voice, place, keys, kept.draft),
     (exited) => {
-      const todo = "the next `ciruela mount commit` goes on from what the servers have by then";
+      const todo = "run `ciruela mount commit` again to resume";
       if (exited) run.voice.note(`${keptSentence(place, record.path)}; ${todo}`);
     },
   );
@@ -217,7 +217,7 @@ async function commit(
   if (trouble === ENDED && isJoined && image !== null && folder.read()?.record.image !== image)
     await settleLeft(kept, version, image, folder, versions);
   else if (trouble !== null && trouble !== ENDED)
-    run.voice.note(`warning: ${quoted(directory)} still shows the version before: ${trouble}`);
+    run.voice.note(`warning: ${quoted(directory)} still shows the previous version: ${trouble}`);
   version.close();
   return status;
 }
@@ -239,7 +239,7 @@ async function agreesToLoss(
 ): Promise<boolean> {
   const loss = lossOf(index, draft);
   if (loss === null || json || !isTerminal()) return false;
-  return agrees(`${lossSentence(directory, record.path, loss)}. Upload it all the same?`);
+  return agrees(`${lossSentence(directory, record.path, loss)}. Upload it anyway?`);
 }
 
 /** Changes without a mount are uploaded: nothing is left of them but the times of their files, for later mounts. */

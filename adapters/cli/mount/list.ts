@@ -15,7 +15,7 @@ export async function list({ voice }: Run): Promise<number> {
     const found = folder.read();
     const changes = await changesIn(folder);
     if (changes === "damaged")
-      voice.note(`warning: ${quoted(folder.path)} has changes of a mount that cannot be read`);
+      voice.note(`warning: ${quoted(folder.path)} contains uncommitted changes that cannot be read`);
     if (found === null) continue;
     const mounted = await isMounted(folder);
     const isChanged = changes !== null;
@@ -24,7 +24,7 @@ export async function list({ voice }: Run): Promise<number> {
     const why = isChanged ? folder.whyKept() : null;
     const gone = (): string => (folder.isLocked() ? "unmounted, uploading" : "not mounted");
     const words = [mounted ? (isWritable ? "writable" : "read-only") : gone()];
-    if (isChanged) words.push(`changes that were not uploaded${why === null ? "" : ` (${why.message})`}`);
+    if (isChanged) words.push(`uncommitted changes${why === null ? "" : ` (${why.message})`}`);
     voice.data(
       `${printable(directory)}  ${path}  ${image}  ${words.join(", ")}  ${printable(folder.path)}`,
       jsonObject("mount", {
@@ -56,7 +56,7 @@ export async function status(written: string, { voice }: Run): Promise<number> {
   if (kept !== null && why !== null) voice.note(`not uploaded: ${why.message}`);
   if (kept !== null && folder.sent.isOpen(kept.index.image))
     voice.note(
-      "an upload of changes has not ended yet, or was interrupted: the next commit finds out what the servers have",
+      "an upload is still in progress or was interrupted: the next commit will check whether the servers received it",
     );
   const changes = kept === null ? [] : await differencesOf(kept, folder.changes);
   tellDifferences(changes, voice);
@@ -71,5 +71,5 @@ async function differencesOf({ index, draft }: Kept, changes: string): Promise<r
 }
 
 function neverRead(): never {
-  throw new Error("blocks that are local in part are not read");
+  throw new Error("partially local blocks are never read");
 }

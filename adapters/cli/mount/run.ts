@@ -52,15 +52,15 @@ export function placeFor(written: string, voice: Voice): Place | number {
     directory = placeOf(written);
   } catch (error) {
     if (errnoOf(error) !== "ENOENT") throw error;
-    const todo = "the working directory was removed: change to another one, or write the whole path";
+    const todo = "the working directory was removed: change to another directory, or use an absolute path";
     return voice.fail("destination", `${quoted(written)}: ${todo}`, SYSEXIT.usage);
   }
   const folder = folderOf(directory);
   if (folder !== null) return { directory, folder };
-  const advice = "set HOME, or XDG_STATE_HOME to an absolute path";
+  const advice = "set HOME or XDG_STATE_HOME to an absolute path";
   return voice.fail(
     "local_disk",
-    `${quoted(written)}: there is no folder for what is mounted: ${advice}`,
+    `${quoted(written)}: there is no directory in which to store the mount's state: ${advice}`,
     SYSEXIT.local,
   );
 }
@@ -78,7 +78,7 @@ export function failNotMounted(voice: Voice, written: string): number {
 
 export function failState(voice: Voice, { path }: MountFolder, error: unknown): number {
   const errno = errnoOf(error);
-  const todo = `${isDiskFull(error) ? "free space there" : "check that disk"}, or set XDG_STATE_HOME to another folder`;
+  const todo = `${isDiskFull(error) ? "free some disk space" : "check the disk"}, or set XDG_STATE_HOME to another directory`;
   return voice.fail("local_disk", `${quoted(path)} cannot be written (${errno}): ${todo}`, SYSEXIT.local);
 }
 

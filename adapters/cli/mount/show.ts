@@ -73,7 +73,10 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
       const outdated = tree.discard();
       folder.sent.clear();
       const [why] = READING_REASONS[next.code];
-      return { outdated, note: `the version that they were made in, which may not be the newest: ${why}` };
+      return {
+        outdated,
+        note: `the version that the changes were based on, which may not be the newest: ${why}`,
+      };
     }
     const note = noteOf(next.value);
     version = next.value;
@@ -106,7 +109,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
       renewRoom();
       watchSent();
     },
-    crashed: (error) => voice.note(`a bug of ciruela, please report it: ${String(error)}`),
+    crashed: (error) => voice.note(`internal error, please report it: ${String(error)}`),
   });
   if (!mounted.ok) {
     tree.close();
@@ -160,7 +163,7 @@ function tellMounted(
   const { directory, folder } = place;
   const { timestamp } = origin;
   const what = isChanged
-    ? `${path}: ${index.image}, with the changes that were not uploaded`
+    ? `${path}: ${index.image}, with your uncommitted changes`
     : originSentence(path, index.image, origin);
   voice.note(`${quoted(written)} shows ${what}`);
   voice.data(

@@ -41,7 +41,7 @@ export async function changesIn(folder: MountFolder): Promise<Kept | "damaged" |
 }
 
 export function failDamaged(voice: Voice, written: string, folder: MountFolder): number {
-  const todo = "copy what you need from there, then use `ciruela mount discard`";
+  const todo = "copy any files that you need from that directory, then run `ciruela mount discard`";
   const what = `${quoted(written)} has changes in ${quoted(folder.path)} that cannot be read: ${todo}`;
   return voice.fail("changes_kept", what, SYSEXIT.local);
 }
@@ -49,7 +49,7 @@ export function failDamaged(voice: Voice, written: string, folder: MountFolder):
 /** Where changes are that were not uploaded: without a mount the directory does not show them. */
 export function keptSentence({ directory, folder }: Place, path: VPath): string {
   if (folder.isMounted()) return `your changes are kept in ${quoted(directory)}`;
-  return `your changes are kept on this machine, and a mount of ${path} at ${quoted(directory)} with --write shows them`;
+  return `your changes are kept on this machine (to see them, mount ${path} at ${quoted(directory)} with --write)`;
 }
 
 /** `image`: that of the servers, which has the changes; null where there were none, or the upload has failed. */

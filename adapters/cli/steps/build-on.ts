@@ -60,15 +60,15 @@ export async function agreesTo(base: Base, voice: Voice): Promise<boolean> {
   voice.note(`${strangerSentence(base)}.`);
   if (signer.key === null) {
     voice.note(adviceOf(base));
-    return agrees("Go on all the same?");
+    return agrees("Continue anyway?");
   }
-  voice.note("Its owner sees the fingerprint with `ssh-keygen -lf KEY.pub`.");
+  voice.note("The key's owner can print its fingerprint with `ssh-keygen -lf KEY.pub`.");
   const where = `all of ${printable(`/${keyOf(scope.path)}`)} at ${scope.entryPoints.join(", ")}`;
-  if (!(await agrees(`Trust this key from now on, for ${where}?`))) return false;
+  if (!(await agrees(`Trust this key permanently for ${where}?`))) return false;
   const file = trustedKeysFile(process.env);
   const why = addTrustedKey(file, scope, signer.key, signer.comment ?? "");
   const kept = `the key was added to ${quoted(file ?? "")}`;
-  voice.note(why === null ? kept : `warning: the key is trusted only this time: ${why}`);
+  voice.note(why === null ? kept : `warning: the key is trusted for this command only: ${why}`);
   return true;
 }
 
@@ -80,16 +80,17 @@ function tellProblems(trust: Trust, voice: Voice): void {
 function strangerSentence(base: Base): string {
   const yours =
     base.isWayBack === true
-      ? "you sign it as the way back from this release"
-      : "your signature covers its files, too";
+      ? "you are signing it as the rollback target of this rollout"
+      : "your signature will also cover its files";
   return `${printable(base.scope.path)}: ${signerSentence(base.image, base.signer)}; ${yours}`;
 }
 
 function adviceOf({ scope, signer: { key, trust } }: Base): string {
   const found = trustedKeysFile(process.env);
-  if (found === null) return "Name the keys that upload there with --trusted-keys";
-  const file = `${quoted(found)}${existsSync(dirname(found)) ? "" : " (create its folder first)"}`;
-  if (trust === "expired") return `If the key is still in use, correct its date in ${file}`;
-  if (key === null) return `Add the keys that upload there to ${file}, or name them with --trusted-keys`;
+  if (found === null) return "Use --trusted-keys to list the keys that deploy to this path";
+  const file = `${quoted(found)}${existsSync(dirname(found)) ? "" : " (create its directory first)"}`;
+  if (trust === "expired") return `If the key is still in use, update its expiry-time in ${file}`;
+  if (key === null)
+    return `Add the keys that deploy to this path to ${file}, or list them with --trusted-keys`;
   return `If you know the key, add this line to ${file}: ${trustedLine(scope, key)}`;
 }

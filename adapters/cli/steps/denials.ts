@@ -72,7 +72,7 @@ export function mayNotRead(servers: readonly Seen[]): boolean {
 export function byCause(silent: readonly Seen[]): ReadonlyMap<string, readonly Seen[]> {
   const causes = new Map<string, Seen[]>();
   for (const server of silent) {
-    const words = server.denial === null ? "does not answer" : denialWords(server.denial);
+    const words = server.denial === null ? "does not respond" : denialWords(server.denial);
     const same = causes.get(words) ?? [];
     same.push(server);
     causes.set(words, same);

@@ -18,7 +18,7 @@ const DIFFERENCE_BYTES_MAX = 64 * 1024 * 1024; // of the lines that are shown; o
 export async function edit(file: string): Promise<string | null> {
   const editor = findEditor();
   if (editor === null)
-    return `no editor was found: set one of the variables ${EDITOR_VARIABLES.join(", ")}, or install one of ${EDITORS.join(", ")}`;
+    return `no editor was found: set one of ${EDITOR_VARIABLES.join(", ")}, or install one of ${EDITORS.join(", ")}`;
   const status = await runEditor(editor, file);
   if (status !== null) return `the editor ${quoted(editor)} ${status}: nothing was uploaded`;
   return existsSync(file) ? null : `the editor ${quoted(editor)} removed the file: nothing was uploaded`;
@@ -55,7 +55,7 @@ async function runEditor(editor: string, file: string): Promise<string | null> {
     return await new Promise((done) => {
       started.value.once("close", (status, signal) => {
         if (status === 0) done(null);
-        else done(status === null ? `was ended by ${signal}` : `ended with status ${status}`);
+        else done(status === null ? `was terminated by ${signal}` : `exited with status ${status}`);
       });
     });
   } finally {

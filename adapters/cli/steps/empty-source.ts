@@ -11,6 +11,7 @@ import { NO_TRUST } from "./trust.ts";
 import { nameOf } from "../output/sentences.ts";
 import { quoted } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
+import { counted } from "../../plural.ts";
 
 const READ_MS = 30_000;
 
@@ -28,7 +29,7 @@ export async function refusedLoss(
     for (const cluster of options.clusters) {
       const loss = await lossAt(job, cluster, options);
       if (loss === null || (await isWanted(source, loss, options))) continue;
-      const message = `${quoted(source)} has no files, but ${loss.what}: nothing was uploaded; to upload it all the same, add --allow-empty`;
+      const message = `${quoted(source)} has no files, but ${loss.what}: nothing was uploaded; to upload it anyway, add --allow-empty`;
       voice.trouble(SOURCE_EMPTY, message, { source, cluster: cluster.name, path: job.path });
       return loss;
     }
@@ -45,18 +46,16 @@ async function lossAt(
   const about = nameOf({ cluster: cluster.name, path });
   if (there.ok) {
     const files = fileCount(there.index);
-    return files === 0 ? null : { what: `${about} has ${files}`, isKnown: true };
+    return files === 0 ? null : { what: `${about} has ${counted(files, "file")}`, isKnown: true };
   }
   if (there.code === "nothing_there") return null;
   const isKnown = there.code !== "unreachable" && there.code !== "deadline";
   return {
-    what: `the client could not read the image that it would replace: ${readingSentence(about, there)}`,
+    what: `the client could not read the version that it would replace: ${readingSentence(about, there)}`,
     isKnown,
   };
 }
 
 async function isWanted(source: string, { what }: Loss, { json }: ClusterOptions): Promise<boolean> {
-  return (
-    !json && isTerminal() && agrees(`${quoted(source)} has no files, but ${what}. Upload it all the same?`)
-  );
+  return !json && isTerminal() && agrees(`${quoted(source)} has no files, but ${what}. Upload it anyway?`);
 }

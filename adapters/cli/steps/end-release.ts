@@ -56,8 +56,8 @@ export async function endReleases(
       if (!(error instanceof AgentRefused)) throw error;
     });
     if (isOver) continue;
-    const what = `${printable(job.path)}: the release is complete, but it could not be signed once more, so its way back is still valid`;
-    const message = `warning: ${what}; upload the same version again, without --canary`;
+    const what = `${printable(job.path)}: the rollout finished, but the version could not be re-signed, so its pre-signed rollback is still valid`;
+    const message = `warning: ${what}; deploy the same version again without --canary`;
     voice.note(message, jsonObject("warning", { reason: "way_back_valid", message, path: job.path }));
   }
 }

@@ -68,10 +68,7 @@ export async function indexInFile(file: string): Promise<Result<PackedIndex, "so
   }
   const checked = await ask({ kind: "check_index", text });
   if (checked.ok && checked.value.kind === "index") return accepted(checked.value.index);
-  return refused(
-    "source",
-    `${quoted(file)} is not an index of ciruela (${checked.ok ? "" : checked.detail})`,
-  );
+  return refused("source", `${quoted(file)} is not a Ciruela index (${checked.ok ? "" : checked.detail})`);
 }
 
 /** The index of a text that this program has written itself. */

@@ -63,10 +63,10 @@ async function obstacleTo(paths: readonly VPath[], options: Options): Promise<st
   for (const { entryPoints } of options.clusters)
     for (const path of new Set(paths)) {
       const { old, answered } = await oldServersAt(path, options, entryPoints);
-      if (answered === 0) return `no server has answered at ${entryPoints.map(printable).join(", ")}`;
+      if (answered === 0) return `no server responded at ${entryPoints.map(printable).join(", ")}`;
       const names = old.slice(0, NAMES_MAX).join(", ");
       const more = old.length > NAMES_MAX ? ` and ${old.length - NAMES_MAX} more` : "";
-      if (old.length > 0) return `0.6.12 runs at ${names}${more}`;
+      if (old.length > 0) return `0.6.12 is running on ${names}${more}`;
     }
   return null;
 }

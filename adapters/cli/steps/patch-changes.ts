@@ -35,7 +35,7 @@ export function parseChange(name: string, text: ByteString, dashes: "--" | ""): 
       const at = text.lastIndexOf(":/");
       const path = at < 1 ? null : parseFileBytes(part(text, at + 1));
       return path === null
-        ? wrong(`write it as in ${dashes}put ./file:/path/of/file`)
+        ? wrong(`expected a form such as ${dashes}put ./file:/path/of/file`)
         : accepted({ kind: name, local: part(text, 0, at), path });
     }
     case "rename":
@@ -44,14 +44,14 @@ export function parseChange(name: string, text: ByteString, dashes: "--" | ""): 
       const from = parseFileBytes(part(text, 0, Math.max(0, at)));
       const to = parseFileBytes(part(text, at + 1));
       return at < 0 || from === null || to === null
-        ? wrong(`write it as in ${dashes}${name} /old:/new`)
+        ? wrong(`expected a form such as ${dashes}${name} /old:/new`)
         : accepted({ kind: name, from, to });
     }
     case "remove":
     case "set-exec":
     case "clear-exec": {
       const path = parseFileBytes(text);
-      if (path === null) return wrong(`write it as in ${dashes}${name} /path/of/file`);
+      if (path === null) return wrong(`expected a form such as ${dashes}${name} /path/of/file`);
       return accepted(
         name === "remove"
           ? { kind: name, path }
@@ -84,7 +84,7 @@ export function parseChanges(text: ByteString): Result<readonly Change[], "usage
     const argument = line.slice(word.length).replace(BLANKS_IN_FRONT, "") as ByteString;
     const change = parseChange(word.toLowerCase(), argument, "");
     if (!change.ok) {
-      const note = /[ \t\xa0]#/.test(line) ? "; put a note on a line of its own" : "";
+      const note = /[ \t\xa0]#/.test(line) ? "; comments must be on their own line" : "";
       return wrong(`line ${at + 1}: ${quoted(textOfPath(line))}: ${change.detail}${note}`);
     }
     changes.push({ ...change.value, line: at + 1 });

@@ -79,7 +79,7 @@ export async function expand(
       } catch (error) {
         return refused(
           "source",
-          `${quoted(textOfPath(change.local))} cannot be read (${errnoOf(error)}): name a readable file`,
+          `${quoted(textOfPath(change.local))} cannot be read (${errnoOf(error)}): check that it exists and is readable`,
         );
       }
     }
@@ -179,7 +179,7 @@ function firstChanged(
 function notCopied(file: Buffer, error: unknown): Result<never, "source"> {
   return refused(
     "source",
-    `${quoted(textOfPath(byteString(file)))} cannot be copied (${errnoOf(error)}): name a readable file`,
+    `${quoted(textOfPath(byteString(file)))} cannot be copied (${errnoOf(error)}): check that it exists and is readable`,
   );
 }
 

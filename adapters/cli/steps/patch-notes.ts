@@ -37,7 +37,7 @@ export function noteInTargets(changes: readonly Change[], index: IndexBody): str
       if (doubt === null) continue;
       const isName = change.line === undefined || ofSource.has(name) || made.has(path);
       if (!isName && findFile(index, path as ByteString) < 0 && findDirectory(index, path) < 0)
-        return `line ${change.line}: ${quoted(textOfPath(target))} ${doubt}; to make a file of this name, use --${change.kind} on the command line`;
+        return `line ${change.line}: ${quoted(textOfPath(target))} ${doubt}; to create a file with this name, use --${change.kind} on the command line`;
       made.add(path);
     }
   }
@@ -53,6 +53,6 @@ export function noteAdvice(change: Change | undefined): string {
 
 function doubtOf(name: ByteString, isLast: boolean): string | null {
   const text = textOfByteString(name) ?? name; // in old code pages A0 is the no-break space, too
-  if (NOTE.test(text)) return "may have a note in it: put the note on a line of its own";
-  return isLast && BLANK_AT_END.test(text) ? "ends with a blank: remove the blank" : null;
+  if (NOTE.test(text)) return "appears to contain a comment: comments must be on their own line";
+  return isLast && BLANK_AT_END.test(text) ? "has trailing whitespace: remove it" : null;
 }

@@ -215,5 +215,5 @@ export function otherImageSentence(
   image: ImageId,
 ): string | null {
   if (oldImage === null || image.startsWith(oldImage)) return null;
-  return `${path}: the image is ${image}, not ${oldImage} of --old-image: read its files again, and make the change anew`;
+  return `${path}: the current version is ${image}, but --old-image expects ${oldImage}: download the files again and redo your change`;
 }

@@ -83,7 +83,8 @@ export async function replaceVersion(
   const end = finished ?? (won ? endSeen(facts, performance.now() - startedAt) : null);
   if (end !== null) voice.report(won ? asReceived(end) : end);
   if (won && seen.kind === "superseded") voice.note(followedSentence(command.path, seen.by));
-  if (won && ours === oldImage) voice.note("warning: nothing was changed: the image is the same as before");
+  if (won && ours === oldImage)
+    voice.note("warning: nothing was changed: the result is identical to the current version");
   if ("by" in outcome) return outcome;
   if (!won && arriving !== null && isContested(refusals))
     voice.trouble("arriving", arrivingSentence(command.path, arriving));

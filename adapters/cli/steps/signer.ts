@@ -77,10 +77,10 @@ export async function presentSigner(scope: Scope, trust: Trust): Promise<string 
 /** Of a version without a trusted signature. */
 export function signerSentence(image: ImageId, { key, comment, trust }: Signer): string {
   const version = image.slice(0, 8);
-  if (key === null) return `${version} has no signature of a key that you trust, and the server names no key`;
+  if (key === null)
+    return `${version} is not signed by a key that you trust, and the server does not report who signed it`;
   const name = comment === null ? "" : `, which the server calls ${quoted(comment.slice(0, COMMENT_MAX))}`;
-  const whose =
-    trust === "expired" ? "after the expiry-time of its key" : "by a key that you do not trust yet";
+  const whose = trust === "expired" ? "by a key that had expired" : "by a key that you do not trust yet";
   return `${version} was signed ${whose}: ${printFingerprint(key)}${name}`;
 }
 

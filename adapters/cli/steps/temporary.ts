@@ -36,5 +36,5 @@ export function isOfWriting(error: unknown): boolean {
 
 export function temporarySentence(error: unknown): string {
   const folder = quoted(tmpdir());
-  return `temporary files cannot be written in ${folder} (${errnoOf(error)}): free space there, or name another folder in TMPDIR`;
+  return `temporary files cannot be written in ${folder} (${errnoOf(error)}): free some disk space, or set TMPDIR to another directory`;
 }

@@ -130,11 +130,11 @@ async function namedKeys(file: string): Promise<Result<Trust, "keys">> {
       "keys",
       printProblem({
         ...problem,
-        mend: "leave out hosts and directory: unlike trusted_keys, this file has only lines of .pub files",
+        mend: "remove the hosts and the path: unlike trusted_keys, this file contains only public keys",
       }),
     );
   if (problem !== undefined) return refused("keys", printProblem(problem));
   const signers = signersOf(found);
-  if (signers.keys.length === 0) return refused("keys", `--trusted-keys ${quoted(file)} has no key`);
+  if (signers.keys.length === 0) return refused("keys", `--trusted-keys ${quoted(file)} contains no keys`);
   return accepted({ ...signers, mustBeSigned: true, problems: found.warnings.map(printProblem) });
 }

@@ -36,13 +36,16 @@ export function dirOf(text: string, parse = parseDirectory): Result<VPath, "dest
 }
 
 export function wrongDir(text: string, what: string, right: string): Refused<"destination"> {
-  return refused("destination", `--dir ${quoted(text)}: ${what}; write it as in --dir ${right}`);
+  return refused("destination", `--dir ${quoted(text)}: ${what}; for example: --dir ${right}`);
 }
 
-export function fileOf(text: string, wrong = "is not a path"): Result<ByteString, "destination"> {
+export function fileOf(
+  text: string,
+  wrong = "is not a valid absolute path",
+): Result<ByteString, "destination"> {
   const file = parseFileBytes(byteStringOfText(text));
   if (file !== null) return accepted(file);
-  return refused("destination", `--file ${quoted(text)} ${wrong}; write it as in --file /data.json`);
+  return refused("destination", `--file ${quoted(text)} ${wrong}; for example: --file /data.json`);
 }
 
 /** An absolute path of names, which may be no text; null for anything else. */

@@ -9,7 +9,7 @@ export type CanaryStep =
   | { readonly kind: "name"; readonly name: string };
 
 const STEPS_MAX = 16;
-const EXAMPLE = "Write steps such as 1,10%,all, or names of servers, such as web1.example.org,all.";
+const EXAMPLE = "Expected steps such as 1,10%,all, or server names such as web1,all.";
 
 export function canarySteps(text: string): readonly CanaryStep[] {
   const words = text.split(",").map((word) => word.trim());

@@ -8,7 +8,8 @@ import { quoted } from "../output/text.ts";
 const NAME_MAX = 253; // of DNS
 const NAME = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9_])?\.?$/;
 const WHOLE = /^(?:\[([^\]]*)\]|([^:[\]]*))(?::([0-9]*))?$/;
-const EXAMPLES = "write HOST or HOST:PORT, such as node1.example.org, 10.0.0.1:24783 or [fd00::1]:24783";
+const URL_SCHEME = /^[a-z]+:\/\//i;
+const EXAMPLES = "expected HOST or HOST:PORT, such as web1, 10.0.0.1:24783 or [fd00::1]:24783";
 
 /** Null when it can be resolved; else what is wrong with it. */
 function wrongIn(text: string): string | null {
@@ -17,11 +18,19 @@ function wrongIn(text: string): string | null {
   if (match === null) return "not a valid host";
   const [, six, name = "", port] = match;
   if (six !== undefined && (!isIPv6(six) || six.includes("%")))
-    return "the brackets do not have an IPv6 address";
+    return "the brackets do not contain an IPv6 address";
   if (six === undefined && !isName(name)) return "not a valid host";
   if (port !== undefined && (Number(port) < 1 || Number(port) > 65_535 || port.length > 5))
     return "the port is not a number from 1 to 65535";
   return null;
+}
+
+/** What the user probably meant by an argument that is not a host, or the expected form. */
+function adviceOn(text: string): string {
+  if (URL_SCHEME.test(text)) return `remove the URL scheme: ${EXAMPLES}`;
+  if (text.includes(":/"))
+    return `to deploy a directory, use \`ciruela sync --replace SRC:DEST HOST\`; other commands take the path as -d PATH`;
+  return text.startsWith("/") ? "to give a path, use -d PATH" : EXAMPLES;
 }
 
 function isName(name: string): boolean {
@@ -40,7 +49,7 @@ export function parseClusters(
   const hosts = words.filter((word) => word !== "--");
   for (const host of hosts) {
     const wrong = wrongIn(host);
-    if (wrong !== null) return refused("host", `${quoted(host)}: ${wrong}; ${EXAMPLES}`);
+    if (wrong !== null) return refused("host", `${quoted(host)}: ${wrong}; ${adviceOn(host)}`);
   }
   const groups = multiple ? groupsOf(words) : hosts.map((host) => [host]);
   const clusters = new Map<string, ClusterJob>();
@@ -59,7 +68,7 @@ export function clustersOf(
 ): Result<readonly ClusterJob[], "host" | "see_help"> {
   const clusters = parseClusters(words, multiple);
   return clusters.ok && clusters.value.length === 0
-    ? refused("see_help", "no server: add a host at the end")
+    ? refused("see_help", "no server given: add a host at the end of the command")
     : clusters;
 }
 

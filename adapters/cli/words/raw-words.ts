@@ -14,8 +14,8 @@ export function unreadableWord(words: readonly string[]): string | null {
   const word = writtenWords(words.length).find((each) => textOfByteString(each) === null);
   if (word === undefined) return null;
   const advice =
-    "name such files in `patch --changes FILE`; `sync` and `get` of a whole directory keep their names";
-  return `"${escapeBytes(word)}" is not UTF-8 and would become another name: ${advice}`;
+    "list such files in `patch --changes FILE`, or use `sync` or `get` on the whole directory, which preserves their names";
+  return `"${escapeBytes(word)}" is not valid UTF-8 and cannot be passed on the command line: ${advice}`;
 }
 
 /** The last words of this process; none where the system does not tell. */

@@ -19,22 +19,22 @@ const OLD_ID = /:([0-9A-Fa-f]{64})$/;
 
 export function parseUploadArgument(mode: UploadMode, text: string): Result<UploadJob, "destination"> {
   const wrong = (what: string, right: string) =>
-    refused("destination", `${FLAG_OF[mode]} ${quoted(text)}: ${what}; write it as in ${right}`);
+    refused("destination", `${FLAG_OF[mode]} ${quoted(text)}: ${what}; for example: ${right}`);
   const example = `${FLAG_OF[mode]} ./build:/site/current`;
   const id = OLD_ID.exec(text);
-  if (id !== null && mode !== "replace") return wrong("only --replace takes an image id", example);
+  if (id !== null && mode !== "replace") return wrong("only --replace accepts an image ID", example);
   const pair = id === null ? text : text.slice(0, id.index);
   const at = pair.lastIndexOf(":/");
-  if (at < 0) return wrong("no destination: it begins with :/", example);
+  if (at < 0) return wrong("the destination is missing or does not start with a slash", example);
   const source = pair.slice(0, at);
   const destination = pair.slice(at + 1);
   if (source === "") return wrong("no source directory before the colon", example);
-  if (source.includes("\0")) return wrong("the source directory has a NUL character", example);
+  if (source.includes("\0")) return wrong("the source directory contains a NUL character", example);
   if (destination.includes(":")) {
     const image = `--replace ./build:/site/current:${"0123456789abcdef".repeat(4)}`;
     return mode === "replace"
-      ? wrong(`${quoted(destination.slice(destination.indexOf(":") + 1))} is not an image id`, image)
-      : wrong("the destination has a colon", example);
+      ? wrong(`${quoted(destination.slice(destination.indexOf(":") + 1))} is not an image ID`, image)
+      : wrong("the destination contains a colon", example);
   }
   const path = parseDestination(destination);
   if (!path.ok) return wrong(path.detail, `${FLAG_OF[mode]} ${plain(source)}:${path.code}`);
@@ -74,19 +74,20 @@ export function parseDirectory(text: string): Result<VPath, string> {
   const tidy = parts.length >= 2 ? `/${parts.join("/")}` : "/site/current";
   const mended = parseVPath(tidy) !== null && !tidy.includes("\\") ? quotedIfOdd(tidy) : "/site/current";
   if (parts.includes("..") || parts.includes("."))
-    return refused("/site/current", `the destination ${quote} has a part "." or ".."`);
+    return refused("/site/current", `the destination ${quote} contains a "." or ".." component`);
   if (text === "/" || parts.length === 0)
-    return refused("/site/current", `the destination ${quote} names no directory`);
+    return refused("/site/current", `the destination ${quote} is the root directory`);
   if (parts.length === 1) {
     const [key = ""] = parts;
     const right = /^[A-Za-z0-9._-]+$/.test(key) ? `/${key}/current` : "/site/current";
-    return refused(right, `the destination ${quote} has one part and needs at least two`);
+    return refused(right, `the destination ${quote} needs at least two components`);
   }
   if (text.endsWith("/")) return refused(mended, `the destination ${quote} ends with a slash`);
-  if (text.includes("//")) return refused(mended, `the destination ${quote} has an empty part`);
+  if (text.includes("//")) return refused(mended, `the destination ${quote} contains an empty component`);
   const path = parseVPath(text);
   if (path === null) return refused("/site/current", `${quote} is not a valid destination`);
-  if (levelOf(path) < 1) return refused("/site/current", `the destination ${quote} has no level`);
+  if (levelOf(path) < 1)
+    return refused("/site/current", `the destination ${quote} has nothing below its base directory`);
   return accepted(path);
 }
 

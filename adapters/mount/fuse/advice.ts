@@ -11,10 +11,10 @@ export type Machine = {
 
 /** Docker's profile of AppArmor denies mounts whatever the capabilities. */
 export const CONTAINER =
-  "in a container start it with `--device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined`";
+  "if this is a container, start it with `--device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined`";
 /** Those of AppArmor's profile `fusermount3`, as since Ubuntu 25.04. */
 const PLACES =
-  "AppArmor may allow mounts only below your home folder, /mnt, /media, /tmp and /run/user/UID: choose such a place, or allow this one in /etc/apparmor.d/local/fusermount3";
+  "AppArmor may allow mounts only below your home directory, /mnt, /media, /tmp and /run/user/UID: mount there, or allow this directory in /etc/apparmor.d/local/fusermount3";
 
 export function thisMachine(): Machine {
   return {
@@ -32,9 +32,9 @@ export function adviceOnHelper(said: string, { isRoot, hasAppArmor }: Machine): 
 }
 
 export function adviceWithoutHelper({ isRoot, restrictsNamespaces }: Machine): string {
-  if (isRoot) return `the system allows this process no mount: ${CONTAINER}`;
+  if (isRoot) return `this process is not permitted to mount file systems: ${CONTAINER}`;
   const otherwise = restrictsNamespaces ? "" : ", or run the command under `unshare -Urm`";
-  return `only root can mount without fusermount3: install the package fuse3${otherwise}`;
+  return `only root can mount without fusermount3: install the fuse3 package${otherwise}`;
 }
 
 function settingOf(file: string): string | null {

@@ -71,7 +71,7 @@ export async function attach(
     if (errno === 0) return accepted(await guarded(device.value, options.directory, true));
     closeQuietly(device.value);
     if (errno !== EPERM && errno !== EACCES)
-      return refused("local_disk", `the system refuses the mount (${errnoName(errno)})`);
+      return refused("local_disk", `the mount system call failed (${errnoName(errno)})`);
   } else if (device.ok) closeQuietly(device.value);
   return attachAsUser(options);
 }
@@ -83,7 +83,7 @@ function prepare(directory: string): string | null {
     makeDirectory(directory);
     return readdirSync(directory).length === 0
       ? null
-      : "is not empty: its files would be hidden; name another one";
+      : "is not empty, so the mount would hide its files: choose an empty directory";
   } catch (error) {
     const code = errnoOf(error);
     return code === "EEXIST" || code === "ENOTDIR" ? "is not a directory" : `cannot be used (${code})`;
@@ -150,7 +150,7 @@ async function attachAsUser({
 }: AttachOptions): Promise<Result<Attached, "local_disk">> {
   const pair = [0, 0];
   if (socketpair(UNIX, STREAM | CLOSE_ON_EXEC, 0, pair) !== 0)
-    return refused("local_disk", `no socket for ${HELPER} (${errnoName(koffi.errno())})`);
+    return refused("local_disk", `cannot create a socket for ${HELPER} (${errnoName(koffi.errno())})`);
   const [its = 0, own = 0] = pair;
   const mode = isReadOnly ? "ro" : "rw";
   const options = [mode, "nosuid,nodev,default_permissions,fsname=ciruela,subtype=ciruela"];
@@ -165,7 +165,7 @@ async function attachAsUser({
   closeQuietly(own);
   if (fd !== null) return accepted(await guarded(fd, directory, false));
   if (!started.ok && !isInstalled(HELPER)) return refused("local_disk", adviceWithoutHelper(thisMachine()));
-  const what = `${HELPER} ${started.ok ? "refuses the mount: " : ""}${said.trim()}`;
+  const what = `${HELPER} ${started.ok ? "refused the mount: " : ""}${said.trim()}`;
   const advice = adviceOnHelper(said, thisMachine());
   return refused("local_disk", advice === null ? what : `${what}; ${advice}`);
 }
@@ -175,7 +175,7 @@ function endOf(child: ChildProcess): Promise<string> {
   return new Promise((done) => {
     let said = "";
     child.stderr?.on("data", (text: Buffer) => (said += text.toString()));
-    child.once("close", (status) => done(status === 0 ? "" : said || `it ended with status ${status}`));
+    child.once("close", (status) => done(status === 0 ? "" : said || `it exited with status ${status}`));
   });
 }
 

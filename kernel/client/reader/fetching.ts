@@ -73,7 +73,7 @@ export function begin(state: ReaderState, found: Found, now: Now, out: Effect[])
   const same = state.found?.index.image === index.image;
   if (state.fetching !== null && !same && wanted.kind === "tree") {
     // A part of a directory is kept as long as another server may have the rest.
-    if (state.untried.length > 0) return giveUp(state, "gone", "it has another version now", out);
+    if (state.untried.length > 0) return giveUp(state, "gone", "the server now has a different version", out);
     state.current = true;
     return beginAnew(state, found, out);
   }
@@ -373,7 +373,7 @@ function forged(state: ReaderState, slot: Slot, conn: ConnId, now: Now, out: Eff
   if (state.fetching !== null) askAgain(state.fetching, slot);
   if (state.givers !== null)
     refusedBy(state, state.givers, conn, slot, { of: "forged", isFinal: false }, now, out);
-  else if (conn === state.conn) giveUp(state, "index_invalid", "it sent a wrong block", out);
+  else if (conn === state.conn) giveUp(state, "index_invalid", "the server sent a corrupt block", out);
 }
 
 /** @param wrong  null: it is what the index says, and on the disk if it is to be there */

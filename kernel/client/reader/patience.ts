@@ -11,7 +11,7 @@ export function leaveSilent(state: ReaderState, out: Effect[]): void {
   if (address === undefined) return;
   state.patience.silent.push(address);
   state.links.failures.delete(address); // so its rest does not grow: the silence takes time enough
-  giveUp(state, "unreachable", "no answer", out);
+  giveUp(state, "unreachable", "no response", out);
 }
 
 /** A server that is asked again has to get further than before: one that sends only its index would be asked without end. */

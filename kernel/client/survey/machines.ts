@@ -197,7 +197,7 @@ function saidOfKey(by: Server, { names }: Server): string | null {
   const found = by.page?.problems.find(
     ({ about }) => about.startsWith(KEY_OF) && names.has(about.slice(KEY_OF.length)),
   );
-  return found === undefined ? null : `${nameOf(by)} says: ${found.what}`;
+  return found === undefined ? null : `${nameOf(by)} reports: ${found.what}`;
 }
 const KEY_OF = "key of ";
 

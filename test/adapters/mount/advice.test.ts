@@ -7,14 +7,14 @@ const DENIED = "fusermount3: mount failed: Permission denied\n";
 
 test("a user whose mount AppArmor denies learns the allowed places, and the file that adds one", () => {
   expect(adviceOnHelper(DENIED, UBUNTU)).toMatch(
-    /home folder, \/mnt.*\/etc\/apparmor\.d\/local\/fusermount3/,
+    /home directory, \/mnt.*\/etc\/apparmor\.d\/local\/fusermount3/,
   );
   expect(adviceOnHelper(DENIED, PLAIN)).not.toContain("/mnt");
 });
 
 test("unshare is advised only where it works", () => {
   expect(adviceWithoutHelper(PLAIN)).toMatch(/fuse3.*unshare -Urm/);
-  expect(adviceWithoutHelper(UBUNTU)).toMatch(/install the package fuse3$/);
+  expect(adviceWithoutHelper(UBUNTU)).toMatch(/install the fuse3 package$/);
 });
 
 test("the advice for containers lifts the profile of AppArmor, too", () => {

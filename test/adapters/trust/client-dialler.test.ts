@@ -324,11 +324,11 @@ describe("known_clusters as people write it", () => {
 
   test.each([
     ["UTF-16", Buffer.from(`\ufeffnode:1 ${other.id}\r\n`, "utf16le"), /:1:1: encoded as UTF-16/],
-    ["a pattern", `\n*.example.org ${other.id}\n`, /:2:1: the host of this line cannot be read/],
-    ["a hashed host", `|1|abc=|def= ${other.id}\n`, /cannot be read/],
-    ["a padded address", `10.0.0.010 ${other.id}\n`, /cannot be read/],
-    ["no host", `${other.id}\n`, /cannot be read/],
-    ["no blank", `node:1=${other.id}\n`, /cannot be read/],
+    ["a pattern", `\n*.example.org ${other.id}\n`, /:2:1: invalid host in this line/],
+    ["a hashed host", `|1|abc=|def= ${other.id}\n`, /invalid host in this line/],
+    ["a padded address", `10.0.0.010 ${other.id}\n`, /invalid host in this line/],
+    ["no host", `${other.id}\n`, /invalid host in this line/],
+    ["no blank", `node:1=${other.id}\n`, /invalid host in this line/],
   ])("with %s no unknown host is believed, and the file stays", async (_, text, says) => {
     const { address, accepted } = await serverWith(one);
     const { dialler, open } = client({ known: knownOf(text) });
@@ -408,6 +408,6 @@ test("opens a new session when the agent signs too late once", async () => {
 test("fails with the cause when the agent signs too late twice", async () => {
   const { address } = await serverWith(one);
   const { open, seen } = slowAgentClient(8_000, 8_000, 8_000);
-  await expect(open(address)).rejects.toThrow("the signature of the ssh-agent came too late");
+  await expect(open(address)).rejects.toThrow("ssh-agent signed too late");
   expect(seen).toMatchObject({ prompts: 2, failures: [{ name: "KeysWrong" }] });
 });

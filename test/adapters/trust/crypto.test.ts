@@ -31,7 +31,7 @@ test("a key file has its keys in order, whatever its ends of lines and comments 
 test.each([
   ["", "no key"],
   ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ8 me\n", "not a cluster key"],
-  [printClusterKey().replace("key-1", "key-2"), "a key of the type"],
+  [printClusterKey().replace("key-1", "key-2"), "unsupported key type"],
   [printClusterKey().slice(0, -9), "not a cluster key"],
   [Array.from({ length: CLUSTER_KEYS_MAX + 1 }, () => printClusterKey()).join(""), "keep at most"],
 ])("a wrong key file has no key and one reason: %j", (text, reason) => {

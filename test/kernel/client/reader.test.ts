@@ -441,7 +441,7 @@ test("a server that answers another question is left at once", () => {
   expect(reading).toMatchObject({
     ok: false,
     code: "unreachable",
-    detail: expect.stringContaining("another question"),
+    detail: expect.stringContaining("does not match the request"),
   });
   expect(seconds).toBeLessThan(5); // virtual ones
 });

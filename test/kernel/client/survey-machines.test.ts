@@ -174,7 +174,7 @@ test("a server that hears no other one, or lacks their key, is the cause itself"
   expect(silenceOfOne({ known: 0 }, [])?.cause).toMatch(OWN);
   expect(silenceOfOne({ known: 2 }, [{ about: "network", what: "" }])?.cause).toMatch(OWN);
   expect(silenceOfOne({ known: 0 }, [{ about: `key of ${ONE}`, what: "no key" }])?.cause).toBe(
-    "n3 says: no key",
+    "n3 reports: no key",
   );
   expect(silenceOfOne({ known: 1 }, [])).not.toHaveProperty("cause");
   // No server hears the first one either: its port may be the closed one.
@@ -258,9 +258,9 @@ test("a sound server is not blamed for a deaf one, also where no third one answe
 });
 
 test.each<readonly [string, readonly string[], Pages, string]>([
-  ["only one of the others says it", [`key of ${THREE}`], server(3), "n2 says: so"],
-  ["only that server says it", [], saying(3, [], `key of ${ONE}`), "n3 says: so"],
-  ["that server does not answer the user", [`key of ${THREE}`], {}, "n2 says: so"],
+  ["only one of the others says it", [`key of ${THREE}`], server(3), "n2 reports: so"],
+  ["only that server says it", [], saying(3, [], `key of ${ONE}`), "n3 reports: so"],
+  ["that server does not answer the user", [`key of ${THREE}`], {}, "n2 reports: so"],
 ])("another cluster key is the cause, and no port, where %s", (_, abouts, three, cause) => {
   const one = { ...saying(1, [THREE]), "/peers/": heardAt(2, TWO) };
   const found = look({ [ONE]: one, [TWO]: saying(2, [THREE], ...abouts), [THREE]: three });

@@ -121,7 +121,7 @@ test("BI19 BF10 two names that are one to a file system: refused there and told,
 
   // The client that sends it there is told at once, and nobody tries it again and again.
   const direct = await upload(BOTH, "/site/direct", 3);
-  expect(direct.stderr).toMatch(/index_conflict.*differ only in case or Unicode form/);
+  expect(direct.stderr).toMatch(/index_conflict.*differ only in case or Unicode normalisation/);
   const attempts = () => rig.logOf(3).split("download_aborted").length - 1;
   expect(attempts()).toBe(2);
   expect(snapshot(images)).toEqual(before);

@@ -1,0 +1,5 @@
+/** Counts in messages: "1 file", "2 files". */
+
+export function counted(count: number, singular: string, plural = `${singular}s`): string {
+  return `${count} ${count === 1 ? singular : plural}`;
+}
