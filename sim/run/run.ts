@@ -109,8 +109,14 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       if (cluster.damaged.has(spec.name) && cluster.deserted.has(spec.name)) return true;
       // A client that was sent only to lying servers, or that the others refused, learns of no other server.
       const isOpen = (name: string): boolean => cluster.hostile.size === 0 || !hasRefused(name, id);
+      // A closed server drops the connections of a client whose key has expired, or whose directory was removed.
+      const admits = (name: string): boolean => {
+        const site = cluster.sites.get(name);
+        if (site === undefined || nodes.get(name)?.security?.mode !== "closed") return true;
+        return site.levels > 0 && site.lasting.includes(spec.upload.key ?? "known");
+      };
       return !spec.upload.to.some(
-        (name) => isCore(script, name) && !cluster.hostile.has(name) && isOpen(name),
+        (name) => isCore(script, name) && !cluster.hostile.has(name) && isOpen(name) && admits(name),
       );
     };
     return oracle.convergence({
