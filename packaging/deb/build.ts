@@ -72,6 +72,9 @@ function buildPackage(folder: string): string {
     for (const path of SERVER_COMPLETIONS)
       symlinkSync(basename(path), join(root, path.replace(/ciruela(?=[^/]*$)/, "ciruela-server")));
     put(PYTHON_READER, readFileSync("readers/ciruela_reader.py"));
+    // Help texts and messages refer to pages in docs/, and those pages link to the top-level ones.
+    for (const page of ["CHANGELOG.md", "SECURITY.md", ...filesIn(".", "docs")])
+      put(`usr/share/doc/ciruela/${page}`, readFileSync(page));
     put("usr/share/doc/ciruela/copyright", licences(process.execPath));
     put("usr/share/doc/ciruela/NEWS.gz", gzipSync(readFileSync("CHANGELOG.md"), { level: 9 }));
     put("usr/share/doc/ciruela/changelog.gz", gzipSync(changelog(debianVersion(version)), { level: 9 }));

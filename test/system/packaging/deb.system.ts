@@ -53,6 +53,7 @@ test("it installs a server that runs, with pages and a configuration", () => {
   expect(machine.run("ciruela-server --check-config")).toContain("/srv/ciruela/site");
   for (const each of ["ciruela", "ciruela-sync", SERVICE])
     expect(machine.run(`man -w ${each}`)).toContain(each);
+  expect(machine.run("cat /usr/share/doc/ciruela/docs/reference/cli.md")).toContain(SERVICE);
   for (const file of [
     "bash-completion/completions/ciruela-server",
     "fish/vendor_completions.d/ciruela-server.fish",
