@@ -1,6 +1,6 @@
 /**
  * The events of a server's log, each with its level and members. The types of this table reach every line that a server
- * writes: an event that is missing here does not compile, and `docs/operations.md` is compared with it.
+ * writes: an event that is missing here does not compile, and `docs/reference/server.md` is generated from it.
  */
 export type TraceFields = Readonly<Record<string, string | number | boolean>>;
 

@@ -1,7 +1,7 @@
 /**
  * What a server says of itself and of its peer list on its page `/status/`, as a client reads it. Older servers say less.
  *
- * `docs/operations.md` describes the members of the page.
+ * `docs/reference/server.md` describes the members of the page.
  */
 import type { Contact } from "../contact.ts";
 import { keyOf, type MachineId, type VPath } from "../ids.ts";

@@ -4,7 +4,7 @@
  *
  *   of each server:  status, configuration, base directories, downloads, peers -> listings of the base directories -> done | silent
  *
- * `survey/routing.ts` decides how each page is fetched: directly, again, or through a relay. `docs/operations.md` describes the pages.
+ * `survey/routing.ts` decides how each page is fetched: directly, again, or through a relay. `docs/reference/server.md` describes the pages.
  */
 import type { Effect } from "../effect.ts";
 import type { Event } from "../event.ts";

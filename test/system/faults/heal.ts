@@ -19,7 +19,7 @@ export type Outcome = {
   readonly wrong: readonly string[];
 };
 
-/** Of `docs/scripting.md`; 70 is there too, and is a bug. */
+/** Of `docs/reference/cli.md`; 70 is there too, and is a bug. */
 const DOCUMENTED = [74, 75, 78];
 const LOG_SHOWN = 600;
 /** Two looks at what is old, and a try again of what failed. */
