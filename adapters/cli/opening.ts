@@ -62,7 +62,7 @@ export async function signingKeys(
   const { printPublicKey } = await import("../keys/public.ts");
   const { keys, problems, warnings } = await gatherKeys({ files, variables }, process.env);
   const printed = keys.map(({ publicKey }) => printPublicKey(publicKey));
-  if (problems.length === 0) voice.keys(printed, warnings);
+  if (problems.length === 0) voice.keys(printed, warnings, keys);
   return { keys, problems };
 }
 

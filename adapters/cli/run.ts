@@ -12,6 +12,7 @@ import type { Voice } from "./output/voice.ts";
 import { onSignal } from "./signals.ts";
 import { loadClient, parseCommandLine, type Typed } from "./words/command-line.ts";
 import { tableOf } from "./words/option-table.ts";
+import type { ClusterOptions } from "./words/options.ts";
 import { unreadableWord } from "./words/raw-words.ts";
 
 const STDOUT = 1;
@@ -70,7 +71,7 @@ async function refuse(words: readonly string[], { code, detail }: Refused<Troubl
 async function perform(typed: Typed): Promise<number> {
   const command = await loadCommand(typed.kind);
   const { exits = SYSEXIT_OF, uploads = false } = command;
-  const voice = await voiceOf(typed, uploads);
+  const voice = usesConciseFormat(typed) ? await conciseVoiceOf(typed) : await voiceOf(typed, uploads);
   manner.tellsUploads = uploads;
   let interrupted: number | null = null;
   onSignal((signal, status) => {
@@ -96,6 +97,10 @@ async function perform(typed: Typed): Promise<number> {
   };
   const status = await command
     .run(typed, { voice, exits, stop: stop.signal, manner, version, table })
+    .then(async (code) => {
+      await voice.terminal?.prepareSummary();
+      return code;
+    })
     .catch(crashed);
   return manner.hasResult ? ended(voice, interrupted ?? status) : status;
 }
@@ -127,6 +132,49 @@ function elapsedMs(): number {
   return Math.round(performance.now());
 }
 
+/** `--print-progress` requests lines instead of a display that is redrawn. */
+function canRedraw(progressMs: number | null): boolean {
+  return isatty(STDERR) && process.env["TERM"] !== "dumb" && progressMs === null;
+}
+
+/** The options that affect the concise format. Only some commands have them. */
+type ConciseOptions = Typed &
+  Partial<Pick<ClusterOptions, "clusters">> & { readonly plain?: boolean; readonly canary?: object | null };
+
+function usesConciseFormat({ plain, json }: ConciseOptions): boolean {
+  return plain === false && json !== true && isatty(STDOUT) && isatty(STDERR);
+}
+
+async function conciseVoiceOf({
+  kind,
+  port,
+  progressMs = null,
+  clusters = [],
+  canary = null,
+}: ConciseOptions): Promise<Voice> {
+  const { createTerminalVoice } = await import("./output/terminal/terminal-voice.ts");
+  const { screenNow } = await import("./output/picture.ts");
+  return createTerminalVoice({
+    stdout,
+    stderr,
+    screen: screenNow,
+    canRedraw: canRedraw(progressMs),
+    progressMs: canRedraw(progressMs) ? DRAW_MS : (progressMs ?? LINE_MS),
+    showsScan: kind === "sync",
+    hasSeveralClusters: clusters.length > 1,
+    isCanary: canary !== null,
+    now: Date.now,
+    async surveyAfter(upload, awaitsRevert) {
+      const { surveyAfterFailure } = await import("./steps/summary-queries.ts");
+      return surveyAfterFailure({ port, clusters }, upload, awaitsRevert);
+    },
+    async lookUpNames(servers) {
+      const { lookUpHostnames } = await import("./steps/summary-queries.ts");
+      return lookUpHostnames(servers, port);
+    },
+  });
+}
+
 /** A voice is loaded when it is needed, so that `--help` is fast. */
 async function voiceOf(
   { json, progressMs = null }: Pick<Typed, "json" | "progressMs">,
@@ -137,9 +185,7 @@ async function voiceOf(
     return createJson({ version, stdout, uploads, progressMs: progressMs ?? JSON_MS });
   }
   const lines = { version, stdout, stderr, elapsedMs };
-  const drawable = isatty(STDERR) && process.env["TERM"] !== "dumb";
-  // With an interval the user wants lines.
-  if (!drawable || progressMs !== null) {
+  if (!canRedraw(progressMs)) {
     const { createLines } = await import("./output/lines.ts");
     return createLines({ ...lines, progressMs: progressMs ?? LINE_MS });
   }

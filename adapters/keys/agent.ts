@@ -40,6 +40,7 @@ export async function agentKeys(socket: string, isOptional = false): Promise<rea
     const name = `key ${printFingerprint(parsed.key)}${comment === "" ? "" : ` ${shown(comment)}`}`;
     keys.push({
       publicKey: parsed.key,
+      comment,
       sign: (bytes) => signedBy(socket, blob, name, bytes),
       agent: { isOptional },
     });

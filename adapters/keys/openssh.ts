@@ -92,7 +92,10 @@ export function isReadable({ cipher, kdf }: OpenSshKey): boolean {
  * @param passphrase  null for a key without one
  * Refuses: `locked` when the passphrase does not open it, `damaged` when that is not the reason.
  */
-export function seedOf(key: OpenSshKey, passphrase: string | null): Buffer | "locked" | "damaged" {
+export function seedOf(
+  key: OpenSshKey,
+  passphrase: string | null,
+): { readonly seed: Buffer; readonly comment: string } | "locked" | "damaged" {
   const bytes = passphrase === null ? key.secret : decrypt(key, passphrase);
   if (bytes === null) return "locked";
   const fields = fieldsOf(bytes);
@@ -101,9 +104,8 @@ export function seedOf(key: OpenSshKey, passphrase: string | null): Buffer | "lo
   fields.string(); // type
   fields.string(); // public half
   const pair = fields.string();
-  return fields.isCut() || pair.length !== 2 * ED25519_SEED_BYTES
-    ? "damaged"
-    : pair.subarray(0, ED25519_SEED_BYTES);
+  if (fields.isCut() || pair.length !== 2 * ED25519_SEED_BYTES) return "damaged";
+  return { seed: pair.subarray(0, ED25519_SEED_BYTES), comment: fields.string().toString() };
 }
 
 /** Null when it can be seen that the passphrase is wrong. */

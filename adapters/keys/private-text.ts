@@ -10,6 +10,7 @@ import { keyOfBlob } from "./public.ts";
 
 export type PrivateKey = {
   readonly publicKey: PublicKey;
+  readonly comment?: string;
   /** A raw Ed25519 signature of 64 bytes. */
   readonly sign: (bytes: Uint8Array) => Uint8Array;
 };
@@ -101,12 +102,14 @@ function ofOpenSsh(key: OpenSshKey | null, file: string): PrivateKey | LockedKey
   const stored = keyOfBlob(key.publicBlob);
   if (typeof stored === "string") return damaged(stored);
   const open = (passphrase: string | null): PrivateKey | string | null => {
-    const seed = seedOf(key, passphrase);
-    if (seed === "locked") return null;
-    if (seed === "damaged") return damaged("a part is missing");
-    const own = keyOf(createPrivateKey({ key: pkcs8Of(seed), format: "der", type: "pkcs8" }));
+    const secret = seedOf(key, passphrase);
+    if (secret === "locked") return null;
+    if (secret === "damaged") return damaged("a part is missing");
+    const own = keyOf(createPrivateKey({ key: pkcs8Of(secret.seed), format: "der", type: "pkcs8" }));
     // Signing with halves that do not belong together gives the secret away.
-    return own?.publicKey === stored.key ? own : damaged("its public and private halves do not match");
+    return own?.publicKey === stored.key
+      ? { ...own, comment: secret.comment }
+      : damaged("its public and private halves do not match");
   };
   if (key.cipher === "none") return open(null) ?? damaged("a part is missing");
   const closed = isReadable(key) ? null : unreadable(key.cipher);

@@ -11,6 +11,8 @@ import { parsePublicKeys } from "./public.ts";
 /** Also one whose private half is somewhere else. */
 export type SigningKey = {
   readonly publicKey: PublicKey;
+  /** The comment in the key file or the agent, such as `deploy@ci`. */
+  readonly comment?: string;
   readonly sign: (bytes: Uint8Array) => Uint8Array | Promise<Uint8Array>;
   /** Present if an ssh-agent holds the key. `isOptional`: the user did not name it, so it is skipped if the agent refuses it. */
   readonly agent?: { readonly isOptional: boolean };

@@ -236,7 +236,7 @@ function isBehind(server: Surveyed, image: ImageId): boolean {
 }
 
 /** A server that does not tell its versions, as one of 0.6.12, still lists the image that it has. */
-function shownBy({ versions, holdings }: Surveyed): ImageId | null {
+export function shownBy({ versions, holdings }: Surveyed): ImageId | null {
   const present = versions?.find(({ isPresent }) => isPresent)?.image;
   return present ?? holdings.find(({ state }) => state === "complete")?.image ?? null;
 }

@@ -17,7 +17,7 @@ test("an upload has a line with share, bytes, rate and rest, and one with the st
   const reports = [progress(), ...received(1, ["n2", "n3"]), rejected("no_config")];
   expect(drawUploads(uploadsOf(...reports), PLAIN)).toEqual([
     "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
-    "  has it: n1; waiting for: n2, n3; refused: 10.0.0.1:24783",
+    "  live: n1; waiting for: n2, n3; rejected: 10.0.0.1:24783",
   ]);
 });
 
@@ -27,7 +27,7 @@ test("an upload that was accepted and has moved nothing yet is at its beginning"
 
 test("a server that gives up is no longer fetching, and what has finished is no longer drawn", () => {
   const reports = [progress({ waitingFor: ["n1"] }), ABORTED];
-  expect(drawUploads(uploadsOf(...reports), PLAIN)[1]).toBe("  waiting for: n1; gave up: n2");
+  expect(drawUploads(uploadsOf(...reports), PLAIN)[1]).toBe("  waiting for: n1; aborted: n2");
   expect(drawUploads(uploadsOf(progress(), finished(true)), PLAIN)).toEqual([]);
 });
 

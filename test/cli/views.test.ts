@@ -247,7 +247,7 @@ test("at a terminal the picture is drawn in its place, below what was said, and 
     `safe to disconnect: 1 servers hold all blocks of ${IMAGE}`,
     expect.stringMatching(/^n1.example.org:\/site\/current: rejected by/),
     "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
-    "  has it: n1; waiting for: n2; refused: 10.0.0.1:24783",
+    "  live: n1; waiting for: n2; rejected: 10.0.0.1:24783",
   ]);
   voice.report(finished(false));
   voice.result(3, 1);

@@ -14,6 +14,7 @@ import {
   flag,
   hidden,
   PORT,
+  PLAIN,
   REDO,
   required,
   TRUSTED_BASE,
@@ -43,6 +44,7 @@ export default command({
       "do not prompt: upload without showing the diff, and only warn about an untrusted signer",
     ),
     editor: { options: [hidden("--editor <PROGRAM>", "ignored; accepted for compatibility with 0.6.12")] },
+    plain: PLAIN,
   },
   common: ["--dir", "--file", "--identity", "--yes"],
   examples: [

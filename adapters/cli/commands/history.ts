@@ -8,10 +8,11 @@ import { SYSEXIT } from "../exit.ts";
 import { reading } from "../opening.ts";
 import { jsonObject } from "../output/objects.ts";
 import { namesOf } from "../output/servers.ts";
+import { type HistoryEntry, renderHistory } from "../output/terminal/history-table.ts";
 import type { Voice } from "../output/voice.ts";
 import { parseReading } from "../words/arguments.ts";
-import { DIR, readOptions, type ReadOptions } from "../words/options.ts";
-import { type Amounts, amountsOf, amountsSentence, changesBetween } from "../steps/changes.ts";
+import { DIR, PLAIN, readOptions, type ReadOptions } from "../words/options.ts";
+import { amountsOf, amountsSentence, changesBetween } from "../steps/changes.ts";
 import { byCause } from "../steps/denials.ts";
 import type { Trust } from "../steps/trust.ts";
 import {
@@ -20,6 +21,7 @@ import {
   lackOf,
   readVersion,
   type ShownVersion,
+  type Signed,
   signedSentence,
   signingSentence,
   VERSION_STATUSES,
@@ -28,7 +30,7 @@ import {
 } from "../steps/versions.ts";
 
 export default command({
-  options: { ...readOptions("60s"), dir: DIR },
+  options: { ...readOptions("60s"), dir: DIR, plain: PLAIN },
   common: ["--dir", "--json"],
   examples: ["ciruela history -d /site/current web1", "ciruela history -d /site/current --json web1"],
   remarks: [
@@ -58,40 +60,65 @@ async function history(
     indexes.set(version.image, index);
     return index;
   };
+  const entries: HistoryEntry[] = [];
   for (const version of versions) {
     const before = predecessorIn({ versions }, version);
     const [newer, older] = before === null ? [null, null] : [await known(version), await known(before)];
     const amounts = newer === null || older === null ? null : amountsOf(changesBetween(older, newer));
-    tellVersion(path, version, found.value, amounts, voice);
+    const entry = {
+      ...version,
+      original: originalOf(version),
+      servers: serversOf(version, found.value),
+      changes: amounts,
+    };
+    if (voice.terminal === undefined) tellVersion(path, version, entry, voice);
+    else entries.push(entry);
   }
   for (const other of found.value.versions.filter((each) => !versions.includes(each))) {
-    const message = `--trusted-keys leaves out ${other.isPresent ? "the present" : "a kept"} version: ${lackOf(other, trust)}`;
+    const message = `--trusted-keys excludes ${other.isPresent ? "the current" : "a kept"} version: ${lackOf(other, trust)}`;
     voice.note(
       `warning: ${message}`,
       jsonObject("warning", { reason: "not_signed", message, path, image: other.image }),
     );
   }
-  for (const [words, silent] of byCause(found.value.silent))
-    voice.note(`note: ${namesOf(silent)} ${words}, and may have other versions`);
+  const { silent, arriving } = found.value;
+  if (voice.terminal === undefined)
+    for (const [words, some] of byCause(silent))
+      voice.note(`note: ${namesOf(some)} ${words}, and may have other versions`);
+  else {
+    const facts = { path, entries, arriving: arriving?.image ?? null, silent, nowMs: Date.now() };
+    voice.terminal.conclude(renderHistory(facts, voice.terminal.columns()));
+  }
   return SYSEXIT.ok;
+}
+
+/** The first deployment of a version that was deployed again later. The last signature of a canary rollout is not a second deployment. */
+function originalOf({ first, key, timestamp }: ShownVersion): Signed | null {
+  return first === null || (first.key === key && timestamp - first.timestamp <= RELEASE_END_MS)
+    ? null
+    : first;
+}
+
+/** Unreachable servers count towards the total. For a kept version, servers that are too old to keep a history do not. */
+function serversOf(
+  { isPresent, shownBy, holders }: ShownVersion,
+  { servers, telling, silent }: Versions,
+): HistoryEntry["servers"] {
+  return isPresent ? [shownBy, servers + silent.length] : [holders.length, telling + silent.length];
 }
 
 function tellVersion(
   path: VPath,
   version: ShownVersion,
-  { servers, telling }: Versions,
-  amounts: Amounts | null,
+  { servers: [on, total], changes: amounts, original }: HistoryEntry & { readonly original: Signed | null },
   voice: Voice,
 ): void {
   const { image, isPresent, isTakenBack, afterFailed, timestamp, key, comment } = version;
-  const on = isPresent ? version.shownBy : version.holders.length;
   const first = version.first ?? version;
   const what = amounts === null ? "" : `  ${amountsSentence(amounts)}`;
-  const where = `on ${on} of ${isPresent ? servers : telling} servers`;
+  const where = `on ${on} of ${total} servers`;
   const back = isTakenBack ? "  taken back" : afterFailed ? "  `after` failed" : "";
-  // The last signature of a canary release is no second upload.
-  const isOnce = first.key === key && timestamp - first.timestamp <= RELEASE_END_MS;
-  const published = isOnce ? "" : `  published ${signingSentence(first)}`;
+  const published = original === null ? "" : `  published ${signingSentence(first)}`;
   voice.data(
     `${image}  ${isPresent ? "present" : "kept"}  ${signedSentence(version)}${what}  ${where}${back}${published}`,
     jsonObject("version of history", {

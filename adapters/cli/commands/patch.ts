@@ -26,8 +26,8 @@ import { jsonObject } from "../output/objects.ts";
 import { newestOf } from "../output/origin.ts";
 import { CHANGE_REASONS, READING_REASONS, sentenceOf } from "../output/reasons.ts";
 import { followedSentence, supersededSentence } from "../output/sentences.ts";
-import { quoted, textOfPath } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
+import { formatBytes, quoted, shortId, textOfPath } from "../output/text.ts";
+import { displayId, type Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
 import {
@@ -36,6 +36,7 @@ import {
   ONE_CLUSTER_OPTIONS,
   OLD_IMAGE,
   optional,
+  PLAIN,
   REDO,
   type Row,
   TRUSTED_BASE,
@@ -78,6 +79,7 @@ const OPTIONS = {
   oldImage: OLD_IMAGE,
   dryRun: flag("--dry-run", "show the changes without deploying them"),
   trustedKeys: TRUSTED_BASE,
+  plain: PLAIN,
 };
 type PatchCommand = Decided<typeof OPTIONS, typeof parse>;
 
@@ -208,7 +210,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
         shown: (report) => ofPatch(report, path, expanded),
       });
       if (!("by" in ended)) return ended.status;
-      const message = supersededSentence(path, ended.by);
+      const message = supersededSentence(path, displayId(voice, ended.by));
       if (ended.kind === "superseded")
         return voice.fail("superseded", `${message}: run the command again, or use --redo`, SYSEXIT.again, {
           winner: ended.by,
@@ -217,7 +219,9 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
       if (ended.isIn === true) expanded = { ...expanded, edits: [], entries: new Map() };
       left -= 1;
       voice.note(
-        ended.isIn === true ? followedSentence(path, ended.by) : `${message}: applying the change to it`,
+        ended.isIn === true
+          ? followedSentence(path, displayId(voice, ended.by))
+          : `${message}: applying the change to it`,
       );
       return null;
     };
@@ -246,6 +250,12 @@ async function dryRun({ index }: Base, { base }: Edited, folder: string, voice: 
   if (!staged.ok) return voice.fail("source", staged.detail, SYSEXIT.local);
   const made = await sealTree(overlay(base, staged.value));
   tellDifferences(differencesBetween(index, made), voice);
+  if (voice.terminal !== undefined) {
+    const change = `from ${shortId(index.image)} to ${shortId(made.image)}`;
+    const size = `${formatBytes(staged.value.totalBytes)} of local files`;
+    voice.terminal.conclude([`Dry run: would change the version ${change} (${size}). Nothing was changed.`]);
+    return SYSEXIT.ok;
+  }
   const amount = `${staged.value.totalBytes} bytes are read from this machine`;
   voice.note(
     `the image would change from ${index.image} to ${made.image}; ${amount}`,

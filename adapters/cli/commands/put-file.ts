@@ -12,6 +12,7 @@ import {
   DIR,
   hidden,
   OLD_IMAGE,
+  PLAIN,
   REDO,
   required,
   TRUSTED_BASE,
@@ -33,6 +34,7 @@ export default command({
     redo: REDO,
     oldImage: OLD_IMAGE,
     trustedKeys: TRUSTED_BASE,
+    plain: PLAIN,
   },
   common: ["--dir", "--source", "--file", "--identity", "--redo"],
   examples: [

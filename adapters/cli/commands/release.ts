@@ -9,21 +9,32 @@ import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { namesOf } from "../output/servers.ts";
 import { printable } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
+import { displayId, type Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { canarySteps } from "../words/canary-steps.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
-import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version } from "../words/options.ts";
+import {
+  flag,
+  ONE_CLUSTER_OPTIONS,
+  optional,
+  PLAIN,
+  trustedKeys,
+  type Values,
+  version,
+} from "../words/options.ts";
 import { exitOfCanaries, withCanaries } from "../steps/canary.ts";
 import {
+  announce,
   failing,
   failWithoutVersion,
+  type Plan,
   refusedIn,
   signAgain,
   type Situation,
   situationOf,
   tellDryRun,
 } from "../steps/sign-again.ts";
+import { NO_SIGNER } from "../steps/signer.ts";
 import { chosenIn, signedSentence, versionsSentence } from "../steps/versions.ts";
 
 const VERBS = ["stop", "retry"] as const;
@@ -41,6 +52,7 @@ const OPTIONS = {
   ),
   trustedKeys: trustedKeys("require the target version to be signed by a key in FILE"),
   dryRun: flag("--dry-run", "show what would happen without changing anything"),
+  plain: PLAIN,
 };
 type ReleaseCommand = Decided<typeof OPTIONS, typeof parse>;
 
@@ -79,9 +91,10 @@ export default command({
 function parse({ dir, to, canary }: Values<typeof OPTIONS>, words: readonly string[]) {
   const [verb, ...hosts] = words.filter((word) => word !== "--");
   const wanted = VERBS.find((each) => each === verb);
-  if (wanted === undefined) return refused("see_help", "write `ciruela release stop` or `release retry`");
+  if (wanted === undefined)
+    return refused("see_help", "missing subcommand: use `ciruela release stop` or `ciruela release retry`");
   if (wanted === "stop" && (canary !== null || to !== null))
-    return refused("see_help", "--canary and --to are for `release retry`");
+    return refused("see_help", "--canary and --to apply only to `release retry`");
   return allOf({ wanted: accepted(wanted), path: dirOf(dir), clusters: oneClusterOf(hosts) });
 }
 
@@ -98,7 +111,7 @@ async function stop(
   if (newest === null || !isOpen)
     return fail(
       "nothing_open",
-      `${printable(path)}: all servers that answer show ${newest?.image ?? "nothing"}: there is nothing to stop; \`ciruela rollback\` returns to the version before`,
+      `${printable(path)}: there is nothing to stop, because every reachable server is serving ${newest === null ? "nothing" : displayId(voice, newest.image)}; use \`ciruela rollback\` to return to the previous version`,
     );
   const stopped = takenBackBy(found, newest);
   const before = beforeIn(found, newest);
@@ -106,9 +119,11 @@ async function stop(
   const refusal = staying === null ? null : refusedIn(command, found, staying.image, voice);
   if (refusal !== null) return refusal;
   if (stopped !== null) {
-    const sentence = `${printable(path)}: ${stopped.image} is taken back already, and ${newest.image} stays`;
-    if (dryRun) return tellDryRun(voice, sentence, { path, image: newest.image, old_image: stopped.image });
-    voice.note(sentence);
+    const sentence = `${printable(path)}: ${stopped.image} is already cancelled; keeping ${newest.image}`;
+    const target = found.versions.find(({ image }) => image === newest.image) ?? { ...newest, ...NO_SIGNER };
+    const plan: Plan = { sentence, operation: { kind: "stop", path, target, from: stopped.image } };
+    if (dryRun) return tellDryRun(voice, plan, { path, image: newest.image, old_image: stopped.image });
+    announce(voice, plan);
     return signAgain(command, newest.image, { signedAt: newest.timestamp }, voice, keys);
   }
   if (before === null)
@@ -116,11 +131,12 @@ async function stop(
       voice,
       path,
       found,
-      `${printable(path)}: ${newest.image} is the first version, or no server keeps the one before: there is nothing to go back to; upload a corrected one`,
+      `${printable(path)}: there is no version to return to, because ${displayId(voice, newest.image)} is the first one or no server kept the previous one; deploy a corrected version instead`,
     );
-  const sentence = `${printable(path)}: ${newest.image} is taken back, and ${before.image}, ${signedSentence(before)}, stays`;
-  if (dryRun) return tellDryRun(voice, sentence, { path, image: before.image, old_image: newest.image });
-  voice.note(sentence);
+  const sentence = `${printable(path)}: cancelling ${newest.image} and keeping ${before.image}, ${signedSentence(before)}`;
+  const plan: Plan = { sentence, operation: { kind: "stop", path, target: before, from: newest.image } };
+  if (dryRun) return tellDryRun(voice, plan, { path, image: before.image, old_image: newest.image });
+  announce(voice, plan);
   return signAgain(command, before.image, { signedAt: wayBackFrom(newest) }, voice, keys);
 }
 
@@ -136,7 +152,7 @@ async function retry(
   if (arriving !== null)
     return fail(
       "nothing_open",
-      `${printable(path)}: ${arriving.image} is on its way: wait for it, or \`ciruela release stop\` first`,
+      `${printable(path)}: ${displayId(voice, arriving.image)} is still being deployed: wait for it, or run \`ciruela release stop\` first`,
     );
   const named = command.to === null ? null : chosenIn(found, command.to);
   if (named?.ok === false) return fail(named.code, versionsSentence(path, named));
@@ -146,25 +162,26 @@ async function retry(
       voice,
       path,
       found,
-      `${printable(path)}: a check has refused ${refused.image}, and no server has it any more: upload it again`,
+      `${printable(path)}: a \`check\` hook rejected ${displayId(voice, refused.image)}, and no server has kept it: deploy it again with \`ciruela sync\``,
     );
   if (target === null)
     return fail(
       "nothing_open",
-      `${printable(path)}: no version was refused or taken back: there is nothing to try again`,
+      `${printable(path)}: there is nothing to retry, because no version was rejected or cancelled`,
     );
   const refusal = refusedIn(command, found, target.image, voice);
   if (refusal !== null) return refusal;
   const present = found.versions.find(({ isPresent }) => isPresent) ?? null; // of a first version there is none
   const where = target === present && found.behind.length > 0 ? `, for ${namesOf(found.behind)}` : "";
-  const sentence = `${printable(path)}: ${target.image}, ${signedSentence(target)}, is released again${where}`;
+  const sentence = `${printable(path)}: retrying ${target.image}, ${signedSentence(target)}${where}`;
+  const plan: Plan = { sentence, operation: { kind: "redeploy", path, target } };
   if (dryRun)
-    return tellDryRun(voice, sentence, {
+    return tellDryRun(voice, plan, {
       path,
       image: target.image,
       old_image: present?.image ?? target.image,
     });
-  voice.note(sentence);
+  announce(voice, plan);
   const job: UploadJob = {
     source: "" as RootName, // nothing is read
     path,

@@ -16,16 +16,27 @@ import { command, type Decided } from "../command.ts";
 import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { signing } from "../opening.ts";
 import { namesOf } from "../output/servers.ts";
-import { printable } from "../output/text.ts";
-import type { Voice } from "../output/voice.ts";
+import { printable, shortId } from "../output/text.ts";
+import type { Operation } from "../output/terminal/operation.ts";
+import { displayId, type Voice } from "../output/voice.ts";
 import { allOf, dirOf } from "../words/arguments.ts";
 import { oneClusterOf } from "../words/entry-points.ts";
-import { flag, ONE_CLUSTER_OPTIONS, optional, trustedKeys, type Values, version } from "../words/options.ts";
+import {
+  flag,
+  ONE_CLUSTER_OPTIONS,
+  optional,
+  PLAIN,
+  trustedKeys,
+  type Values,
+  version,
+} from "../words/options.ts";
 import { amountsOf, amountsSentence, changesBetween, tellChanges } from "../steps/changes.ts";
 import { readingSentence } from "../steps/read.ts";
 import {
+  announce,
   failing,
   failWithoutVersion,
+  type Plan,
   refusedIn,
   signAgain,
   type Situation,
@@ -50,6 +61,7 @@ const OPTIONS = {
   ),
   trustedKeys: trustedKeys("require the rollback target to be signed by a key in FILE"),
   dryRun: flag("--dry-run", "show the target version and the differences without rolling back"),
+  plain: PLAIN,
 };
 type RollbackCommand = Decided<typeof OPTIONS, typeof parse>;
 
@@ -94,10 +106,10 @@ async function rollback(
   const named = command.to === null ? null : chosenIn(found, command.to);
   if (named?.ok === false) return fail(named.code, versionsSentence(path, named));
   const target = named?.value ?? defaultTargetOf(found);
-  if (target === null) return failWithoutVersion(voice, path, found, noTargetMessage(path, found));
+  if (target === null) return failWithoutVersion(voice, path, found, noTargetMessage(path, found, voice));
   const newest = newestIn(found) ?? target;
   const from = found.versions.find(({ image }) => image === newest.image);
-  const signed = from === undefined ? "which is on its way" : signedSentence(from);
+  const signed = from === undefined ? "which is still being deployed" : signedSentence(from);
   const isSame = newest.image === target.image;
   const isOnItsWay = found.arriving?.image === newest.image;
   const lacking = [
@@ -106,7 +118,9 @@ async function rollback(
     ...found.silent,
   ];
   if (isSame && lacking.length === 0) {
-    voice.note(`${printable(path)}: ${target.image} is the present version: nothing to do`);
+    voice.note(
+      `${printable(path)}: ${displayId(voice, target.image)} is already the current version: nothing to do`,
+    );
     return EXIT.ok;
   }
   const refusal = refusedIn(command, found, target.image, voice);
@@ -114,20 +128,34 @@ async function rollback(
   const skipped = named === null ? skippedForHookIn(found, newest, target) : null;
   if (skipped !== null)
     voice.note(
-      `${printable(path)}: skipped ${skipped.image} because its \`after\` hook failed; to roll back to it, use --to ${skipped.image}`,
+      `${printable(path)}: skipped ${displayId(voice, skipped.image)} because its \`after\` hook failed; to roll back to it, use --to ${displayId(voice, skipped.image)}`,
     );
   const sentence = isSame
-    ? `${printable(path)}: ${target.image} once more, for ${namesOf(lacking)}; to return to another version, name it with --to`
+    ? `${printable(path)}: deploying ${target.image} again for ${namesOf(lacking)}; to roll back to another version, use --to`
     : `${printable(path)}: from ${newest.image}, ${signed}, back to ${target.image}, ${signedSentence(target)}`;
-  if (dryRun) return tellDifference(command, newest, from ?? null, target, sentence, voice);
-  voice.note(sentence);
+  if (named === null && !isSame && from !== undefined && wasRestoredAfter(from, target))
+    voice.note(
+      `warning: ${printable(path)} was already rolled back from ${shortId(target.image)} to ${shortId(from.image)}, so this rollback restores ${shortId(target.image)}; to go further back, use --to with an ID from \`ciruela history\``,
+    );
   const isStop = isOnItsWay && target === beforeIn(found, newest);
+  const isReversible =
+    named === null && !isStop && from?.afterFailed === false && !wasRestoredAfter(from, target);
+  const operation: Operation = isSame
+    ? { kind: "redeploy", path, target }
+    : { kind: "rollback", path, target, from: newest.image, isReversible };
+  if (dryRun) return tellDifference(command, newest, from ?? null, target, { sentence, operation }, voice);
+  announce(voice, { sentence, operation });
   if (isStop) return signAgain(command, target.image, { signedAt: wayBackFrom(newest) }, voice, keys);
   // The same once more: the command waits for it, and what it takes back stays so.
   if (isSame && isOnItsWay)
     return signAgain(command, target.image, { signedAt: newest.timestamp }, voice, keys);
   const way = { oldImage: newest.image, newest: newest.timestamp };
   return signAgain(command, target.image, way, voice, keys);
+}
+
+/** Whether `current` was first deployed before `replaced`, which means that its latest deployment undid `replaced`. */
+function wasRestoredAfter(current: ShownVersion, replaced: ShownVersion): boolean {
+  return current.first !== null && current.first.timestamp < replaced.timestamp;
 }
 
 function defaultTargetOf(found: Situation): ShownVersion | null {
@@ -141,7 +169,7 @@ function defaultTargetOf(found: Situation): ShownVersion | null {
 }
 
 /** Explains why there is no default target. Retained versions that were skipped remain available through `--to`. */
-function noTargetMessage(path: VPath, found: Situation): string {
+function noTargetMessage(path: VPath, found: Situation, voice: Voice): string {
   const newest = newestIn(found);
   const skipped = found.versions.filter(
     ({ image, afterFailed, isTakenBack }) => image !== newest?.image && (afterFailed || isTakenBack),
@@ -150,13 +178,13 @@ function noTargetMessage(path: VPath, found: Situation): string {
   if (suggested === undefined)
     return versionsSentence(path, {
       code: "no_such_version",
-      detail: "no version before the present one is kept",
+      detail: "no previous version was kept",
     });
   const causes = new Set(
-    skipped.map((each) => (each.isTakenBack ? "was taken back" : "failed its `after` hook")),
+    skipped.map((each) => (each.isTakenBack ? "was cancelled" : "failed its `after` hook")),
   );
   const problem = `other versions are retained, but each of them ${[...causes].join(" or ")}, so nothing was changed`;
-  const remedy = `to roll back anyway, choose one from \`ciruela history\`, such as --to ${suggested.image}`;
+  const remedy = `to roll back anyway, choose one from \`ciruela history\`, such as --to ${displayId(voice, suggested.image)}`;
   return `${printable(path)}: no_such_version: ${problem}; ${remedy}`;
 }
 
@@ -165,7 +193,7 @@ async function tellDifference(
   newest: { readonly image: ImageId },
   from: ShownVersion | null,
   target: ShownVersion,
-  sentence: string,
+  plan: Plan,
   voice: Voice,
 ): Promise<number> {
   const fail = failing(voice, command.path);
@@ -175,7 +203,7 @@ async function tellDifference(
   if (now?.ok === false) return fail(now.code, readingSentence(`${command.path} ${from?.image}`, now));
   const changes = now === null ? [] : changesBetween(now.index, then.index);
   tellChanges(changes, voice);
-  const amounts = now === null ? "" : `: ${amountsSentence(amountsOf(changes))}`;
+  const amounts = now === null ? null : amountsSentence(amountsOf(changes));
   const change = { path: command.path, image: target.image, old_image: newest.image };
-  return tellDryRun(voice, `${sentence}${amounts}`, change);
+  return tellDryRun(voice, plan, change, amounts);
 }

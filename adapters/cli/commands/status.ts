@@ -16,12 +16,13 @@ import {
   tellFeatures,
   tellUncounted,
 } from "../output/servers.ts";
+import { renderStatus } from "../output/terminal/status-table.ts";
 import { printable } from "../output/text.ts";
 import { denialWords, reasonOfDenial } from "../output/unreachable.ts";
 import type { Voice } from "../output/voice.ts";
 import { allOf, wrongDir } from "../words/arguments.ts";
 import { entryPointsOf } from "../words/entry-points.ts";
-import { optional, readOptions, trustedKeys, type Values } from "../words/options.ts";
+import { optional, PLAIN, readOptions, trustedKeys, type Values } from "../words/options.ts";
 import { mayNotRead, type Seen } from "../steps/denials.ts";
 import { failed, MAY_NOT_READ, patientSurvey } from "../steps/read.ts";
 
@@ -32,6 +33,7 @@ const OPTIONS = {
     "-d, --dir <PATH>",
     "show only this path, such as /site/current, or this base directory, such as /site (default: all)",
   ),
+  plain: PLAIN,
 };
 
 export default command({
@@ -43,7 +45,7 @@ export default command({
     "ciruela status -d /site --json web1",
   ],
   remarks: [
-    "The client queries every server of the cluster, and reports the version that each one has, its state and when it was last signed.",
+    "The client queries every server of the cluster, and reports the version that each one has, its state and when it was last signed. In a terminal, the output is a table with one row for each version. In a pipe or with --plain, it has one line for each server and path, with full image IDs.",
   ],
   statuses: { ...STATUSES, [SYSEXIT.ok]: "at least one server responded" },
   parse,
@@ -53,8 +55,15 @@ export default command({
     if (mayNotRead(servers)) return failed(voice, where, MAY_NOT_READ);
     if (!servers.some(({ answered }) => answered))
       return failed(voice, where, refused("unreachable", command.entryPoints.join(" ")));
-    const newest = newestOf(servers);
-    for (const server of servers) tellServer(server, newest, voice);
+    if (voice.terminal === undefined) {
+      const newest = newestOf(servers);
+      for (const server of servers) tellServer(server, newest, voice);
+    } else {
+      const { fetchClusterDetails } = await import("../steps/cluster-details.ts");
+      const details = await fetchClusterDetails(servers, command.port);
+      const facts = { ...details, servers, path: command.path, nowMs: Date.now() };
+      voice.terminal.conclude(renderStatus(facts, voice.terminal.columns()));
+    }
     tellUncounted(servers, voice);
     tellFeatures(servers, voice);
     return SYSEXIT.ok;

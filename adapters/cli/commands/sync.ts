@@ -15,6 +15,7 @@ import {
   CACHE,
   flag,
   optional,
+  PLAIN,
   repeated,
   trustedKeys,
   UPLOAD_OPTIONS,
@@ -45,6 +46,7 @@ const OPTIONS = {
   ),
   trustedKeys: trustedKeys("with --canary, require the rollback target to be signed by a key in FILE"),
   dryRun: flag("--dry-run", "show what would be uploaded and what each server has, without deploying"),
+  plain: PLAIN,
 };
 export type SyncCommand = Decided<typeof OPTIONS, typeof parse>;
 

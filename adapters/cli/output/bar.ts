@@ -1,48 +1,31 @@
-/** For people at a terminal: the sentences of `lines.ts`, and below them a picture that is redrawn in its place. */
+/** The plain lines of `lines.ts`, with a progress display below them. Used when stderr is a terminal and the concise format is off. */
 import type { Report } from "../../../kernel/report.ts";
 import { createFacts, learn } from "./facts.ts";
 import { createLines, type LineOptions } from "./lines.ts";
-import type { Output } from "./output.ts";
+import { createLiveRegion } from "./live-region.ts";
 import { drawScan, drawUploads, type Screen } from "./picture.ts";
 import type { Voice } from "./voice.ts";
 
 export type BarOptions = LineOptions & {
-  /** As it is now: windows change their size. */
+  /** Returns the current size, because the user can resize the window. */
   readonly screen: () => Screen;
 };
 
 export function createBar(options: BarOptions): Voice {
-  const { stderr, screen } = options;
+  const { stdout, stderr, screen } = options;
   const facts = createFacts();
+  const region = createLiveRegion(stderr);
   let scans = new Map<string, Extract<Report, { type: "scan" }>>();
-  let shown: readonly string[] = [];
-
-  function erase(): void {
-    if (shown.length === 0) return;
-    stderr.write(`\r${shown.length > 1 ? `\u001b[${shown.length - 1}A` : ""}\u001b[J`);
-    shown = [];
-  }
 
   function draw(): void {
     const now = screen();
-    const picture = [
+    region.show([
       ...[...scans.values()].slice(0, now.rows - 1).map((scan) => drawScan(scan, now)),
       ...(scans.size > 0 ? [] : drawUploads([...facts.uploads.values()], now)),
-    ];
-    if (picture.join("\n") === shown.join("\n")) return;
-    erase();
-    stderr.write(picture.join("\n"));
-    shown = picture;
+    ]);
   }
 
-  /** Lines stand above the picture, also those of stdout: it may be the same terminal. */
-  const above = (output: Output): Output => ({
-    write(text) {
-      erase();
-      output.write(text);
-    },
-  });
-  const lines = createLines({ ...options, stdout: above(options.stdout), stderr: above(stderr) });
+  const lines = createLines({ ...options, stdout: region.above(stdout), stderr: region.above(stderr) });
 
   return {
     ...lines,
@@ -54,6 +37,6 @@ export function createBar(options: BarOptions): Voice {
       if (report.type === "error") scans = new Map();
       draw();
     },
-    result: erase,
+    result: () => region.erase(),
   };
 }

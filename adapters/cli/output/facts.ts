@@ -19,6 +19,8 @@ export type UploadFacts = {
   readonly rejected: Map<string, string>;
   /** Name of a server to the reason of its giving up. */
   readonly aborted: Map<string, string>;
+  /** By machine ID, the report with which a server aborted the download. */
+  readonly abortReports: Map<string, Extract<Report, { type: "aborted" }>>;
   /** Names of servers that hold all blocks. */
   received: readonly string[];
   waitingFor: readonly string[];
@@ -91,6 +93,7 @@ export function learn(facts: Facts, report: Report): UploadFacts | null {
       break;
     case "aborted":
       upload.aborted.set(report.host, report.reason);
+      upload.abortReports.set(report.machine, report);
       break;
     case "confirmed":
       upload.confirmed.push(report.host);
@@ -147,6 +150,7 @@ function factsOf(
     accepted: [],
     rejected: new Map(),
     aborted: new Map(),
+    abortReports: new Map(),
     received: [],
     waitingFor: [],
     holders: [],

@@ -1,7 +1,8 @@
 /** What a terminal shows of uploads that run: lines that fit its width, made of facts alone. */
-import { type Report, WAIT_CAUSES } from "../../../kernel/report.ts";
+import type { Address } from "../../../kernel/ids.ts";
+import { type Report, type ServerName, WAIT_CAUSES } from "../../../kernel/report.ts";
 import type { UploadFacts } from "./facts.ts";
-import { holdersOf, nameOf, shareOf } from "./sentences.ts";
+import { nameOf, shareOf } from "./sentences.ts";
 import { nameOfServer } from "./servers.ts";
 import { formatBytes, formatClock, formatPart, printable } from "./text.ts";
 import { CAUSE_LABELS } from "./waiting.ts";
@@ -10,18 +11,24 @@ export type Screen = { readonly columns: number; readonly rows: number; readonly
 
 const BAR_MAX = 30;
 const BAR_MIN = 8;
-const GREEN = 32;
-const YELLOW = 33;
-const RED = 31;
+export const GREEN = 32;
+export const YELLOW = 33;
+export const RED = 31;
+
+type ServerNamer = (server: ServerName) => string;
 
 /** Two lines for an upload: its progress, and which servers have it. Uploads that do not fit the screen are counted. */
-export function drawUploads(uploads: readonly UploadFacts[], screen: Screen): readonly string[] {
+export function drawUploads(
+  uploads: readonly UploadFacts[],
+  screen: Screen,
+  namerFor: (upload: UploadFacts) => ServerNamer = () => nameOfServer,
+): readonly string[] {
   const open = uploads.filter(({ finished }) => finished === null);
   const room = Math.max(1, Math.floor((screen.rows - 2) / 2));
   const shown = open.slice(0, room);
   const more = open.length - shown.length;
   return [
-    ...shown.flatMap((upload) => [drawBar(upload, screen), drawHosts(upload, screen)]),
+    ...shown.flatMap((upload) => [drawBar(upload, screen), drawHosts(upload, screen, namerFor(upload))]),
     ...(more === 0 ? [] : [fit(`and ${more} more uploads`, screen.columns)]),
   ];
 }
@@ -42,7 +49,11 @@ export function drawFetching(
 export function screenNow(): Screen {
   const { columns, rows } = process.stderr;
   const noColor = process.env["NO_COLOR"] ?? "";
-  return { columns: columns > 0 ? columns : 80, rows: rows > 0 ? rows : 24, color: noColor === "" };
+  return {
+    columns: columns > 0 ? columns : 80,
+    rows: rows > 0 ? rows : 24,
+    color: noColor === "" && process.env["TERM"] !== "dumb",
+  };
 }
 
 function drawBar(upload: UploadFacts, screen: Screen): string {
@@ -72,12 +83,13 @@ function drawLine(name: string, bytes: number, total: number, numbers: string, s
 
 type Group = { readonly about: string; readonly names: readonly string[]; readonly color: number };
 
-function drawHosts(upload: UploadFacts, screen: Screen): string {
+function drawHosts(upload: UploadFacts, screen: Screen, name: ServerNamer): string {
+  const { holders, received } = upload;
   const groups: readonly Group[] = [
-    { about: "has it", names: holdersOf(upload), color: GREEN },
-    ...waitingGroups(upload),
-    { about: "gave up", names: [...upload.aborted.keys()], color: RED },
-    { about: "refused", names: [...upload.rejected.keys()], color: RED },
+    { about: "live", names: holders.length === 0 ? received : holders.map(name), color: GREEN },
+    ...waitingGroups(upload, name),
+    { about: "aborted", names: [...upload.aborted.keys()], color: RED },
+    { about: "rejected", names: rejectingServers(upload).map(name), color: RED },
   ];
   const filled = groups.filter(({ names }) => names.length > 0);
   if (filled.length === 0) {
@@ -99,15 +111,26 @@ function drawHosts(upload: UploadFacts, screen: Screen): string {
   return parts.length === 0 ? "" : `  ${parts.join("; ")}`;
 }
 
+function rejectingServers({ rejected }: UploadFacts): readonly ServerName[] {
+  return [...rejected.keys()].map((address) => ({
+    machine: null,
+    address: address as Address,
+    hostname: null,
+  }));
+}
+
 /** One group for each cause. Before the first progress report only the names of the servers are known. */
-function waitingGroups({ missing, unconfirmed, waitingFor }: UploadFacts): readonly Group[] {
+function waitingGroups(
+  { missing, unconfirmed, waitingFor }: UploadFacts,
+  name: ServerNamer,
+): readonly Group[] {
   const open = [...missing.filter(({ refusal }) => refusal === null), ...unconfirmed];
   return WAIT_CAUSES.map((cause) => ({
     about: CAUSE_LABELS[cause],
     names:
       cause === "pending" && missing.length === 0
         ? waitingFor
-        : open.filter((server) => (server.cause ?? "pending") === cause).map(nameOfServer),
+        : open.filter((server) => (server.cause ?? "pending") === cause).map(name),
     color: cause === "unreachable" ? RED : YELLOW,
   }));
 }
@@ -126,12 +149,12 @@ function groupText(about: string, names: readonly string[], room: number): strin
   return best;
 }
 
-function paint(text: string, color: number, screen: Screen): string {
+export function paint(text: string, color: number, screen: Screen): string {
   return screen.color && text !== "" ? `\u001b[${color}m${text}\u001b[39m` : text;
 }
 
 /** Cut to less than so many columns. */
-function fit(text: string, columns: number): string {
+export function fit(text: string, columns: number): string {
   if (widthOf(text) < columns) return text;
   let out = "";
   let width = 1;

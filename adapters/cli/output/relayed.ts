@@ -3,10 +3,16 @@ import type { Surveyed } from "../../../kernel/client/survey.ts";
 import { jsonObject } from "./objects.ts";
 import type { WARNING_REASONS } from "./reasons.ts";
 import { namesOf } from "./servers.ts";
+import { createServerNames } from "./terminal/server-names.ts";
+import { describeRelays } from "./terminal/server-state.ts";
 import type { Voice } from "./voice.ts";
 
 /** Prints one note for each relay. */
 export function noteRelayed(servers: readonly Surveyed[], voice: Voice): void {
+  if (voice.terminal !== undefined) {
+    for (const line of describeRelays(servers, createServerNames(servers))) voice.note(line);
+    return;
+  }
   const reason: keyof typeof WARNING_REASONS = "relayed";
   for (const relay of new Set(servers.flatMap(({ relayedBy }) => relayedBy ?? []))) {
     const relayed = servers.filter(({ relayedBy }) => relayedBy === relay);

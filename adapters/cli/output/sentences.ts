@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { failedEvent } from "../../../kernel/hook-report.ts";
-import type { Report } from "../../../kernel/report.ts";
+import type { Report, ServerName } from "../../../kernel/report.ts";
 import { labelOf } from "../words/entry-points.ts";
 import { type Facts, outstandingOf, type UploadFacts } from "./facts.ts";
 import { WHY_WORDS, wordsOf, wordsOfSource } from "./reasons.ts";
@@ -15,7 +15,10 @@ import { adviceOnRefusal } from "./unreachable.ts";
 
 const NAMES_MAX = 3;
 /** An --append-weak waits until the other upload has ended. */
-const ARRIVES = "already_uploading_different_version";
+export const ARRIVES = "already_uploading_different_version";
+
+export const NO_KEY_WARNING =
+  "warning: no private key was found, so servers will reject the upload: create one with `ssh-keygen -t ed25519`, or specify one with -i";
 
 export function nameOf({ cluster, path }: { readonly cluster: string; readonly path: string }): string {
   return printable(`${labelOf(cluster)}:${path}`);
@@ -29,11 +32,7 @@ export function keySentences(
   const count = `${publicKeys.length} private key${publicKeys.length === 1 ? "" : "s"}`;
   return [
     ...warnings.map((warning) => `warning: ${printable(warning)}`),
-    ...(publicKeys.length === 0
-      ? [
-          "warning: no private key was found, so servers will refuse uploads: create one with `ssh-keygen -t ed25519`, or name one with -i",
-        ]
-      : []),
+    ...(publicKeys.length === 0 ? [NO_KEY_WARNING] : []),
     `Ciruela ${version}: read ${count}, listing public:`,
     ...publicKeys.map((key) => `  ${key}`),
   ];
@@ -110,12 +109,16 @@ export function hookSentences(report: Extract<Report, { type: "received" | "abor
 }
 
 /** Servers that report no check, where others do. A server forgets at a restart that a version has passed. */
-export function uncheckedSentence(upload: UploadFacts): string | null {
-  const { holders, hooks } = upload;
+export function uncheckedServers({ holders, hooks }: UploadFacts): readonly ServerName[] {
   const isChecked = ({ machine }: (typeof holders)[number]): boolean =>
     machine !== null && hooks.get(machine)?.check === "passed";
   const others = holders.filter((each) => !isChecked(each));
-  if (others.length === 0 || others.length === holders.length) return null;
+  return others.length === holders.length ? [] : others;
+}
+
+export function uncheckedSentence(upload: UploadFacts): string | null {
+  const others = uncheckedServers(upload);
+  if (others.length === 0) return null;
   return `note: ${nameOf(upload)}: ${listOf(others.map(nameOfServer), ", ...")} checked nothing, or checked before a restart`;
 }
 
@@ -175,7 +178,7 @@ function isRefusedByAll(upload: UploadFacts): boolean {
 }
 
 /** Names of servers that have the image, and of those from which the client still expects it. */
-export function holdersOf({ holders, received }: UploadFacts): readonly string[] {
+function holdersOf({ holders, received }: UploadFacts): readonly string[] {
   return holders.length === 0 ? received : holders.map(nameOfServer);
 }
 

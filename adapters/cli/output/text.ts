@@ -38,6 +38,16 @@ function octalOf(character: string): string {
   return bytes.map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
 }
 
+const SHORT_ID_LENGTH = 8;
+
+/** Abbreviates an image ID. The result is longer than usual if that is needed to distinguish it from one of `others`. */
+export function shortId(image: string, others: readonly string[] = []): string {
+  let length = SHORT_ID_LENGTH;
+  for (const other of others.filter((each) => each !== image))
+    while (other.startsWith(image.slice(0, length))) length += 1;
+  return image.slice(0, length);
+}
+
 const UNITS = ["KiB", "MiB", "GiB", "TiB"];
 
 export function formatBytes(bytes: number): string {

@@ -35,25 +35,23 @@ export function waitingSentences(report: Waiting, servers: readonly Missing[]): 
       `waiting for ${group.length} servers (${label}): ${names}${group.length > NAMES_MAX ? ", ..." : ""}`,
     ];
   });
-  if (report.shortfall !== null) {
-    const { required, confirmed } = report.shortfall;
-    lines.push(
-      `waiting for more servers: --confirm requires ${required}, but only ${confirmed} are known; add a server, or lower --confirm`,
-    );
-  }
+  if (report.shortfall !== null) lines.push(shortfallSentence(report.shortfall));
   return lines.map((line) => `${nameOf(report)}: ${line}`);
 }
 
-export function membershipSentence({
-  cluster,
-  change,
-  server,
-}: Extract<Report, { type: "membership" }>): string {
+export function shortfallSentence({ required, confirmed }: NonNullable<Waiting["shortfall"]>): string {
+  return `waiting for more servers: --confirm requires ${required}, but only ${confirmed} are known; add a server, or lower --confirm`;
+}
+
+export function membershipSentence(
+  { cluster, change, server }: Extract<Report, { type: "membership" }>,
+  name: string = nameOfServer(server),
+): string {
   const what =
     change === "left"
       ? "is no longer in the peer list of any server; no longer waiting for it"
       : "has joined the cluster; waiting for it too";
-  return `${printable(labelOf(cluster))}: ${nameOfServer(server)} ${what}`;
+  return `${printable(labelOf(cluster))}: ${name} ${what}`;
 }
 
 /** Filters the reports of a command with many uploads, so that an unreachable server is reported once and not for each path. */

@@ -10,6 +10,7 @@ import type { ClusterOptions } from "../words/options.ts";
 import { EXIT } from "../exit.ts";
 import { nameOf } from "../output/sentences.ts";
 import { nameOfServer, namesOf } from "../output/servers.ts";
+import { createServerNames } from "../output/terminal/server-names.ts";
 import { quoted } from "../output/text.ts";
 import { adviceOnRefusal } from "../output/unreachable.ts";
 import type { Voice } from "../output/voice.ts";
@@ -53,7 +54,8 @@ export async function withCanaries(
         `${about}: ${namesOf(unable)} cannot wait for other servers: install this version there, or leave out --canary; nothing was sent`,
       );
     const silent = servers.filter(({ answered }) => !answered);
-    for (const [words, some] of byCause(silent))
+    // The concise format lists these servers in its summary.
+    for (const [words, some] of byCause(voice.terminal === undefined ? silent : []))
       voice.note(`note: ${about}: ${namesOf(some)} ${words}, and takes the version with the last step`);
     const groups = groupsOf(answering, steps);
     if (!groups.ok) return groups;
@@ -70,7 +72,13 @@ export async function withCanaries(
       );
       if (why !== null) return refused("not_signed", why);
     }
-    voice.note(`canary: ${about}: ${groups.value.map(namesOf).join(", then ")}, then all others`);
+    if (voice.terminal === undefined)
+      voice.note(`canary: ${about}: ${groups.value.map(namesOf).join(", then ")}, then all others`);
+    else {
+      const names = createServerNames(servers);
+      const order = groups.value.map((group) => names.list(group)).join(", then ");
+      voice.note(`Canary rollout of ${job.path}: ${order} first, then all other servers.`);
+    }
     jobs.push({ ...job, canary: { steps: groups.value.map(machinesOf), before } });
   }
   return accepted(jobs);

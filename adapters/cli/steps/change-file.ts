@@ -31,7 +31,7 @@ import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "./tem
 import { quoted } from "../output/text.ts";
 import { scopeOf, type Trust, trustOf } from "./trust.ts";
 import { type Ended, exitOf, upload } from "./upload.ts";
-import type { Voice } from "../output/voice.ts";
+import { displayId, type Voice } from "../output/voice.ts";
 import { asReceived } from "./replace-version.ts";
 import { watchRace, withOurs } from "./who-wins.ts";
 
@@ -179,7 +179,8 @@ async function perform(work: Work): Promise<Changed> {
         `note: the change was made to the version of ${command.clusters[0]?.name}: where another cluster has another one, run the command for that cluster alone`,
       );
     if (finished !== null) voice.report(won ? asReceived(finished) : finished);
-    if (won && seen.kind === "superseded") voice.note(followedSentence(command.path, seen.by));
+    if (won && seen.kind === "superseded")
+      voice.note(followedSentence(command.path, displayId(voice, seen.by)));
     return { kind: "uploaded", ended: { ...ended, succeeded: won } };
   }
 }
@@ -250,7 +251,7 @@ async function isRedone(
   { command, voice, asks }: Work,
   { kind, by: winner }: Extract<Outcome, { readonly by: ImageId }>,
 ): Promise<boolean> {
-  const message = supersededSentence(command.path, winner);
+  const message = supersededSentence(command.path, displayId(voice, winner));
   if (kind === "redo") {
     voice.note(`${message}: applying the change to it`);
     return true;
@@ -259,5 +260,6 @@ async function isRedone(
     voice.trouble("superseded", `${message}: run the command again, or use --redo`, { winner });
     return false;
   }
+  voice.terminal?.clearProgress();
   return agrees(`${message}. Apply your change to it?`);
 }

@@ -13,6 +13,7 @@ import { fromOf, read, survey } from "./read.ts";
 import { NO_TRUST } from "./trust.ts";
 import { nameOfServer } from "../output/servers.ts";
 import { nameOf } from "../output/sentences.ts";
+import { renderSyncPreview } from "../output/terminal/sync-preview.ts";
 import { formatBytes, quoted } from "../output/text.ts";
 import { adviceOnRefusal, denialWords } from "../output/unreachable.ts";
 import type { Voice } from "../output/voice.ts";
@@ -78,6 +79,15 @@ async function tellUpload(
     !command.allowEmpty &&
     fileCount(index) === 0 &&
     (old === null ? 0 : fileCount(old)) > 0;
+  // A key may upload where it may not read.
+  const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
+  if (voice.terminal !== undefined) {
+    const label = voice.terminal.labelOf({ cluster: name, path });
+    const sizes = { files: counts.files, bytes: index.totalBytes, newBytes: fresh };
+    const preview = { ...sizes, source, label, image: index.image, needsAllowEmpty: isRefused, servers };
+    if (hasResponded) voice.terminal.conclude(renderSyncPreview(preview));
+    return hasResponded;
+  }
   const refusal = isRefused
     ? "; it has no files, but the image at the destination has some: the upload needs --allow-empty"
     : "";
@@ -115,8 +125,7 @@ async function tellUpload(
         : `has ${holding.image}`;
     voice.data(`  ${nameOfServer(server)}  ${holding?.image === index.image ? "has this image" : has}`, null);
   }
-  // A key may upload where it may not read.
-  return servers.some(({ answered, denial }) => answered || denial === "may_not_read");
+  return hasResponded;
 }
 
 function countsOf(index: PackedIndex): { files: number; directories: number; links: number } {

@@ -6,6 +6,7 @@ import type { SigningKey } from "../../keys/private.ts";
 import { EXIT } from "../exit.ts";
 import { jsonObject } from "../output/objects.ts";
 import type { Reason } from "../output/reasons.ts";
+import { describeDryRun, type Operation } from "../output/terminal/operation.ts";
 import type { Voice } from "../output/voice.ts";
 import type { ClusterOptions } from "../words/options.ts";
 import { refusalOf } from "./build-on.ts";
@@ -64,13 +65,27 @@ export async function signAgain(
   return ended.succeeded ? EXIT.ok : EXIT.upload;
 }
 
-/** What a command would do; the exit status. */
+/** What a command is about to do: as a sentence of the plain format, and as facts for the concise format. */
+export type Plan = { readonly sentence: string; readonly operation: Operation };
+
+export function announce(voice: Voice, { sentence, operation }: Plan): void {
+  if (voice.terminal === undefined) voice.note(sentence);
+  else voice.terminal.begin(operation);
+}
+
+/**
+ * Prints what a command would do, and returns the exit status.
+ * @param summary  of the files that would change
+ */
 export function tellDryRun(
   voice: Voice,
-  sentence: string,
+  { sentence, operation }: Plan,
   change: { readonly path: VPath; readonly image: ImageId; readonly old_image: ImageId },
+  summary: string | null = null,
 ): number {
-  voice.note(`${sentence}; nothing was changed`, jsonObject("dry_run of rollback", change));
+  const line = `${sentence}${summary === null ? "" : `: ${summary}`}; nothing was changed`;
+  if (voice.terminal === undefined) voice.note(line, jsonObject("dry_run of rollback", change));
+  else voice.terminal.conclude([describeDryRun(operation, summary, Date.now())]);
   return EXIT.ok;
 }
 

@@ -148,6 +148,9 @@ export function accessOptions(keyUse: string) {
 }
 export type AccessOptions = Values<ReturnType<typeof accessOptions>>;
 
+/** A command with this option uses the concise format in a terminal. */
+export const PLAIN = flag("--plain", "print the line-based output that scripts parse, even in a terminal");
+
 export function trustedKeys(about: string): Row<string | null> {
   return optional("--trusted-keys <FILE>", about);
 }

@@ -1,0 +1,36 @@
+/** The last lines of a terminal, which are redrawn in place to show progress. Permanent lines are written above them. */
+import type { Output } from "./output.ts";
+
+export type LiveRegion = {
+  /** Replaces the lines. Each must fit the width of the terminal, because a wrapped line cannot be erased. */
+  show(lines: readonly string[]): void;
+  erase(): void;
+  /** Wraps an output so that the region is erased before each write. Needed for stdout too, which may be the same terminal. */
+  above(output: Output): Output;
+};
+
+export function createLiveRegion(terminal: Output): LiveRegion {
+  let shown: readonly string[] = [];
+
+  function erase(): void {
+    if (shown.length === 0) return;
+    terminal.write(`\r${shown.length > 1 ? `\u001b[${shown.length - 1}A` : ""}\u001b[J`);
+    shown = [];
+  }
+
+  return {
+    erase,
+    show(lines) {
+      if (lines.join("\n") === shown.join("\n")) return;
+      erase();
+      terminal.write(lines.join("\n"));
+      shown = lines;
+    },
+    above: (output) => ({
+      write(text) {
+        erase();
+        output.write(text);
+      },
+    }),
+  };
+}

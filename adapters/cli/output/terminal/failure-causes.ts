@@ -1,0 +1,115 @@
+/** Explains why servers rejected a version or reported a failed hook, with one message for each cause. */
+import {
+  AFTER_FAILED,
+  CHECK_CHANGED,
+  CHECK_FAILED,
+  CHECK_REFUSED,
+  failedEvent,
+} from "../../../../kernel/hook-report.ts";
+import type { Address } from "../../../../kernel/ids.ts";
+import type { UploadFacts } from "../facts.ts";
+import { wordsOf } from "../reasons.ts";
+import { printable } from "../text.ts";
+import { compareNames, countOf, groupBy } from "./format.ts";
+import type { NamedServer, ServerNames } from "./server-names.ts";
+
+export const CANARY_FAILED = "canary_failed";
+export const TAKEN_BACK = "taken_back";
+/** Reason codes that add nothing to the report of a failed hook. */
+const HOOK_CONSEQUENCES = [CHECK_REFUSED, AFTER_FAILED, CANARY_FAILED, TAKEN_BACK];
+/** Hook output often contains a host name or a time, so it can differ on every server. */
+const HOOK_OUTPUTS_MAX = 3;
+const INDENT = "    ";
+
+export type Rejection = {
+  readonly server: NamedServer;
+  readonly reason: string;
+  /** The server's own explanation. */
+  readonly detail?: string;
+  /** The file in the source that caused it. */
+  readonly file?: string;
+};
+
+/** The servers that rejected or aborted an upload and did not receive the version later. */
+export function rejectionsOf(upload: UploadFacts): readonly Rejection[] {
+  const { missing, holders, rejected, abortReports, finished } = upload;
+  const rejections: Rejection[] = missing.flatMap((server) => {
+    if (server.refusal === null) return [];
+    const abort = abortReports.get(server.machine ?? "");
+    return { ...abort, server, reason: server.refusal };
+  });
+  if (finished?.ok === true) return rejections;
+  // `missing` omits the servers that are not configured for the path, and is empty before the first progress report.
+  const listed = new Set([...missing, ...holders].map(({ address }) => address));
+  const unlisted = [...rejected]
+    .map(([address, reason]) => ({
+      server: { machine: null, address: address as Address, hostname: null },
+      reason,
+    }))
+    .filter(({ server }) => !listed.has(server.address));
+  const isConfigured = rejections.length + holders.length + upload.accepted.length > 0;
+  return [...rejections, ...unlisted.filter(({ reason }) => reason !== "no_config" || !isConfigured)];
+}
+
+/** A message of one or more lines for each cause. */
+export function describeCauses(
+  upload: UploadFacts,
+  names: ServerNames,
+  publicKeys: readonly string[],
+): readonly (readonly string[])[] {
+  const hooks = describeHookFailures(upload, names);
+  const rejections = rejectionsOf(upload).filter(
+    ({ reason }) => hooks.length === 0 || !HOOK_CONSEQUENCES.includes(reason),
+  );
+  const byReason = [...groupBy(rejections, ({ reason }) => reason)].toSorted(([a], [b]) =>
+    compareNames(a, b),
+  );
+  return [
+    ...hooks,
+    ...byReason.map(([reason, group]) => describeRejections(reason, group, names, publicKeys)),
+  ];
+}
+
+function describeRejections(
+  reason: string,
+  rejections: readonly Rejection[],
+  names: ServerNames,
+  publicKeys: readonly string[],
+): readonly string[] {
+  const words = wordsOf(reason);
+  const servers = names.list(rejections.map(({ server }) => server));
+  // For these two the hook report already has the details.
+  const explained = reason === CHECK_FAILED || reason === CHECK_CHANGED ? [] : rejections;
+  const details = [...groupBy(explained, ({ detail, file }) => detail ?? file)].flatMap(([detail, group]) =>
+    detail === undefined ? [] : `${names.list(group.map(({ server }) => server))}: ${printable(detail)}`,
+  );
+  const keys = reason === "signature_mismatch" ? publicKeys.map((key) => `Key tried: ${key}`) : [];
+  return [
+    `Rejected by ${servers} (${printable(reason)})${words === null ? "" : `: ${words}`}.`,
+    ...[...details.toSorted(compareNames).slice(0, HOOK_OUTPUTS_MAX), ...keys].map((line) => INDENT + line),
+  ];
+}
+
+function describeHookFailures(upload: UploadFacts, names: ServerNames): readonly (readonly string[])[] {
+  const servers = new Map([...upload.missing, ...upload.holders].map((server) => [server.machine, server]));
+  const failures = [...upload.hooks].flatMap(([machine, report]) => {
+    const event = failedEvent(report);
+    const { address = null, hostname = null } = upload.abortReports.get(machine) ?? {};
+    const server: NamedServer = servers.get(machine) ?? { machine, address, hostname };
+    return event === null ? [] : { event, server, how: report.how, output: report.output.trimEnd() };
+  });
+  const sorted = failures.toSorted((a, b) => compareNames(names.of(a.server), names.of(b.server)));
+  const listOf = (group: typeof failures): string => names.list(group.map(({ server }) => server));
+  return [...groupBy(sorted, ({ event, how }) => `${event} ${how}`).values()].map((group) => {
+    const headline = `The ${group[0]?.event} hook failed on ${listOf(group)} (${printable(group[0]?.how ?? "")})`;
+    const outputs = [...groupBy(group, ({ output }) => output)];
+    const body = outputs.slice(0, HOOK_OUTPUTS_MAX).flatMap(([output, same]) => {
+      const lines = output.split("\n").filter((line) => line.trim() !== "");
+      const label = outputs.length > 1 && lines.length > 0 ? [`  Output on ${listOf(same)}:`] : [];
+      return [...label, ...lines.map((line) => INDENT + printable(line.replaceAll("\t", INDENT)))];
+    });
+    const omitted = outputs.length - HOOK_OUTPUTS_MAX;
+    if (omitted > 0) body.push(`  ${countOf(omitted, "more output")} omitted. Use --plain to see all.`);
+    return [`${headline}${body.length === 0 ? "." : ":"}`, ...body];
+  });
+}

@@ -1,0 +1,75 @@
+/** The concise output of `ciruela history`: a table of versions, newest first, and a last line that names the current one. */
+import type { ImageId, VPath } from "../../../../kernel/ids.ts";
+import { formatBytes, printable, shortId } from "../text.ts";
+import { countOf, keyName, relativeTime, renderTable } from "./format.ts";
+import type { SignedVersion } from "./operation.ts";
+import { createServerNames } from "./server-names.ts";
+import { describeSilent, type SurveyedServer } from "./server-state.ts";
+
+const HEADERS = ["VERSION", "STATE", "DEPLOYED", "BY", "SERVERS", "CHANGES"];
+
+export type HistoryEntry = SignedVersion & {
+  readonly isPresent: boolean;
+  readonly isTakenBack: boolean;
+  readonly afterFailed: boolean;
+  /** The first deployment, if the version was deployed again later. */
+  readonly original: Omit<SignedVersion, "image"> | null;
+  /** The servers that have the version, and all servers that could have it, including unreachable ones. */
+  readonly servers: readonly [holding: number, total: number];
+  /** Relative to the previous version; null if there is none or its index is unavailable. */
+  readonly changes: Readonly<Record<"added" | "changed" | "removed" | "bytes", number>> | null;
+};
+
+export type HistoryFacts = {
+  readonly path: VPath;
+  readonly entries: readonly HistoryEntry[];
+  /** A version that is still being deployed. */
+  readonly arriving: ImageId | null;
+  readonly silent: readonly SurveyedServer[];
+  readonly nowMs: number;
+};
+
+export function renderHistory(facts: HistoryFacts, terminalColumns: number): readonly string[] {
+  const { entries, arriving, silent, nowMs } = facts;
+  const path = printable(facts.path);
+  const images = entries.map(({ image }) => image);
+  const rows = entries.map((entry) => [
+    shortId(entry.image, images),
+    stateOf(entry),
+    relativeTime(entry.timestamp, nowMs),
+    keyName(entry.key, entry.comment),
+    entry.servers.join(" of "),
+    describeChanges(entry),
+  ]);
+  const redeployed = entries.flatMap(({ image, original, isPresent, key }) =>
+    original === null || (!isPresent && original.key === key)
+      ? []
+      : `${shortId(image, images)} was first deployed ${relativeTime(original.timestamp, nowMs)} by ${keyName(original.key, original.comment)}.`,
+  );
+  const current = entries.find(({ isPresent }) => isPresent);
+  return [
+    ...(rows.length === 0 ? [] : [...renderTable(HEADERS, rows, terminalColumns), ""]),
+    ...redeployed,
+    ...describeSilent(silent, createServerNames(silent), nowMs),
+    ...(silent.length === 0 ? [] : ["Servers that did not respond may have other versions."]),
+    ...(arriving === null ? [] : [`A deployment of ${shortId(arriving, images)} is in progress.`]),
+    current === undefined
+      ? `None of the listed versions is live at ${path}.`
+      : `${path} is serving ${shortId(current.image, images)} on ${current.servers[0]} of ${countOf(current.servers[1], "server")}.`,
+  ];
+}
+
+function stateOf({ isPresent, isTakenBack, afterFailed }: HistoryEntry): string {
+  if (isTakenBack) return "reverted";
+  const state = isPresent ? "current" : "kept";
+  return afterFailed ? `${state}, hook failed` : state;
+}
+
+function describeChanges({ changes }: HistoryEntry): string {
+  if (changes === null) return "";
+  const counts = (["added", "changed", "removed"] as const).flatMap((kind) =>
+    changes[kind] === 0 ? [] : `${changes[kind]} ${kind}`,
+  );
+  if (counts.length === 0) return "none";
+  return counts.join(", ") + (changes.bytes === 0 ? "" : ` (${formatBytes(changes.bytes)})`);
+}

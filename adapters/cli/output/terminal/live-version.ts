@@ -1,0 +1,45 @@
+/**
+ * States which version a path serves after a failed deployment. The upload protocol does not report that, so the statement rests on a
+ * survey made afterwards and covers only the servers that responded to it.
+ */
+import { shownBy } from "../../../../kernel/client/releases.ts";
+import type { Surveyed } from "../../../../kernel/client/survey.ts";
+import type { ImageId } from "../../../../kernel/ids.ts";
+import { shortId } from "../text.ts";
+import { compareNames, countOf, groupBy, joinWithAnd } from "./format.ts";
+import type { ServerNames } from "./server-names.ts";
+
+export type LiveQuery = {
+  readonly path: string;
+  /** The version that failed. */
+  readonly failed: ImageId;
+  /** False if the version may have changed meanwhile, so that "still" would be a guess. */
+  readonly isUndisturbed: boolean;
+};
+
+export function describeLiveVersion(
+  { path, failed, isUndisturbed }: LiveQuery,
+  survey: readonly Surveyed[],
+  names: ServerNames,
+): string {
+  const servers = survey.filter(({ isConfigured }) => isConfigured !== false);
+  if (survey.length > 0 && servers.length === 0) return `No server is configured for ${path}.`;
+  const responding = servers.filter(({ answered }) => answered);
+  if (responding.length === 0) return `Run \`ciruela status\` to see which version ${path} is serving.`;
+  const groups = [...groupBy(responding, shownBy)];
+  const images = groups.flatMap(([image]) => image ?? []);
+  if (groups.length > 1) {
+    const parts = groups
+      .map(([image, holders]) => ({ image, holders: names.list(holders) }))
+      .toSorted((a, b) => compareNames(a.holders, b.holders))
+      .map(({ image, holders }) => `${image === null ? "nothing" : shortId(image, images)} on ${holders}`);
+    return `${path} is serving ${parts.length === 2 ? parts.join(", and ") : joinWithAnd(parts)}.`;
+  }
+  const scope =
+    responding.length === servers.length
+      ? ""
+      : ` on ${responding.length} of ${countOf(servers.length, "server")}`;
+  const [image] = images;
+  if (image === undefined) return `${path} has no live version${scope}.`;
+  return `${path} is ${isUndisturbed && image !== failed ? "still " : ""}serving ${shortId(image, [failed])}${scope}.`;
+}

@@ -1,0 +1,80 @@
+/** The commands that activate a version which the servers already have, and how the concise format words each of them. */
+import { unreachable } from "../../../../kernel/assert.ts";
+import type { ImageId, VPath } from "../../../../kernel/ids.ts";
+import type { PublicKey } from "../../../../kernel/signature/public-key.ts";
+import { printable, shortId } from "../text.ts";
+import { keyName, relativeTime } from "./format.ts";
+
+export type SignedVersion = {
+  readonly image: ImageId;
+  readonly timestamp: number;
+  readonly key: PublicKey | null;
+  readonly comment: string | null;
+};
+
+/** `target` is the version that the path serves afterwards. */
+export type Operation = { readonly path: VPath; readonly target: SignedVersion } & (
+  | {
+      readonly kind: "rollback";
+      readonly from: ImageId;
+      /** Another `rollback` without `--to` would return to `from`. */
+      readonly isReversible: boolean;
+    }
+  | { readonly kind: "stop"; readonly from: ImageId }
+  | { readonly kind: "redeploy" }
+);
+
+export function describeStart(operation: Operation, nowMs: number): string {
+  return `${wordsOf(operation, nowMs).doing}.`;
+}
+
+/** @param changes  a summary of the files that would change */
+export function describeDryRun(operation: Operation, changes: string | null, nowMs: number): string {
+  const summary = changes === null ? "" : `: ${changes}`;
+  return `Dry run: would ${wordsOf(operation, nowMs).verb}${summary}. Nothing was changed.`;
+}
+
+/** The outcome up to the number of servers, such as `Rolled back /site/current to 19076ed6`. */
+export function describeSuccess(operation: Operation): string {
+  return wordsOf(operation, 0).done;
+}
+
+/** Advice that precedes the outcome of a successful operation. */
+export function adviseAfter(operation: Operation): readonly string[] {
+  if (operation.kind !== "rollback" || !operation.isReversible) return [];
+  return [
+    `Note: a second rollback would restore ${shortId(operation.from)}. To go further back, use --to with an ID from \`ciruela history\`.`,
+  ];
+}
+
+function wordsOf(operation: Operation, nowMs: number): Readonly<Record<"verb" | "doing" | "done", string>> {
+  const { image, timestamp, key, comment } = operation.target;
+  const [path, id] = [printable(operation.path), shortId(image)];
+  const target = `${id} (deployed ${relativeTime(timestamp, nowMs)} by ${keyName(key, comment)})`;
+  switch (operation.kind) {
+    case "rollback": {
+      const change = `${path} from ${shortId(operation.from)} to ${target}`;
+      return {
+        verb: `roll back ${change}`,
+        doing: `Rolling back ${change}`,
+        done: `Rolled back ${path} to ${id}`,
+      };
+    }
+    case "stop": {
+      const rollout = `the rollout of ${shortId(operation.from)}`;
+      return {
+        verb: `stop ${rollout} and keep ${path} at ${target}`,
+        doing: `Stopping ${rollout} and keeping ${path} at ${target}`,
+        done: `Stopped ${rollout}. ${path} is serving ${id}`,
+      };
+    }
+    case "redeploy":
+      return {
+        verb: `redeploy ${target} to ${path}`,
+        doing: `Redeploying ${target} to ${path}`,
+        done: `Deployed ${id} to ${path}`,
+      };
+    default:
+      return unreachable(operation);
+  }
+}

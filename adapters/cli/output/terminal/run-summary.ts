@@ -1,0 +1,107 @@
+/**
+ * The last lines of a command: details first, then the outcome of each upload, with failures last. Errors are collected until the end,
+ * because only then is it known whether an error ended the command, and which errors are merely consequences of another.
+ */
+import type { Report } from "../../../../kernel/report.ts";
+import { EXIT } from "../../exit.ts";
+import type { UploadFacts } from "../facts.ts";
+import type { Reason } from "../reasons.ts";
+import { printable } from "../text.ts";
+import { adviceOnRefusal } from "../unreachable.ts";
+import { countOf, groupBy, joinNames } from "./format.ts";
+import { summariseUpload, type UploadContext } from "./upload-summary.ts";
+
+export type CommandError = { readonly reason: string; readonly message: string };
+export type ConnectionFailure = Extract<Report, { type: "unreachable" }>;
+
+export type RunFacts = {
+  readonly status: number;
+  readonly isInterrupted: boolean;
+  /** A source was scanned, so an upload request may have been sent. */
+  readonly hasScanned: boolean;
+  readonly uploads: readonly UploadFacts[];
+  readonly errors: readonly CommandError[];
+  readonly connectionFailures: readonly ConnectionFailure[];
+  readonly contextOf: (upload: UploadFacts) => UploadContext;
+};
+
+/** The client and a server did not accept each other's keys. The message has the form `HOST: explanation`. */
+const AUTHENTICATION_ERRORS: readonly string[] = [
+  "key_not_allowed",
+  "other_cluster_key",
+  "no_tls",
+] satisfies Reason[];
+/** These errors explain a failed upload better than its own summary does. */
+const CONFLICT_ERRORS: readonly string[] = ["superseded", "arriving"] satisfies Reason[];
+
+export function summariseRun(run: RunFacts): readonly string[] {
+  const { status, isInterrupted, contextOf } = run;
+  const errors = mergeErrors(run.errors);
+  const hasConflict = run.errors.some(({ reason }) => CONFLICT_ERRORS.includes(reason));
+  const succeeded = run.uploads.filter(({ finished }) => finished?.ok === true);
+  const unsuccessful = run.uploads.filter(({ finished }) => finished?.ok !== true);
+  // With status 0, a failed upload was an attempt that `--redo` has replaced.
+  const failed = (status === EXIT.ok || hasConflict ? [] : unsuccessful).filter((upload) =>
+    upload.finished === null ? isInterrupted : !isAuthenticationFailure(upload, run.connectionFailures),
+  );
+  const [successes, failures] = [succeeded, failed].map((uploads) =>
+    uploads.map((upload) => summariseUpload(upload, contextOf(upload))),
+  );
+  const details = [...(successes ?? []), ...(failures ?? [])].flatMap((summary) => summary.details);
+  const outcomes = [
+    ...(successes ?? []).map(({ outcome }) => outcome),
+    ...(status === EXIT.ok ? [] : errors.map((message) => `Error: ${message}`)),
+    ...(failures ?? []).map(({ outcome }) => outcome),
+  ];
+  if (isInterrupted && run.uploads.length === 0)
+    outcomes.push(
+      run.hasScanned
+        ? "Interrupted: no server has accepted the upload yet, but one may have received it. Check `ciruela status`."
+        : "Interrupted: nothing was uploaded.",
+    );
+  if (!isInterrupted && succeeded.length > 0 && unsuccessful.length > 0 && status !== EXIT.ok)
+    outcomes.push(`Error: ${unsuccessful.length} of ${countOf(run.uploads.length, "deployment")} failed.`);
+  return [
+    ...(status === EXIT.ok ? errors.map((message) => `Warning: ${message}`) : []),
+    ...describeConnectionFailures(run),
+    ...[...new Map(details.map((lines) => [lines.join("\n"), lines])).values()].flat(),
+    ...outcomes,
+  ];
+}
+
+function isAuthenticationFailure(upload: UploadFacts, failures: readonly ConnectionFailure[]): boolean {
+  if (upload.finished?.why !== "unreachable" || upload.accepted.length > 0) return false;
+  return failures.some(({ cluster, host }) => cluster === upload.cluster && adviceOnRefusal(host) !== null);
+}
+
+/** Merges an authentication error that several hosts share, and drops the errors that only refer back to it. */
+function mergeErrors(errors: readonly CommandError[]): readonly string[] {
+  const isAuthentication = ({ reason }: CommandError): boolean => AUTHENTICATION_ERRORS.includes(reason);
+  const refusals = errors.filter(isAuthentication).map(({ message }) => {
+    const split = message.indexOf(": ");
+    return { host: message.slice(0, split), explanation: message.slice(split + 2) };
+  });
+  const merged = [...groupBy(refusals, ({ explanation }) => explanation)].map(
+    ([explanation, group]) =>
+      `${joinNames([...new Set(group.map(({ host }) => host))].toSorted())}: ${explanation}`,
+  );
+  const reference = refusals.length === 0 ? null : adviceOnRefusal();
+  const others = errors.filter(
+    (error) => !isAuthentication(error) && (reference === null || !error.message.includes(reference)),
+  );
+  return [...merged, ...new Set(others.map(({ message }) => message))];
+}
+
+/** The hosts that the client could not connect to, except those that have a row or an authentication error of their own. */
+function describeConnectionFailures({ uploads, connectionFailures }: RunFacts): readonly string[] {
+  const listed = new Set<string | null>(
+    uploads.flatMap(({ holders, missing }) => [...holders, ...missing].map(({ address }) => address)),
+  );
+  const failures = connectionFailures.filter(
+    ({ host }) => !listed.has(host) && adviceOnRefusal(host) === null,
+  );
+  return [...groupBy(failures, ({ reason }) => reason)].map(([reason, group]) => {
+    const hosts = joinNames([...new Set(group.map(({ host }) => printable(host)))].toSorted());
+    return `Cannot connect to ${hosts} (${printable(reason)}). Check the host name and port, and that ciruela-server is running.`;
+  });
+}

@@ -1,0 +1,47 @@
+/** Gives each server one short name for all lines of a command. */
+import { hostnameIn, type Silence } from "../../../../kernel/client/server-page.ts";
+import type { ServerName } from "../../../../kernel/report.ts";
+import { printable } from "../text.ts";
+import { compareNames, groupBy, joinNames } from "./format.ts";
+
+export type NamedServer = ServerName & {
+  readonly addresses?: readonly string[];
+  readonly silence?: Silence | null;
+};
+
+export type ServerNames = {
+  of(server: NamedServer): string;
+  /** The sorted names as a phrase, such as `web1 and web2`. */
+  list(servers: readonly NamedServer[]): string;
+};
+
+/**
+ * A server is named by its host name, else by its entry in `peers.txt`, else by its IP address. The address and port are shown only if
+ * several servers would have the same name.
+ *
+ * @param known  every server that the command may name; of two entries for one server, the first that has a host name wins
+ */
+export function createServerNames(known: readonly NamedServer[]): ServerNames {
+  const byAddress = new Map<string, NamedServer>();
+  for (const server of known.toSorted((a, b) => Number(hostOf(a) === null) - Number(hostOf(b) === null)))
+    for (const address of [server.address ?? [], server.addresses ?? []].flat())
+      if (!byAddress.has(address)) byAddress.set(address, server);
+  const byName = groupBy(new Set(byAddress.values()), shortNameOf);
+
+  function of(server: NamedServer): string {
+    const best = byAddress.get(server.address ?? "") ?? server;
+    const [name, host] = [shortNameOf(best), hostOf(best)];
+    if (best.address === null || (byName.get(name)?.length ?? 0) <= 1) return printable(name);
+    return printable(host === null ? best.address : `${host} (${best.address})`);
+  }
+
+  return { of, list: (servers) => joinNames([...new Set(servers.map(of))].toSorted(compareNames)) };
+}
+
+function shortNameOf(server: NamedServer): string {
+  return hostOf(server) ?? server.address?.replace(/:\d+$/, "") ?? "an unnamed server";
+}
+
+function hostOf({ hostname, silence }: NamedServer): string | null {
+  return hostname ?? hostnameIn(silence?.name.replace(/:\d+$/, "") ?? null);
+}

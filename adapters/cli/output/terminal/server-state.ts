@@ -1,0 +1,90 @@
+/** Describes servers that are unreachable or do not have a version yet. */
+import { unreachable } from "../../../../kernel/assert.ts";
+import type { Silence } from "../../../../kernel/client/server-page.ts";
+import type { Surveyed } from "../../../../kernel/client/survey.ts";
+import type { Missing } from "../../../../kernel/report.ts";
+import { parseRfc3339 } from "../../../../kernel/rfc3339.ts";
+import { problemsSentence, silenceSentence } from "../servers.ts";
+import { printable } from "../text.ts";
+import { type Denial, denialWords, refusalAt } from "../unreachable.ts";
+import { groupBy, joinNames, relativeTime } from "./format.ts";
+import type { NamedServer, ServerNames } from "./server-names.ts";
+
+/** A server of a survey. With a denial, it is running but has not responded to this user. */
+export type SurveyedServer = Surveyed & { readonly denial: Denial | null };
+
+/** Why a server does not have the uploaded version yet, as a phrase that follows its name. */
+export function describeMissing(server: Missing, nowMs: number): string {
+  const denial = refusalAt(server.address);
+  if (denial !== null) return denialWords(denial);
+  const problems = problemsSentence(server.problems);
+  return describeCause(server, nowMs) + (problems === "" ? "" : ` (${problems})`);
+}
+
+function describeCause(server: Missing, nowMs: number): string {
+  const { cause = "pending", share = 0, waitsFor = [] } = server;
+  const percent = `${Math.floor(100 * share)}%`;
+  switch (cause) {
+    case "unreachable":
+      return unusualSilence(server) ?? `unreachable${lastSeen(server.silence, nowMs)}`;
+    case "no_response":
+      return "has not responded to the upload request";
+    case "fetching":
+      return `downloading (${percent})`;
+    case "no_source":
+      return `stalled at ${percent}, with no source for the remaining blocks`;
+    case "check":
+      return "running the check hook";
+    case "canary":
+      return `waiting for the canary ${waitsFor.length === 1 ? "server" : "servers"} ${joinNames(waitsFor.map(printable))}`;
+    case "after":
+      return "running the after hook";
+    case "unconfirmed":
+      return "has the version, but has not confirmed it to this client";
+    case "pending":
+      return unusualSilence(server) ?? "not confirmed yet";
+    default:
+      return unreachable(cause);
+  }
+}
+
+/** The full explanation if a server is not simply down: it is slow, partly firewalled, long gone, or has another cluster key. */
+export function unusualSilence(server: Pick<Missing, "address" | "silence">): string | null {
+  const { silence } = server;
+  if (silence === null) return null;
+  const { contact, cause, relayObstacle, isGone } = silence;
+  const isDown = contact === "unreachable" && cause === undefined && relayObstacle === undefined && !isGone;
+  return isDown ? null : silenceSentence(server);
+}
+
+function lastSeen(silence: Silence | null, nowMs: number): string {
+  const timeMs = parseRfc3339(silence?.since ?? "");
+  return timeMs === null ? "" : ` (last seen ${relativeTime(timeMs, nowMs)})`;
+}
+
+/** One sentence for each reason why servers of a survey have not responded. */
+export function describeSilent(
+  silent: readonly SurveyedServer[],
+  names: ServerNames,
+  nowMs: number,
+): readonly string[] {
+  const causeOf = (server: SurveyedServer): string | null =>
+    server.denial === null ? unusualSilence(server) : denialWords(server.denial);
+  return [...groupBy(silent, causeOf)].map(([cause, servers]) => {
+    if (cause !== null) return `${names.list(servers)}: ${cause}.`;
+    const ports = new Set(servers.map(({ address }) => address.slice(address.lastIndexOf(":") + 1)));
+    const isOpen = ports.size === 1 ? `port ${[...ports].join("")} is open` : "their ports are open";
+    return servers.length === 1
+      ? `${names.list(servers)} is unreachable${lastSeen(servers[0]?.silence ?? null, nowMs)}. Check that it is running and that ${isOpen}.`
+      : `${names.list(servers)} are unreachable. Check that they are running and that ${isOpen}.`;
+  });
+}
+
+/** One sentence for each server that has relayed the responses of others. */
+export function describeRelays(servers: readonly Surveyed[], names: ServerNames): readonly string[] {
+  return [...groupBy(servers, ({ relayedBy }) => relayedBy)].flatMap(([address, relayed]) => {
+    if (address === undefined) return [];
+    const relay: NamedServer = { machine: null, address, hostname: null };
+    return `Note: ${names.list(relayed)} ${relayed.length === 1 ? "was" : "were"} reached through ${names.of(relay)}.`;
+  });
+}

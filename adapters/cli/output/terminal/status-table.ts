@@ -1,0 +1,171 @@
+/** The concise output of `ciruela status`: a table with a row for each version of each path, followed by whatever needs attention. */
+import type { Hold, Holding } from "../../../../kernel/client/survey.ts";
+import { keyOf, type VPath } from "../../../../kernel/ids.ts";
+import { parseRfc3339 } from "../../../../kernel/rfc3339.ts";
+import type { SecurityMode } from "../../../../kernel/security.ts";
+import { printable, shortId } from "../text.ts";
+import { compareNames, countOf, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
+import { createServerNames, type ServerNames } from "./server-names.ts";
+import { describeRelays, describeSilent, type SurveyedServer, unusualSilence } from "./server-state.ts";
+
+const HEADERS = ["PATH", "VERSION", "DEPLOYED", "BY", "SERVERS", "STATE"];
+const PROBLEMS_MAX = 10;
+const ENCRYPTION: Readonly<Record<SecurityMode, string>> = {
+  open: "traffic not encrypted",
+  mixed: "unencrypted traffic still allowed",
+  closed: "traffic encrypted",
+};
+
+/** What `status` shows in addition to its survey. Each part is optional, because older servers do not report it. */
+export type ClusterDetails = {
+  /** The least secure mode among the servers that were queried. */
+  readonly mode: SecurityMode | null;
+  /** The name of the signing key, by `signerKey`. */
+  readonly signers: ReadonlyMap<string, string>;
+  /** By machine ID, the names of the base directories that a server is configured for. */
+  readonly configured: ReadonlyMap<string, ReadonlySet<string>>;
+};
+
+export type StatusFacts = ClusterDetails & {
+  readonly servers: readonly SurveyedServer[];
+  /** The value of `--dir`. */
+  readonly path: VPath | null;
+  readonly nowMs: number;
+};
+
+type Copy = Holding & { readonly server: SurveyedServer };
+type PathStatus = {
+  readonly rows: readonly (readonly string[])[];
+  readonly outdated: readonly SurveyedServer[];
+};
+
+export function signerKey({ path, image }: Pick<Holding, "path" | "image">): string {
+  return `${image} ${path}`;
+}
+
+export function renderStatus(facts: StatusFacts, terminalColumns: number): readonly string[] {
+  const { path, mode, nowMs } = facts;
+  const names = createServerNames(facts.servers);
+  // A server that does not have the requested path is listed only if no server has it.
+  const configured = facts.servers.filter(({ isConfigured }) => isConfigured !== false);
+  const servers = configured.length > 0 ? configured : facts.servers;
+  const responding = servers.filter(({ answered }) => answered);
+  const copies = responding.flatMap((server) => server.holdings.map((holding) => ({ ...holding, server })));
+  const paths = [...groupBy(copies, (copy) => copy.path)]
+    .toSorted(([a], [b]) => compareNames(a, b))
+    .map(([each, group]) => ({ path: each, ...statusOfPath(each, group, servers, facts, names) }));
+  const rows = paths.flatMap((each) => each.rows);
+  const findings = [
+    ...describeProblems(responding, names),
+    ...describeOutdated(paths, names),
+    ...describeSilent(
+      servers.filter(({ answered }) => !answered),
+      names,
+      nowMs,
+    ),
+  ];
+  const summary =
+    rows.length === 0
+      ? [describeEmpty(path, configured.length > 0)]
+      : findings.length > 0
+        ? []
+        : [
+            servers.length === 1
+              ? "The server is up to date."
+              : `All ${servers.length} servers are up to date.`,
+          ];
+  const reachable = `${responding.length} of ${countOf(servers.length, "server")} reachable`;
+  return [
+    `Cluster: ${reachable}${mode === null ? "" : `, ${ENCRYPTION[mode]}`}`,
+    "",
+    ...(rows.length === 0 ? [] : [...renderTable(HEADERS, rows, terminalColumns), ""]),
+    ...describeRelays(servers, names),
+    ...findings,
+    ...summary,
+  ];
+}
+
+function describeEmpty(path: VPath | null, isConfigured: boolean): string {
+  if (path !== null && !isConfigured)
+    return `No server that responded is configured for ${printable(`/${keyOf(path)}`)}.`;
+  const where = path === null ? "" : ` to ${printable(path)}`;
+  return `Nothing has been deployed${where} yet. Use \`ciruela sync\` to deploy a directory.`;
+}
+
+function statusOfPath(
+  path: VPath,
+  copies: readonly Copy[],
+  servers: readonly SurveyedServer[],
+  { signers, configured, nowMs }: StatusFacts,
+  names: ServerNames,
+): PathStatus {
+  const holders = new Set(copies.map(({ server }) => server));
+  const expected = servers.filter(
+    (server) => holders.has(server) || configured.get(server.machine ?? "")?.has(keyOf(path)) !== false,
+  );
+  const versions = [...groupBy(copies, ({ image }) => image)]
+    .map(([image, group]) => ({
+      image,
+      group,
+      signedMs: group.reduce((newest, { since }) => Math.max(newest, parseRfc3339(since) ?? 0), 0),
+    }))
+    .toSorted((a, b) => b.signedMs - a.signedMs || compareNames(b.image, a.image));
+  const images = versions.map(({ image }) => image);
+  const rows = versions.map(({ image, group, signedMs }) => {
+    const live = group.filter(({ state }) => state === "complete");
+    const pending = groupBy(
+      group.filter(({ state }) => state !== "complete"),
+      ({ hold }) => describeHold(hold),
+    );
+    const listOf = (some: readonly Copy[]): string => names.list(some.map(({ server }) => server));
+    const states = [
+      ...(versions.length > 1 && live.length > 0 ? [`live on ${listOf(live)}`] : []),
+      ...[...pending].map(([state, some]) => `${listOf(some)}: ${state}`),
+    ];
+    return [
+      printable(path),
+      shortId(image, images),
+      signedMs === 0 ? "not signed" : relativeTime(signedMs, nowMs),
+      signers.get(signerKey({ path, image })) ?? "",
+      `${live.length} of ${expected.length}`,
+      states.join("; "),
+    ];
+  });
+  const current = new Set(
+    versions[0]?.group.flatMap(({ state, server }) => (state === "complete" ? server : [])),
+  );
+  return { rows, outdated: expected.filter((server) => server.answered && !current.has(server)) };
+}
+
+function describeHold(hold: Hold | undefined): string {
+  if (hold === undefined) return "downloading";
+  if (hold.isChecked) return "running the check hook";
+  const step = hold.step === null ? "" : ` (canary step ${hold.step} of ${hold.steps})`;
+  return `waiting for ${joinNames(hold.waitsFor.map(printable))}${step}`;
+}
+
+function describeOutdated(
+  paths: readonly (PathStatus & { readonly path: VPath })[],
+  names: ServerNames,
+): readonly string[] {
+  const behind = paths.filter(({ outdated }) => outdated.length > 0);
+  return [...groupBy(behind, ({ outdated }) => names.list(outdated))].map(([servers, group]) => {
+    const verb = group[0]?.outdated.length === 1 ? "is" : "are";
+    return `${servers} ${verb} not serving the newest version of ${joinNames(group.map(({ path }) => printable(path)))}.`;
+  });
+}
+
+/** A problem that several servers report is printed once. */
+function describeProblems(servers: readonly SurveyedServer[], names: ServerNames): readonly string[] {
+  const problems = servers.flatMap((server) => {
+    const reported = server.problems.map(({ about, what }) => printable(`${about}: ${what}`));
+    const unheard = server.isHeard ? null : unusualSilence(server);
+    return [...(unheard === null ? [] : [unheard]), ...reported].map((text) => ({ server, text }));
+  });
+  const lines = [...groupBy(problems, ({ text }) => text)].map(
+    ([text, group]) => `Problem on ${names.list(group.map(({ server }) => server))}: ${text}`,
+  );
+  const omitted = lines.length - PROBLEMS_MAX;
+  if (omitted <= 0) return lines;
+  return [...lines.slice(0, PROBLEMS_MAX), `The dashboard lists ${countOf(omitted, "more problem")}.`];
+}

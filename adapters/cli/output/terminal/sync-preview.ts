@@ -1,0 +1,46 @@
+/** The concise output of `ciruela sync --dry-run` for one upload to one cluster. */
+import { shownBy } from "../../../../kernel/client/releases.ts";
+import type { ImageId } from "../../../../kernel/ids.ts";
+import { formatBytes, shellWord, shortId } from "../text.ts";
+import { denialWords } from "../unreachable.ts";
+import { alignColumns, compareNames, countOf, groupBy } from "./format.ts";
+import { createServerNames } from "./server-names.ts";
+import type { SurveyedServer } from "./server-state.ts";
+
+export type SyncPreview = {
+  readonly source: string;
+  readonly label: string;
+  readonly image: ImageId;
+  readonly files: number;
+  readonly bytes: number;
+  /** The size of the blocks that the current version does not have. */
+  readonly newBytes: number;
+  /** The upload would fail, because an empty source would replace a version that has files. */
+  readonly needsAllowEmpty: boolean;
+  readonly servers: readonly SurveyedServer[];
+};
+
+export function renderSyncPreview(preview: SyncPreview): readonly string[] {
+  const { source, label, image, files, bytes, newBytes, needsAllowEmpty, servers } = preview;
+  const names = createServerNames(servers);
+  const rows = [...groupBy(servers, (server) => stateOf(server, image))]
+    .map(([state, group]) => [names.list(group), state])
+    .toSorted(([a = ""], [b = ""]) => compareNames(a, b));
+  const upload = newBytes === 0 ? "nothing new to upload" : `${formatBytes(newBytes)} to upload`;
+  const outcome = needsAllowEmpty
+    ? `deploying ${shortId(image)} would delete every file in ${label}, which requires --allow-empty`
+    : `would deploy ${shortId(image)} to ${label}`;
+  return [
+    `Scanned ${shellWord(source)}: ${countOf(files, "file")}, ${formatBytes(bytes)} (${upload}).`,
+    ...alignColumns(rows).map((row) => `  ${row}`),
+    `Dry run: ${outcome}. Nothing was changed.`,
+  ];
+}
+
+function stateOf(server: SurveyedServer, image: ImageId): string {
+  if (!server.answered) return server.denial === null ? "unreachable" : denialWords(server.denial);
+  if (server.isConfigured === false) return "not configured for this path";
+  const live = shownBy(server);
+  if (live === null) return "no version yet";
+  return live === image ? "already serving this version" : `serving ${shortId(live, [image])}`;
+}

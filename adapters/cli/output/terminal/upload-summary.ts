@@ -1,0 +1,198 @@
+/**
+ * The summary of one upload to one cluster: the state of each server, the causes of a failure, and a one-line outcome. It is a pure
+ * function of the facts, and must not claim more than they show.
+ */
+import { unreachable } from "../../../../kernel/assert.ts";
+import { isConflict } from "../../../../kernel/client/settle.ts";
+import type { Missing, ServerName, Why } from "../../../../kernel/report.ts";
+import { outstandingOf, type UploadFacts } from "../facts.ts";
+import { uncheckedServers } from "../sentences.ts";
+import { formatBytes, printable, shellWord, shortId } from "../text.ts";
+import { CANARY_FAILED, describeCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
+import { alignColumns, compareNames, countOf, formatDuration, groupBy, joinNames } from "./format.ts";
+import { describeLiveVersion } from "./live-version.ts";
+import { adviseAfter, describeSuccess, type Operation } from "./operation.ts";
+import { createServerNames, type NamedServer, type ServerNames } from "./server-names.ts";
+import { describeMissing, type SurveyedServer } from "./server-state.ts";
+
+/** With more servers, those in the same state share a row. */
+export const SERVER_ROWS_MAX = 10;
+const LIVE = "live";
+
+export type UploadContext = {
+  /** The path, with the cluster if the command addresses several. */
+  readonly label: string;
+  readonly operation: Operation | null;
+  readonly isCanary: boolean;
+  /** The servers as they were after a failure; empty if no survey was made. */
+  readonly survey: readonly SurveyedServer[];
+  /** Host names that servers have reported themselves. Receipts carry only the name under which a peer lists a server. */
+  readonly ownNames: readonly ServerName[];
+  readonly publicKeys: readonly string[];
+  /** Omit the servers that have the version, to keep the output of many uploads short. */
+  readonly isBrief: boolean;
+  readonly nowMs: number;
+};
+
+export type UploadSummary = {
+  /** Messages of one or more lines each. */
+  readonly details: readonly (readonly string[])[];
+  readonly outcome: string;
+};
+
+export function summariseUpload(upload: UploadFacts, context: UploadContext): UploadSummary {
+  const { finished } = upload;
+  const { operation, survey, publicKeys } = context;
+  const names = namesIn(upload, [...survey, ...context.ownNames]);
+  if (finished?.ok === true && holderCount(upload) === 0) {
+    const outcome = `Skipped ${shortId(upload.image)}: ${context.label} already has another version (--append-weak).`;
+    return { details: [], outcome };
+  }
+  const details = [serverRows(upload, context, names), ...describeCauses(upload, names, publicKeys)];
+  if (finished === null) return { details, outcome: describeInterruption(upload, context, names) };
+  if (!finished.ok) {
+    const advice = finished.why === "deadline" ? adviseFewerServers(upload) : [];
+    return { details: [...details, advice], outcome: describeFailure(upload, finished.why, context, names) };
+  }
+  // A server that already has the version ran its check when the version first arrived.
+  const unchecked = operation === null ? uncheckedServers(upload) : [];
+  if (unchecked.length > 0)
+    details.push([`Note: ${names.list(unchecked)} ran no check hook, or ran it before a restart.`]);
+  if (operation !== null && outstandingOf(upload).length === 0) details.push(adviseAfter(operation));
+  return { details, outcome: describeDeployment(upload, finished.elapsedMs, context) };
+}
+
+export function namesIn(upload: UploadFacts, preferred: readonly NamedServer[] = []): ServerNames {
+  return createServerNames([...preferred, ...upload.holders, ...upload.missing]);
+}
+
+/** Suggests `--confirm N` when only unreachable servers keep an upload from succeeding. */
+export function adviseFewerServers(upload: UploadFacts): readonly string[] {
+  const { holders, missing, unmet } = upload;
+  const isBlocked = missing.length > 0 && missing.every(({ cause }) => cause === "unreachable");
+  if (!isBlocked || unmet.length === 0) return [];
+  return [`Use --confirm ${holders.length} to succeed with ${countOf(holders.length, "server")}.`];
+}
+
+function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNames): readonly string[] {
+  const { finished, holders } = upload;
+  const { survey, isBrief, nowMs } = context;
+  const isSuccess = finished?.ok === true;
+  // After a rejection, the outcome names the live version, and only servers that it does not cover need a row.
+  const isRejected = finished !== null && !finished.ok && finished.why !== "deadline";
+  const outstanding = outstandingOf(upload)
+    .filter(({ refusal }) => refusal === null)
+    .map((server) => withSurvey(server, survey))
+    .filter(({ cause }) => !isRejected || cause === "unreachable");
+  const waiting = new Set(outstanding.map((server) => names.of(server)));
+  const live =
+    holders.length === 0 ? upload.received.map(printable) : holders.map((server) => names.of(server));
+  const rows = [
+    ...(isRejected || isBrief ? [] : live.filter((name) => !waiting.has(name))).map((name) => ({
+      name,
+      state: LIVE,
+    })),
+    ...outstanding.map((server) => {
+      const willCatchUp = isSuccess && server.cause === "unreachable" && server.silence?.isGone !== true;
+      const state =
+        describeMissing(server, nowMs) + (willCatchUp ? "; it will catch up when it returns" : "");
+      return { name: names.of(server), state };
+    }),
+  ].toSorted((a, b) => compareNames(a.name, b.name));
+  const cells =
+    rows.length <= SERVER_ROWS_MAX
+      ? rows.map(({ name, state }) => [name, state])
+      : [...groupBy(rows, ({ state }) => state.replace(/ \(.*?\)| at \d+%/, ""))].map(([state, group]) =>
+          group.length === 1
+            ? [group[0]?.name ?? "", group[0]?.state ?? ""]
+            : [
+                countOf(group.length, "server"),
+                state === LIVE ? state : `${state}: ${joinNames(group.map(({ name }) => name))}`,
+              ],
+        );
+  return alignColumns(cells).map((row) => `  ${row}`);
+}
+
+/** The survey is newer than the last report of the upload, which may have ended before it noticed that a server is down. */
+function withSurvey(server: Missing, survey: readonly SurveyedServer[]): Missing {
+  const seen = survey.find(({ addresses }) => server.address !== null && addresses.includes(server.address));
+  if (seen === undefined || seen.answered || seen.denial !== null) return server;
+  return { ...server, cause: "unreachable", silence: seen.silence ?? server.silence };
+}
+
+function holderCount({ holders, received }: UploadFacts): number {
+  return holders.length === 0 ? received.length : holders.length;
+}
+
+/** `2 of 3 servers`. */
+function coverageOf(upload: UploadFacts): string {
+  const holders = holderCount(upload);
+  const total = Math.max(upload.finished?.known ?? 0, holders + upload.missing.length);
+  return `${holders} of ${countOf(total, "server")}`;
+}
+
+function describeDeployment(upload: UploadFacts, elapsedMs: number, context: UploadContext): string {
+  const { label, operation } = context;
+  const id = shortId(upload.image);
+  const result = `on ${coverageOf(upload)} in ${formatDuration(elapsedMs)}`;
+  if (operation !== null) return `${describeSuccess(operation)} ${result}.`;
+  const sent = upload.bytes === 0 ? "nothing new to upload" : `${formatBytes(upload.bytes)} uploaded`;
+  return `Deployed ${id} to ${label} ${result} (${sent}).`;
+}
+
+function describeFailure(upload: UploadFacts, why: Why, context: UploadContext, names: ServerNames): string {
+  const { label, survey, isCanary } = context;
+  const id = shortId(upload.image);
+  const reasons = rejectionsOf(upload).map(({ reason }) => reason);
+  const isReverted = reasons.includes(CANARY_FAILED) || reasons.includes(TAKEN_BACK);
+  const isUndisturbed = !reasons.some(isConflict) && (holderCount(upload) === 0 || isReverted || isCanary);
+  const live = describeLiveVersion({ path: label, failed: upload.image, isUndisturbed }, survey, names);
+  switch (why) {
+    case "received":
+    case "rejected":
+      if (reasons.includes(TAKEN_BACK) && !hasFailedHook(upload))
+        return `Error: the rollout of ${id} was stopped. ${live}`;
+      if (reasons.includes(CANARY_FAILED) || (isCanary && hasFailedHook(upload)))
+        return `Error: the canary rollout of ${id} failed. ${live}`;
+      if (reasons.length > 0 && reasons.every(isConflict))
+        return `Error: ${id} conflicts with another deployment. ${live}`;
+      return holderCount(upload) === 0
+        ? `Error: ${id} was rejected. ${live}`
+        : `Error: ${id} was rejected by ${countOf(reasons.length, "server")}. ${live}`;
+    case "hook":
+      return `Error: ${id} was deployed, but its after hook failed. ${live}`;
+    case "deadline":
+      return `Error: the deadline passed before enough servers had confirmed ${id}. ${live}`;
+    case "unreachable":
+      return upload.accepted.length === 0
+        ? `Error: no server is reachable, so ${id} was not deployed to ${label}.`
+        : `Error: the connection was lost while deploying ${id} to ${label}. ${live}`;
+    case "source":
+      return `Error: the source changed before any server had all of ${id}. ${live}`;
+    case "may_not_read":
+      return `Error: cannot confirm ${id}, because none of your keys may read ${label}. Add a key with -i, or omit --confirm.`;
+    case "canary_left":
+      return `Error: a canary server left the cluster, so the rollout of ${id} cannot finish. Deploy again, or run \`ciruela release stop\`. ${live}`;
+    default:
+      return unreachable(why);
+  }
+}
+
+export function hasFailedHook({ hooks }: UploadFacts): boolean {
+  return [...hooks.values()].some(({ how }) => how !== "");
+}
+
+function describeInterruption(upload: UploadFacts, { label }: UploadContext, names: ServerNames): string {
+  const id = shortId(upload.image);
+  const holders = holderCount(upload);
+  if (holders > 0) {
+    const total = Math.max(upload.missing.length, upload.waitingFor.length) + holders;
+    return `Interrupted: ${label} has ${id} on ${holders} of ${countOf(total, "server")}. The deployment continues without this client.`;
+  }
+  const complete = [...upload.whole].filter((address) => !upload.rejected.has(address));
+  if (complete.length > 0) {
+    const servers = names.list(complete.map((address) => ({ machine: null, address, hostname: null })));
+    return `Interrupted: ${id} was uploaded to ${servers}, so the deployment continues without this client. To cancel it, run \`ciruela release stop -d ${shellWord(upload.path)} HOST\`.`;
+  }
+  return `Interrupted: no server has confirmed ${id} for ${label} yet. Check \`ciruela status\`, or run the command again.`;
+}

@@ -1,0 +1,104 @@
+/**
+ * Fetches what the concise output of `status` shows in addition to a survey: the security mode, the signer of each version, and the base
+ * directories of each server. A request that fails only leaves its part empty.
+ */
+import {
+  type Holding,
+  type ListedVersion,
+  type Surveyed,
+  versionsIn,
+} from "../../../kernel/client/survey.ts";
+import type { VPath } from "../../../kernel/ids.ts";
+import { historyPagePath, isPage, type Page, textIn } from "../../../kernel/page.ts";
+import type { SecurityMode } from "../../../kernel/security.ts";
+import { groupBy, keyName } from "../output/terminal/format.ts";
+import { type ClusterDetails, signerKey } from "../output/terminal/status-table.ts";
+import { createServerPages, type ServerPages } from "./server-pages.ts";
+import { signerOf } from "./signer.ts";
+import { NO_TRUST } from "./trust.ts";
+
+/** Each version costs one request, so only the newest ones get a signer. */
+const SIGNERS_MAX = 32;
+const MODE_QUERIES_MAX = 8;
+const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
+
+export async function fetchClusterDetails(
+  servers: readonly Surveyed[],
+  port: number,
+): Promise<ClusterDetails> {
+  const pages = createServerPages(port);
+  const direct = servers.filter(({ answered, relayedBy }) => answered && relayedBy === undefined);
+  const [mode, signers, configured] = await Promise.all([
+    fetchMode(direct, pages),
+    fetchSigners(servers, pages),
+    fetchConfigured(direct[0], pages),
+  ]);
+  return { mode, signers, configured };
+}
+
+/** A cluster is as open as its most open server. A server that reports no mode predates TLS. */
+async function fetchMode(servers: readonly Surveyed[], pages: ServerPages): Promise<SecurityMode | null> {
+  const queried = servers.slice(0, MODE_QUERIES_MAX);
+  const statuses = await Promise.all(queried.map(({ address }) => pages.get(address, "/status/")));
+  const modes = statuses.flatMap((page) => {
+    if (page === null) return [];
+    return isPage(page["security"]) ? textIn(page["security"], "mode") : "open";
+  });
+  return MODES_BY_EXPOSURE.find((mode) => modes.includes(mode)) ?? null;
+}
+
+async function fetchSigners(
+  servers: readonly Surveyed[],
+  pages: ServerPages,
+): Promise<ReadonlyMap<string, string>> {
+  const copies = servers.flatMap((server) =>
+    server.holdings.filter(({ state }) => state === "complete").map((holding) => ({ ...holding, server })),
+  );
+  // The sort puts the newest signature of each version first. RFC 3339 times in UTC sort as text.
+  const newestFirst = copies.toSorted((a, b) => Number(a.since < b.since) - Number(a.since > b.since));
+  const signers = new Map<string, string>();
+  const fetchOne = async ([key, group]: [
+    string,
+    (Holding & { readonly server: Surveyed })[],
+  ]): Promise<void> => {
+    const newest = group.filter(({ since }) => since === group[0]?.since);
+    const copy = newest.find(({ server }) => server.relayedBy === undefined) ?? newest[0];
+    if (copy === undefined) return;
+    const listed = (await historyAt(copy.server, copy.path, pages)).find(({ image }) => image === copy.image);
+    if (listed === undefined) return;
+    const signer = await signerOf(listed, NO_TRUST);
+    signers.set(key, keyName(signer.key, signer.comment));
+  };
+  await Promise.all([...groupBy(newestFirst, signerKey)].slice(0, SIGNERS_MAX).map(fetchOne));
+  return signers;
+}
+
+async function historyAt(
+  server: Surveyed,
+  path: VPath,
+  pages: ServerPages,
+): Promise<readonly ListedVersion[]> {
+  // A survey of a single path has the history already.
+  if (server.versions !== null && server.versions.length > 0) return server.versions;
+  if (server.relayedBy !== undefined) return [];
+  return versionsIn((await pages.get(server.address, historyPagePath(path))) ?? {}, path);
+}
+
+/** A server knows its own configuration, and that of its peers from gossip. */
+async function fetchConfigured(
+  server: Surveyed | undefined,
+  pages: ServerPages,
+): Promise<ClusterDetails["configured"]> {
+  const configured = new Map<string, ReadonlySet<string>>();
+  if (server === undefined) return configured;
+  const get = (target: string): Promise<Page | null> => pages.get(server.address, target);
+  const [own, peers] = await Promise.all([get("/configs/"), get("/cluster/configs/")]);
+  for (const [machine, peer] of Object.entries(peers ?? {})) {
+    const directories: unknown = isPage(peer) ? peer["configs"] : null;
+    // The list is empty until the server has fetched it from the peer.
+    if (Array.isArray(directories) && directories.length > 0)
+      configured.set(machine, new Set(directories.map((directory) => String(directory).slice(1))));
+  }
+  if (own !== null && server.machine !== null) configured.set(server.machine, new Set(Object.keys(own)));
+  return configured;
+}
