@@ -8,7 +8,7 @@ function read(path: string): string {
   return readFileSync(new URL(`../../docs/${path}`, import.meta.url), "utf8");
 }
 
-const [, table = ""] = /^\| Promise \| Too much.*\n.*\n((?:\|.*\n)+)/m.exec(read("dev/simulator.md")) ?? [];
+const [, table = ""] = /^\| Guarantee \| Too much.*\n.*\n((?:\|.*\n)+)/m.exec(read("dev/simulator.md")) ?? [];
 const rows = table
   .trim()
   .split("\n")
