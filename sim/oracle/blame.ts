@@ -29,13 +29,13 @@ export function createGuests(ledger: Ledger, isBesideOld: (host: string) => bool
         if (uploads.some(({ content }) => !hasTextNames(content)))
           throw new Violation(
             "old_server_ended",
-            `${host} has taken ${String(fields["path"])} beside one of 0.6.12`,
+            `${host} accepted ${String(fields["path"])} although a peer runs 0.6.12`,
           );
       }
       if (isOld && mark === "download_resting" && fields["code"] === "index_not_text" && !brought.has(path))
         throw new Violation(
           "old_server_ended",
-          `${host} runs 0.6.12, and has got ${String(fields["detail"])}`,
+          `${host} runs 0.6.12, but received ${String(fields["detail"])}`,
         );
     },
   };
@@ -56,7 +56,10 @@ export function judgeBlame(
 ): void {
   if (mark === "disk_failed" && !ofBytes && !ofDisk) {
     const [what, code, detail] = [fields["what"], fields["code"], fields["detail"]].map(String);
-    throw new Violation("falsely_blamed", `${host} says that its disk failed to ${what}: ${code} ${detail}`);
+    throw new Violation(
+      "falsely_blamed",
+      `${host} reported a disk failure in ${what} that was not injected: ${code} ${detail}`,
+    );
   }
   // The older index may have been deleted meanwhile.
   const isUnfit = mark === "difference_refused" && !ofDisk && fields["detail"] !== OLDER_GONE;
@@ -64,6 +67,6 @@ export function judgeBlame(
   const [holder, path] = [String(fields["holder"]), String(fields["path"])];
   throw new Violation(
     "falsely_blamed",
-    `${host} says ${mark} of ${holder} for ${path}, and all bytes were right`,
+    `${host} reported ${mark} against ${holder} for ${path}, but all the data was correct`,
   );
 }

@@ -27,19 +27,19 @@ export function wrongOnPages(truth: Truth, page: Pages): string | null {
   for (const [path, member] of downloading) {
     const [image, expected] = [textIn(member, "image_id"), fetched.get(path)];
     if (image !== expected)
-      return `${host} shows a download of ${short(image)} to ${path}: ${short(expected)}`;
+      return `${host} reports a download of ${short(image)} to ${path}, expected ${short(expected)}`;
     const committed = textIn(memberOf(member, "committed"), "image");
     if (isSteady && committed !== undefined && !isAmong(committed, shown.get(path)))
-      return `${host} shows ${short(committed)} at ${path} beside its download`;
+      return `${host} wrongly reports ${short(committed)} as committed at ${path} during a download`;
   }
   const untold = [...fetched.keys()].find((path) => !downloading.has(path));
-  if (untold !== undefined) return `${host} fetches ${untold}, and does not show it`;
+  if (untold !== undefined) return `${host} is downloading ${untold}, but does not report it`;
   const overview = page("/overview/") as Member;
   if (overview["downloads"] !== fetched.size)
-    return `${host} fetches ${fetched.size} images, and the page of the cluster says ${String(overview["downloads"])}`;
+    return `${host} is downloading ${fetched.size} images, but its dashboard data reports ${String(overview["downloads"])}`;
   const metrics = page("/metrics") as readonly Metric[];
   if (valueIn(metrics, "ciruela_downloads") !== fetched.size)
-    return `${host} fetches ${fetched.size} images, and its metrics say ${valueIn(metrics, "ciruela_downloads")}`;
+    return `${host} is downloading ${fetched.size} images, but its metrics report ${valueIn(metrics, "ciruela_downloads")}`;
   const lacking = wrongBehind(downloading, metrics) ?? wrongSince(page("/status/") as Member, overview);
   if (lacking !== null) return `${host} ${lacking}`;
   const told = [
@@ -47,34 +47,34 @@ export function wrongOnPages(truth: Truth, page: Pages): string | null {
     /, fetching (\d+)/.exec(String(page("words for systemd"))) ?? ["", 0],
   ].map((found) => Number(found?.[1]));
   if (told.some((count) => count !== fetched.size))
-    return `${host} fetches ${fetched.size} images, and says ${told.join(" and ")} to monitoring and to systemd`;
+    return `${host} is downloading ${fetched.size} images, but reports ${told.join(" and ")} to monitoring and to systemd`;
   const configs = [...membersIn(page("/configs/")).keys()];
   if (keys !== null && configs.join() !== keys.join())
-    return `${host} shows that it is configured for ${configs.join(", ")}`;
+    return `${host} wrongly reports its base directories as ${configs.join(", ")}`;
   if (!isSteady) return null;
   for (const [path, images] of shown) {
     const end = path.lastIndexOf("/");
     const listed = membersIn(page(`/list-dir${path.slice(0, end)}`)).get(path.slice(end + 1));
     const image = listed === undefined ? undefined : textIn(listed, "image");
     if (image === undefined ? images.length > 0 : image !== fetched.get(path) && !images.includes(image))
-      return `${host} lists ${short(image)} at ${path}, where ${images.map(short).join(" or ") || "nothing"} is`;
+      return `${host} lists ${short(image)} at ${path}, but has ${images.map(short).join(" or ") || "nothing"}`;
   }
   if (fetched.size === 0) {
     const versions = membersIn(overview["all"]);
     for (const [path, images] of shown) {
       const image = textIn(versions.get(path) ?? {}, "image");
       if (image === undefined ? images.length > 0 : !images.includes(image))
-        return `${host} shows ${short(image)} at ${path} on the page of the cluster`;
+        return `${host} wrongly reports ${short(image)} at ${path} in its dashboard data`;
     }
     if (JSON.stringify(overview["all"]) !== JSON.stringify(overview["paths"]))
-      return `${host} gives other versions of single paths than of all`;
+      return `${host} reports different versions for a single path than in the full listing`;
     const wrong = wrongChange(page, metrics);
     if (wrong !== null) return `${host} ${wrong}`;
   }
   for (const [base, scan] of membersIn(page("/base-dirs/"))) {
     const { size } = membersIn(page(`/list-dir${base}`));
     if (scan["num_subdirs"] !== size)
-      return `${host} counts ${String(scan["num_subdirs"])} images in ${base}, and lists ${size}`;
+      return `${host} counts ${String(scan["num_subdirs"])} images in ${base}, but lists ${size}`;
   }
   return null;
 }
@@ -88,7 +88,7 @@ function wrongBehind(downloading: ReadonlyMap<string, Member>, metrics: readonly
     []) {
     const { length } = due.filter(([path]) => path.startsWith(`${labels["directory"]}/`));
     if (value < length)
-      return `fetches ${length} images to ${labels["directory"]}, and counts ${value} as behind`;
+      return `is downloading ${length} images to ${labels["directory"]}, but counts ${value} as behind`;
   }
   return null;
 }
@@ -101,7 +101,7 @@ function wrongSince(status: Member, overview: Member): string | null {
   const wrong = rowsOf(overview).find(
     (row) => parseRfc3339(textIn(row, "since") ?? "") === null || times.get(row["about"]) !== row["since"],
   );
-  return wrong === undefined ? null : `does not say since when it has the problem ${String(wrong["about"])}`;
+  return wrong === undefined ? null : `reports no start time for the problem ${String(wrong["about"])}`;
 }
 
 /** The metrics have the time of the newest signature in each directory. */
@@ -117,7 +117,7 @@ function wrongChange(page: Pages, metrics: readonly Metric[]): string | null {
   const wrong = changes.find(({ labels, value }) => value !== (newest.get(labels["directory"] ?? "") ?? 0));
   return wrong === undefined
     ? null
-    : `has another newest image in ${wrong.labels["directory"]} than its metrics, which say ${wrong.value}`;
+    : `has a newest image in ${wrong.labels["directory"]} that disagrees with its metric, ${wrong.value}`;
 }
 
 function valueIn(metrics: readonly Metric[], name: string): number | undefined {

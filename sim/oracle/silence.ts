@@ -116,7 +116,10 @@ export function createSilence(): Silence {
         if (time - since < TOLD_WITHIN || known.told.has(address) || known.changed.has(address)) continue;
         if (!known.machineAt.has(address)) continue; // its own one, or one whose datagrams never reach it
         if (time - heardAt(known, address) >= TOLD_WITHIN)
-          throw new Violation("silence_untold", `${host} has not heard ${address} for two minutes`);
+          throw new Violation(
+            "silence_untold",
+            `${host} has received nothing from ${address} for two minutes, but reports no problem`,
+          );
       }
     },
     said({ host, mark, fields, time, doubt }) {
@@ -126,7 +129,10 @@ export function createSilence(): Silence {
         known.told.add(NETWORK);
         const others = [...known.since.keys()].filter((each) => !known.changed.has(each));
         if (!doubt && others.some((each) => time - heardAt(known, each, known.acceptedAt) < ASKED))
-          throw new Violation("silence_untold", `${host} takes all servers for silent, and hears one`);
+          throw new Violation(
+            "silence_untold",
+            `${host} reports all peers as unreachable, but receives datagrams from one`,
+          );
       } else if (about === NETWORK && known.told.delete(NETWORK))
         for (const address of known.since.keys()) known.since.set(address, time); // each is asked anew
       if (!about.startsWith(ABOUT)) return;
@@ -137,9 +143,15 @@ export function createSilence(): Silence {
       if (doubt || known.changed.has(address)) return;
       const isHeard = time - heardAt(known, address) < HEARD;
       if (what.includes(CLOSED) && !isHeard)
-        throw new Violation("silence_untold", `${host} takes ${address} for heard, and does not hear it`);
+        throw new Violation(
+          "silence_untold",
+          `${host} reports ${address} as reachable, but receives nothing from it`,
+        );
       if (!what.includes(CLOSED) && time - heardAt(known, address, known.acceptedAt) < HEARD)
-        throw new Violation("silence_untold", `${host} takes ${address} for silent, and hears it`);
+        throw new Violation(
+          "silence_untold",
+          `${host} reports ${address} as unreachable, but receives datagrams from it`,
+        );
     },
   };
 }

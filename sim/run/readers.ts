@@ -186,7 +186,10 @@ export function createReaders(): Readers {
     const { reading } = told;
     if (verb.key === "stranger") {
       if (reading.ok && client.isShutOut && areClosed(cluster) && !isLiedTo)
-        throw new Violation("read_by_stranger", `${name} has read ${verb.path}, and no server knows its key`);
+        throw new Violation(
+          "read_by_stranger",
+          `${name} read ${verb.path}, although no server knows its key`,
+        );
       if (!reading.ok) return;
     }
     const copy = host.disk.subtree(TARGET, COPY);
@@ -194,13 +197,13 @@ export function createReaders(): Readers {
     const left = [...host.disk.tree(TARGET).keys()].find(
       (entry) => !reading.ok || !`${entry}/`.startsWith(`${COPY}/`),
     );
-    if (left !== undefined) throw new Violation("part_left", `${name} has ended and left ${left}`);
+    if (left !== undefined) throw new Violation("part_left", `${name} exited and left ${left} behind`);
     if (!reading.ok && silent !== null)
-      throw new Violation("reading_failed", `${name} has waited too long for ${silent}, which sent nothing`);
+      throw new Violation("reading_failed", `${name} waited too long for ${silent}, which sent nothing`);
     const waited = cluster.world.timeline.now() - since;
     const isSilence = !reading.ok && reading.code === "unreachable" && reading.detail.endsWith("no response");
     if (isSilence && verb.wanted !== "blocks" && waited < Math.min(ANSWER, verb.deadline) - END)
-      throw new Violation("reading_failed", `${name} has not waited for a server that was silent`);
+      throw new Violation("reading_failed", `${name} gave up on a slow server too early`);
     const [server] = steady;
     if (reading.ok || server === undefined || OF_THE_IMAGE.includes(reading.code)) return;
     // Servers that answer slowly, or not at all, may take all its time.
@@ -209,7 +212,7 @@ export function createReaders(): Readers {
     const why = `${reading.code}${reading.detail === "" ? "" : `, ${reading.detail}`}`;
     throw new Violation(
       "reading_failed",
-      `${name} reads nothing at ${verb.path} (${why}), and ${server} has it`,
+      `${name} failed to read ${verb.path} (${why}), although ${server} has it`,
     );
   }
 
@@ -314,7 +317,7 @@ export function createReaders(): Readers {
       readPages(cluster, verb.from);
       timeline.after(timeOf(verb), () => {
         if (!running.has(client) || client.isDisturbed || host.state() !== "running") return;
-        throw new Violation("reading_hangs", `${name} still reads ${verb.path}`);
+        throw new Violation("reading_hangs", `${name} is still reading ${verb.path} after its deadline`);
       });
       return true;
     },

@@ -39,7 +39,7 @@ describe("a bug in one line is found", { timeout: 240_000 }, () => {
     const { code, out, err } = await sim("--seeds", seeds, "--mutant", name, "--no-shrink", "--jobs", "1");
     expect(code, err).toBe(1);
     expect(out).toMatch(broken);
-    const [, command = ""] = /^repeat: npm run sim -- (.*)$/m.exec(out) ?? [];
+    const [, command = ""] = /^to replay: npm run sim -- (.*)$/m.exec(out) ?? [];
     expect(command).toMatch(new RegExp(`^--seed \\d+ --mutant ${name}$`));
     // The same seed without the bug is green, and says which run it was.
     const seed = command.split(" ")[1] ?? "";

@@ -90,20 +90,22 @@ test("downloads, counts and directories are compared with what there is", () => 
   const wrongWith = (more: Record<string, unknown>): string | null =>
     wrongOnPages(truth, (path) => ({ ...pages, ...more })[path] ?? null);
   expect(wrongWith({})).toBeNull();
-  expect(wrongWith({ "/downloading/": {} })).toContain("fetches /site/b, and does not show it");
+  expect(wrongWith({ "/downloading/": {} })).toContain("is downloading /site/b, but does not report it");
   expect(wrongWith({ "/downloading/": { "/site/b": { image_id: "cccc" } } })).toContain(
-    "shows a download of cccc",
+    "reports a download of cccc",
   );
-  expect(wrongWith({ "/configs/": {} })).toContain("configured for");
+  expect(wrongWith({ "/configs/": {} })).toContain("reports its base directories as");
   expect(wrongWith({ "/base-dirs/": { "/site": { num_subdirs: 2 } } })).toContain("counts 2 images");
-  expect(wrongWith({ "/metrics": metrics(2, 0) })).toContain("fetches 1 images, and its metrics say 2");
-  expect(wrongWith({ "/overview/": { downloads: 0 } })).toContain("the page of the cluster says 0");
+  expect(wrongWith({ "/metrics": metrics(2, 0) })).toContain(
+    "is downloading 1 images, but its metrics report 2",
+  );
+  expect(wrongWith({ "/overview/": { downloads: 0 } })).toContain("its dashboard data reports 0");
   expect(wrongWith({ "words for systemd": "1 image" })).toContain(
-    "says 1 and 0 to monitoring and to systemd",
+    "reports 1 and 0 to monitoring and to systemd",
   );
   expect(wrongWith({ "/metrics": metrics(1, 0, 0) })).toContain("counts 0 as behind");
   expect(wrongWith({ "/overview/": { downloads: 1, problems: [{ about: "clock" }] } })).toContain(
-    "since when",
+    "no start time",
   );
   const atRest = (changedAt: number, all: object = { "/site/a": { image: "aaaa" } }, paths = all) => {
     const own: Record<string, unknown> = {
@@ -115,18 +117,18 @@ test("downloads, counts and directories are compared with what there is", () => 
     };
     return wrongOnPages({ ...truth, fetched: new Map() }, (path) => own[path] ?? pages[path] ?? null);
   };
-  expect(atRest(1_700_000_000, {})).toContain("shows nothing at /site/a on the page of the cluster");
-  expect(atRest(1_700_000_000, undefined, {})).toContain("other versions of single paths");
+  expect(atRest(1_700_000_000, {})).toContain("reports nothing at /site/a in its dashboard data");
+  expect(atRest(1_700_000_000, undefined, {})).toContain("different versions for a single path");
   expect(atRest(1_700_000_000)).toBeNull();
-  expect(atRest(1_600_000_000)).toContain("another newest image in /site than its metrics");
+  expect(atRest(1_600_000_000)).toContain("a newest image in /site that disagrees with its metric");
 });
 
 test("a server accuses another one, or its disk, only of what has happened", () => {
   const say = (mark: string, ofBytes: boolean, ofDisk: boolean) => (): void =>
     judgeBlame("n1", mark, { path: "/site/a", holder: "n2", what: "store", code: "io" }, { ofBytes, ofDisk });
-  expect(say("block_refused", false, true)).toThrow("falsely_blamed: n1 says block_refused of n2");
+  expect(say("block_refused", false, true)).toThrow("falsely_blamed: n1 reported block_refused against n2");
   expect(say("block_refused", true, false)).not.toThrow();
-  expect(say("disk_failed", false, false)).toThrow("its disk failed to store");
+  expect(say("disk_failed", false, false)).toThrow("a disk failure in store");
   expect(say("disk_failed", false, true)).not.toThrow();
 });
 

@@ -43,7 +43,7 @@ function supersededBy(timestamp: number): () => void {
 
 test("a first download gives way to a newer image, and never to an older one", () => {
   expect(supersededBy(3_000)).not.toThrow();
-  expect(supersededBy(1_000)).toThrow("n1 took #2 at /site/current, where #1 stood");
+  expect(supersededBy(1_000)).toThrow("n1 took #2 at /site/current, while it had #1");
 });
 
 /** Says that a server refuses an image, `later` microseconds after the last client with the rest of the first one has ended. */
