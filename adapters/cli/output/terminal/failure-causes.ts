@@ -7,10 +7,11 @@ import {
   failedEvent,
 } from "../../../../kernel/hook-report.ts";
 import type { Address } from "../../../../kernel/ids.ts";
+import { counted } from "../../../plural.ts";
 import type { UploadFacts } from "../facts.ts";
 import { wordsOf } from "../reasons.ts";
 import { printable } from "../text.ts";
-import { compareNames, countOf, groupBy } from "./format.ts";
+import { compareNames, groupBy } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
 
 export const CANARY_FAILED = "canary_failed";
@@ -109,7 +110,7 @@ function describeHookFailures(upload: UploadFacts, names: ServerNames): readonly
       return [...label, ...lines.map((line) => INDENT + printable(line.replaceAll("\t", INDENT)))];
     });
     const omitted = outputs.length - HOOK_OUTPUTS_MAX;
-    if (omitted > 0) body.push(`  ${countOf(omitted, "more output")} omitted. Use --plain to see all.`);
+    if (omitted > 0) body.push(`  ${counted(omitted, "more output")} omitted. Use --plain to see all.`);
     return [`${headline}${body.length === 0 ? "." : ":"}`, ...body];
   });
 }

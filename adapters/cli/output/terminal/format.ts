@@ -1,6 +1,7 @@
-/** Building blocks of the concise terminal format: relative times, counts, lists and tables. */
+/** Building blocks of the concise terminal format: relative times, lists and tables. */
 import type { PublicKey } from "../../../../kernel/signature/public-key.ts";
 import { printFingerprint } from "../../../keys/public.ts";
+import { counted } from "../../../plural.ts";
 import { widthOf } from "../picture.ts";
 import { printable } from "../text.ts";
 
@@ -9,11 +10,6 @@ const KEY_NAME_LENGTH_MAX = 40;
 /** `SHA256:` and eight characters, which are enough to find the key in the output of `ssh-keygen -l`. */
 const SHORT_FINGERPRINT_LENGTH = 15;
 const COLUMN_GAP = "  ";
-
-/** `1 file`, `2 files`. */
-export function countOf(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
-}
 
 /** `web1`, `web1 and web2`, `web1, web2, web3, web4 and 12 more`. */
 export function joinNames(names: readonly string[]): string {
@@ -63,7 +59,7 @@ export function relativeTime(timeMs: number, nowMs: number): string {
   const ageMs = nowMs - timeMs;
   const unit = TIME_UNITS.find(([, unitMs]) => Math.abs(ageMs) >= unitMs);
   if (unit === undefined || (ageMs < 0 && -ageMs <= CLOCK_SKEW_MS)) return "just now";
-  const amount = countOf(Math.floor(Math.abs(ageMs) / unit[1]), unit[0]);
+  const amount = counted(Math.floor(Math.abs(ageMs) / unit[1]), unit[0]);
   return ageMs > 0 ? `${amount} ago` : `in ${amount}`;
 }
 

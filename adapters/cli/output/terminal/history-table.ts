@@ -1,7 +1,8 @@
 /** The concise output of `ciruela history`: a table of versions, newest first, and a last line that names the current one. */
 import type { ImageId, VPath } from "../../../../kernel/ids.ts";
+import { counted } from "../../../plural.ts";
 import { formatBytes, printable, shortId } from "../text.ts";
-import { countOf, keyName, relativeTime, renderTable } from "./format.ts";
+import { keyName, relativeTime, renderTable } from "./format.ts";
 import type { SignedVersion } from "./operation.ts";
 import { createServerNames } from "./server-names.ts";
 import { describeSilent, type SurveyedServer } from "./server-state.ts";
@@ -55,7 +56,7 @@ export function renderHistory(facts: HistoryFacts, terminalColumns: number): rea
     ...(arriving === null ? [] : [`A deployment of ${shortId(arriving, images)} is in progress.`]),
     current === undefined
       ? `None of the listed versions is live at ${path}.`
-      : `${path} is serving ${shortId(current.image, images)} on ${current.servers[0]} of ${countOf(current.servers[1], "server")}.`,
+      : `${path} is serving ${shortId(current.image, images)} on ${current.servers[0]} of ${counted(current.servers[1], "server")}.`,
   ];
 }
 

@@ -5,8 +5,9 @@
 import { shownBy } from "../../../../kernel/client/releases.ts";
 import type { Surveyed } from "../../../../kernel/client/survey.ts";
 import type { ImageId } from "../../../../kernel/ids.ts";
+import { counted } from "../../../plural.ts";
 import { shortId } from "../text.ts";
-import { compareNames, countOf, groupBy, joinWithAnd } from "./format.ts";
+import { compareNames, groupBy, joinWithAnd } from "./format.ts";
 import type { ServerNames } from "./server-names.ts";
 
 export type LiveQuery = {
@@ -38,7 +39,7 @@ export function describeLiveVersion(
   const scope =
     responding.length === servers.length
       ? ""
-      : ` on ${responding.length} of ${countOf(servers.length, "server")}`;
+      : ` on ${responding.length} of ${counted(servers.length, "server")}`;
   const [image] = images;
   if (image === undefined) return `${path} has no live version${scope}.`;
   return `${path} is ${isUndisturbed && image !== failed ? "still " : ""}serving ${shortId(image, [failed])}${scope}.`;

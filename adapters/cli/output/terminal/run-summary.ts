@@ -3,12 +3,13 @@
  * because only then is it known whether an error ended the command, and which errors are merely consequences of another.
  */
 import type { Report } from "../../../../kernel/report.ts";
+import { counted } from "../../../plural.ts";
 import { EXIT } from "../../exit.ts";
 import type { UploadFacts } from "../facts.ts";
 import type { Reason } from "../reasons.ts";
 import { printable } from "../text.ts";
 import { adviceOnRefusal } from "../unreachable.ts";
-import { countOf, groupBy, joinNames } from "./format.ts";
+import { groupBy, joinNames } from "./format.ts";
 import { summariseUpload, type UploadContext } from "./upload-summary.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
@@ -60,7 +61,7 @@ export function summariseRun(run: RunFacts): readonly string[] {
         : "Interrupted: nothing was uploaded.",
     );
   if (!isInterrupted && succeeded.length > 0 && unsuccessful.length > 0 && status !== EXIT.ok)
-    outcomes.push(`Error: ${unsuccessful.length} of ${countOf(run.uploads.length, "deployment")} failed.`);
+    outcomes.push(`Error: ${unsuccessful.length} of ${counted(run.uploads.length, "deployment")} failed.`);
   return [
     ...(status === EXIT.ok ? errors.map((message) => `Warning: ${message}`) : []),
     ...describeConnectionFailures(run),

@@ -3,8 +3,9 @@ import type { Hold, Holding } from "../../../../kernel/client/survey.ts";
 import { keyOf, type VPath } from "../../../../kernel/ids.ts";
 import { parseRfc3339 } from "../../../../kernel/rfc3339.ts";
 import type { SecurityMode } from "../../../../kernel/security.ts";
+import { counted } from "../../../plural.ts";
 import { printable, shortId } from "../text.ts";
-import { compareNames, countOf, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
+import { compareNames, groupBy, joinNames, relativeTime, renderTable } from "./format.ts";
 import { createServerNames, type ServerNames } from "./server-names.ts";
 import { describeRelays, describeSilent, type SurveyedServer, unusualSilence } from "./server-state.ts";
 
@@ -74,7 +75,7 @@ export function renderStatus(facts: StatusFacts, terminalColumns: number): reado
               ? "The server is up to date."
               : `All ${servers.length} servers are up to date.`,
           ];
-  const reachable = `${responding.length} of ${countOf(servers.length, "server")} reachable`;
+  const reachable = `${responding.length} of ${counted(servers.length, "server")} reachable`;
   return [
     `Cluster: ${reachable}${mode === null ? "" : `, ${ENCRYPTION[mode]}`}`,
     "",
@@ -167,5 +168,5 @@ function describeProblems(servers: readonly SurveyedServer[], names: ServerNames
   );
   const omitted = lines.length - PROBLEMS_MAX;
   if (omitted <= 0) return lines;
-  return [...lines.slice(0, PROBLEMS_MAX), `The dashboard lists ${countOf(omitted, "more problem")}.`];
+  return [...lines.slice(0, PROBLEMS_MAX), `The dashboard lists ${counted(omitted, "more problem")}.`];
 }

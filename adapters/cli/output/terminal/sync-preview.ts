@@ -1,9 +1,10 @@
 /** The concise output of `ciruela sync --dry-run` for one upload to one cluster. */
 import { shownBy } from "../../../../kernel/client/releases.ts";
 import type { ImageId } from "../../../../kernel/ids.ts";
+import { counted } from "../../../plural.ts";
 import { formatBytes, shellWord, shortId } from "../text.ts";
 import { denialWords } from "../unreachable.ts";
-import { alignColumns, compareNames, countOf, groupBy } from "./format.ts";
+import { alignColumns, compareNames, groupBy } from "./format.ts";
 import { createServerNames } from "./server-names.ts";
 import type { SurveyedServer } from "./server-state.ts";
 
@@ -31,7 +32,7 @@ export function renderSyncPreview(preview: SyncPreview): readonly string[] {
     ? `deploying ${shortId(image)} would delete every file in ${label}, which requires --allow-empty`
     : `would deploy ${shortId(image)} to ${label}`;
   return [
-    `Scanned ${shellWord(source)}: ${countOf(files, "file")}, ${formatBytes(bytes)} (${upload}).`,
+    `Scanned ${shellWord(source)}: ${counted(files, "file")}, ${formatBytes(bytes)} (${upload}).`,
     ...alignColumns(rows).map((row) => `  ${row}`),
     `Dry run: ${outcome}. Nothing was changed.`,
   ];

@@ -8,6 +8,7 @@
  * its wording is not frozen. Every line is escaped here, where it is written, because most lines contain remote text.
  */
 import type { Report, ServerName } from "../../../../kernel/report.ts";
+import { counted } from "../../../plural.ts";
 import { escaped } from "../../../printable.ts";
 import { createFacts, learn, tellOnce, type UploadFacts } from "../facts.ts";
 import { createLiveRegion } from "../live-region.ts";
@@ -24,7 +25,7 @@ import {
 import { formatBytes, printable, shellWord, shortId } from "../text.ts";
 import { type Voice, withFail } from "../voice.ts";
 import { membershipSentence, shortfallSentence } from "../waiting.ts";
-import { capitalise, countOf, joinNames, keyName } from "./format.ts";
+import { capitalise, joinNames, keyName } from "./format.ts";
 import { describeStart, type Operation } from "./operation.ts";
 import { drawProgress, type Scan } from "./progress.ts";
 import { type CommandError, type ConnectionFailure, summariseRun } from "./run-summary.ts";
@@ -96,7 +97,7 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
   function printScan(report: Extract<Report, { type: "scanned" }>): void {
     const { source, files, bytes } = report;
     if (options.showsScan)
-      note(`Scanned ${shellWord(source)}: ${countOf(files, "file")}, ${formatBytes(bytes)}.${signedBy}`);
+      note(`Scanned ${shellWord(source)}: ${counted(files, "file")}, ${formatBytes(bytes)}.${signedBy}`);
     for (const warning of sourceWarnings(report)) note(warning);
   }
 

@@ -5,11 +5,12 @@
 import { unreachable } from "../../../../kernel/assert.ts";
 import { isConflict } from "../../../../kernel/client/settle.ts";
 import type { Missing, ServerName, Why } from "../../../../kernel/report.ts";
+import { counted } from "../../../plural.ts";
 import { outstandingOf, type UploadFacts } from "../facts.ts";
 import { uncheckedServers } from "../sentences.ts";
 import { formatBytes, printable, shellWord, shortId } from "../text.ts";
 import { CANARY_FAILED, describeCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
-import { alignColumns, compareNames, countOf, formatDuration, groupBy, joinNames } from "./format.ts";
+import { alignColumns, compareNames, formatDuration, groupBy, joinNames } from "./format.ts";
 import { describeLiveVersion } from "./live-version.ts";
 import { adviseAfter, describeSuccess, type Operation } from "./operation.ts";
 import { createServerNames, type NamedServer, type ServerNames } from "./server-names.ts";
@@ -71,7 +72,7 @@ export function adviseFewerServers(upload: UploadFacts): readonly string[] {
   const { holders, missing, unmet } = upload;
   const isBlocked = missing.length > 0 && missing.every(({ cause }) => cause === "unreachable");
   if (!isBlocked || unmet.length === 0) return [];
-  return [`Use --confirm ${holders.length} to succeed with ${countOf(holders.length, "server")}.`];
+  return [`Use --confirm ${holders.length} to succeed with ${counted(holders.length, "server")}.`];
 }
 
 function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNames): readonly string[] {
@@ -106,7 +107,7 @@ function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNa
           group.length === 1
             ? [group[0]?.name ?? "", group[0]?.state ?? ""]
             : [
-                countOf(group.length, "server"),
+                counted(group.length, "server"),
                 state === LIVE ? state : `${state}: ${joinNames(group.map(({ name }) => name))}`,
               ],
         );
@@ -128,7 +129,7 @@ function holderCount({ holders, received }: UploadFacts): number {
 function coverageOf(upload: UploadFacts): string {
   const holders = holderCount(upload);
   const total = Math.max(upload.finished?.known ?? 0, holders + upload.missing.length);
-  return `${holders} of ${countOf(total, "server")}`;
+  return `${holders} of ${counted(total, "server")}`;
 }
 
 function describeDeployment(upload: UploadFacts, elapsedMs: number, context: UploadContext): string {
@@ -158,7 +159,7 @@ function describeFailure(upload: UploadFacts, why: Why, context: UploadContext, 
         return `Error: ${id} conflicts with another deployment. ${live}`;
       return holderCount(upload) === 0
         ? `Error: ${id} was rejected. ${live}`
-        : `Error: ${id} was rejected by ${countOf(reasons.length, "server")}. ${live}`;
+        : `Error: ${id} was rejected by ${counted(reasons.length, "server")}. ${live}`;
     case "hook":
       return `Error: ${id} was deployed, but its after hook failed. ${live}`;
     case "deadline":
@@ -187,7 +188,7 @@ function describeInterruption(upload: UploadFacts, { label }: UploadContext, nam
   const holders = holderCount(upload);
   if (holders > 0) {
     const total = Math.max(upload.missing.length, upload.waitingFor.length) + holders;
-    return `Interrupted: ${label} has ${id} on ${holders} of ${countOf(total, "server")}. The deployment continues without this client.`;
+    return `Interrupted: ${label} has ${id} on ${holders} of ${counted(total, "server")}. The deployment continues without this client.`;
   }
   const complete = [...upload.whole].filter((address) => !upload.rejected.has(address));
   if (complete.length > 0) {

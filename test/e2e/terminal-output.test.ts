@@ -1,0 +1,294 @@
+/** Golden tests of the concise format on real servers and a real pseudo-terminal, and of the lines that scripts parse in the same cases. */
+import type { ChildProcess } from "node:child_process";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { lookUpHostnames } from "../../adapters/cli/steps/summary-queries.ts";
+import type { Address } from "../../kernel/ids.ts";
+import { build } from "../adapters/built.ts";
+import { endOf, type Environment, until } from "../rig/process.ts";
+import { plant, Rig } from "../rig/rig.ts";
+import { finalScreen } from "../rig/screen.ts";
+import { machineOf } from "../rig/server.ts";
+
+const SERVERS = [1, 2, 3] as const;
+const PATH = "/site/current";
+const TIMEOUT_MS = 120_000;
+const SCRIPT_MODES = ["pipe", "--plain"] as const;
+
+type Mode = "terminal" | (typeof SCRIPT_MODES)[number];
+type Shown = { readonly status: number | null; readonly text: string; readonly raw: string };
+
+let rig: Rig;
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create("127.0.235");
+  // A check rejects a version only when all three have started, so that every server reports the failure itself.
+  const check = rig.script(`
+    while [ -e "${rig.path("hold")}" ]; do sleep 0.05; done
+    [ -e "$CIRUELA_DIR/broken" ] || exit 0
+    touch "${rig.path("checks")}/$$"
+    while [ "$(ls "${rig.path("checks")}" | wc -l)" -lt 3 ]; do sleep 0.05; done
+    echo "index.html is missing or empty"; exit 1
+  `);
+  const after = rig.script('[ ! -e "$CIRUELA_DIR/unhealthy" ] || { echo "health check failed"; exit 3; }');
+  for (const server of SERVERS) {
+    rig.configure(server, SERVERS);
+    const settings = `check: [${check}]\nafter: [${after}]\nkeep-versions: 3\n`;
+    writeFileSync(join(rig.configOf(server), "server.yaml"), settings);
+  }
+  await rig.startAll(SERVERS.length);
+  const knowsPeers = async (server: number): Promise<boolean> => {
+    const peers = (await rig.page(server, "/cluster/configs/")) as Record<string, { configs: string[] }>;
+    return Object.values(peers).filter(({ configs }) => configs.length > 0).length === 2;
+  };
+  for (const server of SERVERS) await until("the servers know each other", () => knowsPeers(server));
+}, TIMEOUT_MS);
+afterAll(() => rig.close());
+
+/** Replaces what depends on timing or on this machine. A server whose name lookup timed out is shown by its address. */
+function normalise(text: string): string {
+  return text
+    .replaceAll(rig.path("build"), "./build")
+    .replaceAll(String(rig.port), "PORT")
+    .replace(/^ {2}(\S+) +(live|unreachable)/gm, "  $1  $2")
+    .replace(/127\.0\.235\.(\d)(?!:)/g, "n$1")
+    .replace(/(?:^ {2}n\d {2}.*\n)+/gm, (rows) => `${rows.trimEnd().split("\n").toSorted().join("\n")}\n`)
+    .replace(/ \(last seen [^)]*\)/g, "")
+    .replace(/(?:just now|\d+ (?:second|minute)s? ago)( {2,})?/g, (_, gap?: string) =>
+      gap ? "AGE  " : "AGE",
+    )
+    .replace(/DEPLOYED +/, "DEPLOYED  ")
+    .replace(/in (?:\d+ min )?[\d.]+ s/g, "in TIME")
+    .replace(/\(\d+ B uploaded\)/, "(SIZE uploaded)");
+}
+
+function start(mode: Mode, words: readonly string[], environment: Environment = {}): ChildProcess {
+  if (mode === "pipe") return rig.spawnClient(words);
+  return rig.spawnAtTerminal([...words, ...(mode === "terminal" ? [] : [mode])], {
+    TERM: "xterm",
+    ...environment,
+  });
+}
+
+async function finish(client: ChildProcess): Promise<Shown> {
+  const { status, stdout, stderr } = await endOf(client);
+  return { status, text: normalise(finalScreen(stdout + stderr)), raw: stdout };
+}
+
+function run(mode: Mode, words: readonly string[], environment?: Environment): Promise<Shown> {
+  return finish(start(mode, words, environment));
+}
+
+function sync(files: Readonly<Record<string, string>>, ...more: readonly string[]): readonly string[] {
+  for (const directory of ["build", "checks"]) rmSync(rig.path(directory), { recursive: true, force: true });
+  mkdirSync(rig.path("checks"));
+  return rig.signed(
+    "sync",
+    "--replace",
+    `${plant(rig.path("build"), files)}:${PATH}`,
+    ...more,
+    rig.addressOf(1),
+  );
+}
+
+/** Runs a command whose check hooks are held until its output matches. */
+async function runHeld(mode: Mode, words: readonly string[], awaited: RegExp): Promise<Shown> {
+  writeFileSync(rig.path("hold"), "");
+  const client = start(mode, words);
+  const finished = finish(client);
+  let output = "";
+  for (const stream of [client.stdout, client.stderr])
+    stream?.on("data", (chunk) => (output += String(chunk)));
+  await until(`the output matches ${awaited}`, () => awaited.test(output));
+  rmSync(rig.path("hold"));
+  return finished;
+}
+
+test(
+  "status says that an empty cluster is healthy",
+  async () => {
+    expect((await run("terminal", ["status", rig.addressOf(1)])).text).toMatchInlineSnapshot(`
+    "Cluster: 3 of 3 servers reachable, traffic not encrypted
+
+    Nothing has been deployed yet. Use \`ciruela sync\` to deploy a directory.
+    "
+  `);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a successful deployment",
+  async () => {
+    for (const mode of SCRIPT_MODES) {
+      const { status, text } = await run(mode, sync({ page: mode }));
+      expect(status, text).toBe(0);
+      expect(text).toMatch(/^Ciruela \S+: read 1 private key, listing public:$/m);
+      expect(text).toMatch(/^Done [0-9a-f]{8}\. Indexed 1 dirs, 1 files, 0 symlinks /m);
+      expect(text).toMatch(/^safe to disconnect: \d servers hold all blocks of [0-9a-f]{64}$/m);
+      expect(text).toMatch(/^Upload to \S+:\/site\/current: fetched from .+, .+, .+ in [\d.]+s$/m);
+    }
+    const { status, text, raw } = await run("terminal", sync({ page: "first" }));
+    expect(text).toMatchInlineSnapshot(`
+    "Scanned ./build: 1 file, 5 B. Signed by key.
+      n1  live
+      n2  live
+      n3  live
+    Deployed fba37d84 to /site/current on 3 of 3 servers in TIME (SIZE uploaded).
+    "
+  `);
+    expect(status).toBe(0);
+    expect(raw).toContain("\u001b[32mDeployed\u001b[39m");
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "the client fetches the host name of a server that it knows only by its address",
+  async () => {
+    const server = {
+      machine: machineOf(2),
+      address: `${rig.addressOf(2)}:${rig.port}` as Address,
+      hostname: null,
+    };
+    await until("n2 is named", async () => (await lookUpHostnames([server], rig.port))[0]?.hostname === "n2");
+    expect(await lookUpHostnames([{ ...server, machine: machineOf(3) }], rig.port)).toEqual([]);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a deployment that the check hook rejects",
+  async () => {
+    const everyServer = ["-m", rig.addressOf(2), rig.addressOf(3)];
+    const { status, text, raw } = await run("terminal", sync({ broken: "" }, ...everyServer), {
+      TERM: "dumb",
+    });
+    expect(text.replace(/^(?:\(3 hosts\).*\n {2}.*\n)+/m, "")).toMatchInlineSnapshot(`
+    "Scanned ./build: 1 file, 0 B. Signed by key.
+    The check hook failed on n1, n2 and n3 (exit code 1):
+        index.html is missing or empty
+    Error: 97840e41 was rejected. /site/current is still serving fba37d84.
+    "
+  `);
+    expect(status).toBe(3);
+    expect(raw).not.toContain("\u001b");
+    for (const mode of SCRIPT_MODES) {
+      const plain = await run(mode, sync({ broken: mode }, ...everyServer));
+      expect(plain.status, plain.text).toBe(3);
+      expect(plain.text).toMatch(
+        /^Upload error: network error: some hosts rejected the download\. .*, aborted by \S+: check_refused/m,
+      );
+    }
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a failed canary rollout",
+  async () => {
+    const { status, text, raw } = await run("terminal", sync({ unhealthy: "" }, "--canary", "1,all"), {
+      NO_COLOR: "1",
+    });
+    expect(text).toMatchInlineSnapshot(`
+    "Canary rollout of /site/current: n1 first, then all other servers.
+    Scanned ./build: 1 file, 0 B. Signed by key.
+    The after hook failed on n1 (exit code 3):
+        health check failed
+    Error: the canary rollout of 23715ce9 failed. /site/current is still serving fba37d84.
+    "
+  `);
+    expect(status).toBe(3);
+    expect(raw).not.toContain("\u001b[31m");
+    for (const mode of SCRIPT_MODES) {
+      const plain = await run(mode, sync({ unhealthy: mode }, "--canary", "1,all"));
+      expect(plain.status, plain.text).toBe(3);
+      expect(plain.text).toMatch(
+        /^Upload error: .*Overall progress: \S+:\/site\/current: fetched from .*canary_failed/m,
+      );
+    }
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "rollback accepts the short ID that sync printed, and warns before it undoes a rollback",
+  async () => {
+    const deploy = async (page: string): Promise<Shown> => run("terminal", sync({ page }));
+    const older = /^Deployed (\w+)/m.exec((await deploy("older")).text)?.[1] ?? "";
+    await deploy("newer");
+    const rollback = async (...more: readonly string[]): Promise<string> =>
+      (await run("terminal", rig.signed("rollback", "-d", PATH, ...more, rig.addressOf(1)))).text;
+    expect(await rollback()).toMatchInlineSnapshot(`
+    "Rolling back /site/current from 2bb8d80b to b26a36c8 (deployed AGE by key).
+      n1  live
+      n2  live
+      n3  live
+    Note: a second rollback would restore 2bb8d80b. To go further back, use --to with an ID from \`ciruela history\`.
+    Rolled back /site/current to b26a36c8 on 3 of 3 servers in TIME.
+    "
+  `);
+    expect(await rollback("--dry-run")).toMatchInlineSnapshot(`
+    "Warning: /site/current was already rolled back from 2bb8d80b to b26a36c8, so this rollback restores 2bb8d80b; to go further back, use --to with an ID from \`ciruela history\`
+    content  /page  5 B -> 5 B
+    Dry run: would roll back /site/current from b26a36c8 to 2bb8d80b (deployed AGE by key): 0 added, 1 changed, 0 removed, 5 B. Nothing was changed.
+    "
+  `);
+    expect(await rollback("--to", older)).toBe(
+      `${PATH}: ${older} is already the current version: nothing to do\n`,
+    );
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a deployment, status and history while a server is down",
+  async () => {
+    await rig.stop(3);
+    for (const mode of SCRIPT_MODES) {
+      const words = sync({ page: `down ${mode}` }, "--confirm", "2", "--print-progress", "100ms");
+      const plain = await runHeld(mode, words, /Progress of .*, 3 servers left: /);
+      expect(plain.status, plain.text).toBe(0);
+      expect(plain.text).toMatch(
+        /^Upload to \S+:\/site\/current: fetched from .+, .+ \(out of 3 hosts\), confirmed by 2 hosts/m,
+      );
+    }
+    const { status, text } = await runHeld(
+      "terminal",
+      sync({ page: "down" }, "--confirm", "2"),
+      /Waiting for \S+: unreachable/,
+    );
+    expect(text).toMatchInlineSnapshot(`
+    "Scanned ./build: 1 file, 4 B. Signed by key.
+      n1  live
+      n2  live
+      n3  unreachable; it will catch up when it returns
+    Deployed bc1fe63b to /site/current on 2 of 3 servers in TIME (SIZE uploaded).
+    "
+  `);
+    expect(status).toBe(0);
+    const history = ["history", "-d", PATH, rig.addressOf(1)];
+    const [overview, table, lines] = await Promise.all([
+      run("terminal", ["status", rig.addressOf(1)]),
+      run("terminal", history),
+      run("pipe", history),
+    ]);
+    expect(overview.text).toMatchInlineSnapshot(`
+    "Cluster: 2 of 3 servers reachable, traffic not encrypted
+
+    PATH           VERSION   DEPLOYED  BY   SERVERS
+    /site/current  bc1fe63b  AGE  key  2 of 3
+
+    n3 is unreachable. Check that it is running and that port PORT is open.
+    "
+  `);
+    expect(table.text.split("\n").slice(0, 2).join("\n")).toMatchInlineSnapshot(`
+    "VERSION   STATE    DEPLOYED  BY   SERVERS  CHANGES
+    bc1fe63b  current  AGE  key  2 of 3   1 changed (4 B)"
+  `);
+    expect(table.text).toMatch(/\n\/site\/current is serving \w{8} on 2 of 3 servers\.\n$/);
+    expect(lines.text).toMatch(/^[0-9a-f]{64} {2}present .* on 2 of 3 servers$/m);
+  },
+  TIMEOUT_MS,
+);
