@@ -44,7 +44,7 @@ export function wrongOnPages(truth: Truth, page: Pages): string | null {
   if (lacking !== null) return `${host} ${lacking}`;
   const told = [
     /^ciruela_downloads (\d+)$/m.exec(String(page("/metrics as text"))),
-    /, fetching (\d+)/.exec(String(page("words for systemd"))) ?? ["", 0],
+    /, downloading (\d+)/.exec(String(page("words for systemd"))) ?? ["", 0],
   ].map((found) => Number(found?.[1]));
   if (told.some((count) => count !== fetched.size))
     return `${host} is downloading ${fetched.size} images, but reports ${told.join(" and ")} to monitoring and to systemd`;
