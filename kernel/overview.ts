@@ -19,6 +19,7 @@ const RUNNING_MAX = 20;
 const PROBLEMS_MAX = 50;
 const DIRECTORIES_MAX = 200;
 const ADDRESSES_MAX = 8;
+const FREE_BYTES_DIGITS = 3;
 /** Paths of one answer: a page of a megabyte or two. */
 export const PATHS_MAX = 10_000;
 
@@ -34,7 +35,11 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
     run: peers.run,
     state: life.phase,
     zone: config.settings.zone,
+    mode: config.security.mode,
     images: catalog.committed,
+    free_bytes: leastFreeBytes(node),
+    fetched_bytes: node.chores.transfer.fetched.bytes,
+    served_bytes: node.chores.transfer.served.bytes,
     downloads: downloads.size,
     peers: {
       listed: gossip.view.listed.size,
@@ -50,6 +55,18 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
     paths: Object.fromEntries(paths.map((path) => [path, versionAt(node, path)])),
     refused: Object.fromEntries(paths.flatMap((path) => refusalsAt(node, path))),
   };
+}
+
+/**
+ * Free space on the fullest disk of the base directories, or null before the first measurement. It is rounded, because every change of
+ * an overview is sent to the browsers again.
+ */
+function leastFreeBytes({ chores }: NodeState): number | null {
+  const disks = [...chores.room.places.values()].filter(
+    ({ root, totalBytes }) => root !== null && totalBytes > 0,
+  );
+  if (disks.length === 0) return null;
+  return Number(Math.min(...disks.map(({ freeBytes }) => freeBytes)).toPrecision(FREE_BYTES_DIGITS));
 }
 
 /** When the last packet of the server at a listed address came, in milliseconds since 1970; null: none since the start. */

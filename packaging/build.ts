@@ -87,7 +87,7 @@ async function peoplePage(): Promise<string> {
 <link rel="icon" href="data:,">
 <style>${style}</style>
 <body>
-<noscript>This page is a program: it needs JavaScript. The same as JSON is at <a href="status/">/status/</a>.</noscript>
+<noscript>The dashboard requires JavaScript. The server's status is also available as JSON at <a href="status/">/status/</a>.</noscript>
 <script>${script}</script>
 </body>
 </html>

@@ -28,6 +28,9 @@ export type Change = {
   /** The address that brought the version: a client's or a server's. */
   readonly client?: string;
   readonly peer?: string;
+  /** For a stored version: the bytes that were downloaded, and the bytes in files that were hard-linked from other versions. */
+  readonly fetched_bytes?: number;
+  readonly linked_bytes?: number;
   /** Of a download that was given up. */
   readonly reason?: string;
 };
@@ -58,7 +61,7 @@ export function createChangeLog(
   function add(
     what: Change["what"],
     fields: TraceFields,
-    more: Omit<Arrival, "image"> & { reason?: string },
+    more: Omit<Arrival, "image"> & Pick<Change, "reason" | "fetched_bytes" | "linked_bytes">,
   ) {
     const path = String(fields["path"]);
     last += 1;
@@ -84,7 +87,11 @@ export function createChangeLog(
           arrivals.delete(String(fields["path"])); // the newest is forgotten last
           return arrivals.set(String(fields["path"]), arrivedWith(fields));
         case "download_done":
-          return add("stored", fields, arrivalOf(fields));
+          return add("stored", fields, {
+            ...arrivalOf(fields),
+            fetched_bytes: Number(fields["fetched_bytes"]),
+            linked_bytes: Number(fields["linked_bytes"]),
+          });
         case "download_aborted":
           return add("given_up", fields, { ...arrivalOf(fields), reason: String(fields["reason"]) });
         case "image_removed":

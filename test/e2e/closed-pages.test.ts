@@ -95,7 +95,11 @@ test("a named token counts while its line is there, and one for metrics opens no
   const anna = (await add("--add", "anna")).stdout.trim();
   appendFileSync(file, "# without an end of line");
   const [made, again] = await Promise.all([add("--add", "prometheus", "--metrics"), add("--add", "anna")]);
-  expect(again).toMatchObject({ status: 74, stdout: "", stderr: expect.stringContaining("anna already") });
+  expect(again).toMatchObject({
+    status: 74,
+    stdout: "",
+    stderr: expect.stringContaining("already has a token named anna"),
+  });
   const metrics = made.stdout.trim();
   const text = readFileSync(file, "utf8");
   expect([text.includes(anna), statSync(file).mode & 0o777]).toEqual([false, 0o644]);

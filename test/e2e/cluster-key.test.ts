@@ -48,7 +48,7 @@ test("keygen makes a secret file, adds a second key to it, and never writes over
   expect(statSync(file).mode & 0o777).toBe(0o600);
   const before = readFileSync(file, "utf8");
   const again = await program("keygen", file);
-  expect(again).toMatchObject({ status: 74, stdout: "", stderr: expect.stringContaining("exists already") });
+  expect(again).toMatchObject({ status: 74, stdout: "", stderr: expect.stringContaining("already exists") });
   expect(readFileSync(file, "utf8")).toBe(before);
 
   writeFileSync(file, `# of Berlin\n${before}`);
@@ -102,7 +102,7 @@ test("a running server takes its first key, follows a rotation, and does not sta
   expect(await start(rig.commandOf(2)).ended).toMatchObject({
     status: 78,
     stderr: expect.stringMatching(
-      /cluster\.key:1:1: no such file, but this server was last in mixed: mode .*--mode open/,
+      /cluster\.key:1:1: no such file, but this server was last in mixed mode: .*--mode open/,
     ),
   });
   await rig.start(2, "--mode", "open");

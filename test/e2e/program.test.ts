@@ -135,7 +135,7 @@ describe("before anything is touched", () => {
     chmodSync(rig.dbOf(9), 0);
     const ended = await run(9, ["--check-config"], asOneWhoIsBarred());
     chmodSync(rig.dbOf(9), 0o755);
-    expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining("cannot be written (EACCES)") });
+    expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining("is not writable (EACCES)") });
   });
 
   test("--check-config judges and touches nothing", async () => {
@@ -164,9 +164,9 @@ describe("before anything is touched", () => {
         .split("\n")
         .slice(0, -1),
     ).toEqual([
-      `/site: paths /sitesite/NAME are stored in ${rig.rootOf(9)}, replaceable, deploy keys in master.key, keys/ci.key`,
+      `/site: paths /site/NAME are stored in ${rig.rootOf(9)}, replaceable, deploy keys in master.key, keys/ci.key`,
       "/site: auto-clean keeps at least 2, and up to 100 if newer than 2 d",
-      expect.stringMatching(/^key HASH (me@laptop )?of master\.key$/),
+      expect.stringMatching(/^key HASH (me@laptop )?in master\.key$/),
       expect.stringMatching(/^key HASH (ci )?in keys\/ci\.key, until 2099-01-01T00:00:00\.000Z$/),
       `peer ${rig.addressOf(9)}`,
       "mode open",
@@ -277,7 +277,7 @@ describe("before anything is touched", () => {
     expect(await run(9, ["--check-config"])).toMatchObject({
       status: 0,
       stderr: expect.stringContaining(
-        `${list}:2:1: not a valid path under site: "the old one/v2": use a single name`,
+        `${list}:2:1: not a valid path under site: "the old one/v2": write one name`,
       ),
     });
   });
@@ -308,7 +308,7 @@ directories:
       .flatMap((line) => line.split(`${file}:`)[1]?.replace(/:\d+:/, ":") ?? []);
     const cannot = "cannot be started: ";
     const mend = ": install it, or specify another program";
-    expect(found.filter((each) => !each.includes("directories names"))).toEqual([
+    expect(found.filter((each) => !each.includes("directories lists"))).toEqual([
       `1: check "/no/such/program" ${cannot}there is no such file${mend}`,
       `2: after "${good}/" ${cannot}a component of its path is not a directory${mend}`,
       `5: check "${rig.keyFile}" ${cannot}this user is not allowed to execute it${mend}`,

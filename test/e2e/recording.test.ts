@@ -159,6 +159,6 @@ test("--record writes the whole run, and leaves other files alone", async () => 
   const notes = rig.path("notes");
   writeFileSync(notes, "mine");
   await rig.start(2, "--record", notes);
-  expect(rig.logOf(2)).toContain(`${notes} is no recording`);
+  expect(rig.logOf(2)).toContain(`${notes} exists and is not a recording`);
   expect(readFileSync(notes, "utf8")).toBe("mine");
 }, 120_000);

@@ -122,7 +122,7 @@ test("a server whose directory names a key that is not there starts, and says so
   await rig.start(5);
   await until("it is said", async () => (await problemsOf(5)).length === 1);
   expect(await problemsOf(5)).toMatchObject([{ about: "upload-keys of site" }]);
-  expect(rig.logOf(5)).toContain("no such file: keys/robot.key");
+  expect(rig.logOf(5)).toContain("missing key file keys/robot.key");
   const own = ["-c", rig.path("server-5/config"), "--override-machine-id", "f".repeat(32)];
   const check = () =>
     endOf(spawn(process.execPath, [SERVER, ...own, "--check-config"], { stdio: ["ignore", "pipe", "pipe"] }));

@@ -79,7 +79,7 @@ test.each([
     CARELESS,
     () => "cluster key",
     CARELESS,
-    /cluster\.key:1:1: other users .*: chmod o= /,
+    /cluster\.key:1:1: other users .*: run chmod o= /,
   ],
   [
     "an expired certificate",

@@ -56,13 +56,13 @@ test("systemd hears of the start, a reload, work and the stop, and the watchdog 
   expect(heard.filter((line) => /^(READY|STATUS)=/.test(line))).toEqual([
     "STATUS=starting: scanning its disks",
     "READY=1",
-    "STATUS=0 images",
+    "STATUS=0 paths",
   ]);
   expect(heard.some((line) => line.startsWith("EXTEND_TIMEOUT_USEC="))).toBe(true);
 
   const source = plant(rig.path("source"), { file: "content" });
   expect((await rig.sync("--append", `${source}:/site/v1`, rig.addressOf(1))).status).toBe(0);
-  await until("the status follows", hear("STATUS=1 image"));
+  await until("the status follows", hear("STATUS=1 path"));
 
   heard.length = 0;
   process.kill(rig.pidOf(1), "SIGSTOP");

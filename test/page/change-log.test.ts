@@ -6,6 +6,7 @@ import { openChangeLog } from "../../adapters/page/change-log-file.ts";
 import { createChangeLog, type ChangeLog } from "../../adapters/page/change-log.ts";
 
 const KEY = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"; // RFC 8032, section 7.1
+const SIZES = { fetched_bytes: 1, linked_bytes: 2 };
 const folders: string[] = [];
 afterEach(() => {
   for (const folder of folders.splice(0)) rmSync(folder, { recursive: true });
@@ -18,7 +19,7 @@ function folder(): string {
 }
 
 function stored(changeLog: ChangeLog, path: string, image: string): void {
-  changeLog.trace("download_done", { path, image, timestamp: 5, fetched_bytes: 1, linked_bytes: 0 });
+  changeLog.trace("download_done", { path, image, timestamp: 5, ...SIZES });
 }
 
 test("a stored image has the key and the client of its upload, and no other one", () => {
@@ -45,11 +46,12 @@ test("a stored image has the key and the client of its upload, and no other one"
       number: 1,
       what: "stored",
       signed: 5,
+      ...SIZES,
       key: expect.stringMatching(/^SHA256:/) as string,
       key_comment: "anna@build",
       client: "10.0.0.9:1",
     },
-    { number: 2, at: 70, path: "/site/y", what: "stored", image: "c", signed: 5 },
+    { number: 2, at: 70, path: "/site/y", what: "stored", image: "c", signed: 5, ...SIZES },
     { ...place, number: 3, what: "removed", signed: 5 },
     {
       number: 4,
@@ -92,7 +94,7 @@ test("a restart goes on with the changes of before, also when a crash has torn t
   stored(second, "/site/z", "c");
   await second.save();
   expect(openChangeLog(db, () => 3).after(2)).toEqual([
-    { number: 3, at: 2, path: "/site/z", what: "stored", image: "c", signed: 5 },
+    { number: 3, at: 2, path: "/site/z", what: "stored", image: "c", signed: 5, ...SIZES },
   ]);
 });
 

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { changesOf, serversOf } from "../../adapters/page/browser/answers.ts";
 import { createCluster } from "../../adapters/page/browser/cluster.ts";
+import { classifyChanges } from "../../adapters/page/browser/outcome.ts";
 import { linkTo, urlOf } from "../../adapters/page/browser/place.ts";
 import { recentOf } from "../../adapters/page/browser/recent.ts";
 import { spreadWords } from "../../adapters/page/browser/spread.ts";
@@ -52,8 +53,8 @@ test("a version that servers have and do not show says what it waits for", () =>
     page: overview({ running: [held] }),
   };
   cluster.take(serversOf({ now: 2, self: overview({ hostname: "n1" }), servers: [other] }));
-  expect(holdWords(cluster.spreadOf(PATH).hold)).toBe("canary release, step 1 of 3: waits for n1");
-  expect(holdWords({ waitsFor: [], isChecked: true, step: null })).toBe("a check looks at it");
+  expect(holdWords(cluster.spreadOf(PATH).hold)).toBe("canary rollout, step 1 of 3: waiting for n1");
+  expect(holdWords({ waitsFor: [], isChecked: true, step: null })).toBe("the check hook is running");
 });
 
 test("a server with an IPv4 and an IPv6 address is one, and so is one that answers at both", () => {
@@ -73,7 +74,7 @@ test("a server with an IPv4 and an IPv6 address is one, and so is one that answe
   cluster.take(serversOf({ now: 2, self: overview({ hostname: "n1", peers }), servers }));
   expect(cluster.servers.map(({ name }) => name)).toEqual(["n4", "n1", "n2", "n3"]);
   expect(troublesOf(cluster.servers)).toMatchObject([
-    { about: "no answer", what: expect.stringMatching(/^is reachable over UDP but not over TCP/) },
+    { about: "unreachable", what: expect.stringMatching(/^is reachable over UDP but not over TCP/) },
   ]);
 });
 
@@ -140,7 +141,7 @@ test.each([
     [{ ...shows(1), refused: { [PATH]: version(2) } }, shows(2)],
     "v2 on 1 of 2",
   ],
-  ["servers were not asked for the path", [shows(1), {}, "unasked"], "v1 on 1, 2 not asked yet"],
+  ["servers were not asked for the path", [shows(1), {}, "unasked"], "v1 on 1, 2 not polled yet"],
   ["a server of 0.6.12 does not tell", [shows(1), { run: undefined }], "v1 on 1 of 1, 1 unknown"],
 ] as const)("the newest version is the last signed one: %s", (_, [self, ...others], expected) => {
   const found = clusterOf(self, ...others).spreadOf(PATH);
@@ -152,7 +153,7 @@ test("a version has its own signed time, and a refusal is named until a newer ve
   const before = clusterOf(refusing, shows(1)).spreadOf(PATH);
   expect([before.signed, refusalWords(before)]).toEqual([
     Date.parse(dayOf(1)),
-    "the check of n1 has refused v2",
+    "the check hook rejected v2 on n1",
   ]);
   const after = clusterOf(refusing, { ...shows(1), ...gets(3) }).spreadOf(PATH);
   expect([after.signed, refusalWords(after)]).toEqual([Date.parse(dayOf(3)), ""]);
@@ -169,9 +170,14 @@ test("a cause stands before what follows from it, and a server that hears no oth
     has("peer 10.0.0.2:1", "peer 10.0.0.4:1"),
     "silent",
   );
-  expect(rowsOf(cluster)).toEqual(["n2 network", "n4 no answer", "n1 space in /srv", "n1 download /site/x"]);
+  expect(rowsOf(cluster)).toEqual([
+    "n2 network",
+    "n4 unreachable",
+    "n1 space in /srv",
+    "n1 download /site/x",
+  ]);
   const many = clusterOf(has("clock"), "silent", "silent", "silent", "silent");
-  expect(rowsOf(many)).toEqual(["n2,n3,n4,n5 no answer", "n1 clock"]);
+  expect(rowsOf(many)).toEqual(["n2,n3,n4,n5 unreachable", "n1 clock"]);
 });
 
 test("a server with another cluster key is one row, which names the key and no port", () => {
@@ -193,14 +199,16 @@ test.each([
   const { problems: own } = has(`${kind} /a`, `${kind} /b`, `${kind} /c`, "download /c/other");
   const waiting = ["/a/x", "/b/y"].map((path) => ({ about: `download ${path}`, what }));
   expect(troublesOf(clusterOf({ problems: [...own, ...waiting] }).servers)).toMatchObject([
-    { about: `${kind} /a, /b, /c`, what: "so; this holds up /a/x, /b/y" },
+    { about: `${kind} /a, /b, /c`, what: "so; this blocks /a/x, /b/y" },
     { about: "download /c/other" },
   ]);
 });
 
 test("a server that refuses the token has answered", () => {
-  expect(lostWords("n1", "noon", 401)).toMatch(/^Your token has ended: n1 .* enter a valid token\.$/);
-  expect(lostWords("n1", "noon", 502)).toBe("n1 has not answered since noon (HTTP status 502).");
+  expect(lostWords("n1", "noon", 401)).toMatch(
+    /^Your token is no longer valid: n1 .* enter a valid token\.$/,
+  );
+  expect(lostWords("n1", "noon", 502)).toBe("n1 has not responded since noon (HTTP status 502).");
 });
 
 test("a problem of several servers lasts since the first one had it", () => {
@@ -223,9 +231,12 @@ test("a server whose packets still come is not to be started", () => {
 
 test("all is well only by a present answer", () => {
   const { servers } = clusterOf({});
-  expect([summaryOf([], false), summaryOf([], true)]).toEqual(["no answer yet", "no answer yet"]);
+  expect([summaryOf([], false), summaryOf([], true)]).toEqual([
+    "waiting for the server",
+    "waiting for the server",
+  ]);
   expect([summaryOf(servers, false), summaryOf(servers, true)]).toEqual([
-    "1 server \u00b7 all well",
+    "1 server \u00b7 all healthy",
     "1 server \u00b7 out of date",
   ]);
 });
@@ -245,8 +256,8 @@ test.each([
 });
 
 test("times in problems are written like all others, and paths stay", () => {
-  const text = withLocalTimes(`/backup/${dayOf(1)} (last heard ${dayOf(2)})`);
-  expect(text).toBe(`/backup/${dayOf(1)} (last heard ${fullTimeOf(Date.parse(dayOf(2)))})`);
+  const text = withLocalTimes(`/backup/${dayOf(1)} (last seen ${dayOf(2)})`);
+  expect(text).toBe(`/backup/${dayOf(1)} (last seen ${fullTimeOf(Date.parse(dayOf(2)))})`);
 });
 
 test("the changes of a period are counted by path, the last one first", () => {
@@ -258,14 +269,14 @@ test("the changes of a period are counted by path, the last one first", () => {
     [4, "/c", "stored"],
   ];
   const changes = changesOf({ changes: rows.map(([at, path, what]) => ({ at, path, what })) }, "");
-  expect(recentOf(changes, 5)).toMatchObject({
-    words: "2 paths: 2 new versions, 1 removal, 1 download given up",
+  expect(recentOf(classifyChanges(changes), 5)).toMatchObject({
+    words: "2 paths: 2 new versions, 1 removal, 1 aborted download",
     paths: [
-      { last: { at: 9, path: "/a" }, words: "2 new versions, 1 download given up" },
+      { last: { at: 9, path: "/a" }, words: "2 new versions, 1 aborted download" },
       { last: { at: 8, path: "/b" }, words: "1 removal" },
     ],
   });
-  expect(recentOf(changes, 10)).toEqual({ words: "no changes", paths: [] });
+  expect(recentOf(classifyChanges(changes), 10)).toEqual({ words: "no changes", paths: [] });
 });
 
 test("the server of the page counts once, also before it has asked its own address", () => {

@@ -20,7 +20,7 @@ const CLOSED = [1, 2];
 const OPEN = 3;
 const SOON = { timeout: 60_000 };
 const SIGNED_IN = { httpCredentials: { username: "any", password: pageToken(CLUSTER) } };
-const BOTH_WELL = "2 servers \u00b7 all well";
+const BOTH_WELL = "2 servers \u00b7 all healthy";
 
 let rig: Rig;
 let chromium: Browser;
@@ -118,7 +118,7 @@ async function proxyTo(upstream: string): Promise<number> {
 }
 
 test.each([
-  ["an open", "http", OPEN, "1 server \u00b7 all well"],
+  ["an open", "http", OPEN, "1 server \u00b7 all healthy"],
   ["a closed", "https", 1, BOTH_WELL],
 ])(
   "nginx shows the page of %s cluster below /ciruela/, and nothing leaves that prefix",
@@ -142,7 +142,7 @@ test("a page whose first question fails at the proxy does not say that all is we
   const page = await chromium.newPage();
   await page.route(/\/servers\//, (route) => route.fulfill({ status: 502 }));
   await page.goto(`http://${hostOf(OPEN)}/`);
-  await expect.poll(() => page.textContent("#following"), SOON).toMatch(/has not answered since .*502\)\.$/);
-  expect(await page.textContent("#summary")).toBe("no answer yet");
+  await expect.poll(() => page.textContent("#following"), SOON).toMatch(/has not responded since .*502\)\.$/);
+  expect(await page.textContent("#summary")).toBe("waiting for the server");
   await page.close();
 });

@@ -35,7 +35,7 @@ require("node:http").createServer((request, response) => {
     image: (Number(path.slice(7)) + 1).toString(16).padStart(64, "0"), timestamp: "2023-11-14T22:13:20.000Z" }]));
   response.end(JSON.stringify({ machine_id: "m" + number, hostname: "node" + number, run: "r" + number, state: "running",
     version: "1.0.0", images: ${PATHS}, directories: ["site"], running: [], paths,
-    problems: number === ${SERVERS - 2} ? [{ about: "space in /srv", what: "make room" }] : [] }));
+    problems: number === ${SERVERS - 2} ? [{ about: "space in /srv", what: "run \\x60rm <i>x</i>\\x60" }] : [] }));
 }).listen(0, "0.0.0.0", function () { console.log(this.address().port); });`;
 
 let mock: ChildProcess;
@@ -140,7 +140,8 @@ test("rows are made for what is on the screen, wherever that is", async () => {
   await page.fill("#search", "");
   await page.click("#tab-servers");
   await expect.poll(() => page.textContent("#summary"), SOON).toBe("1,000 servers \u00b7 1 with problems");
-  expect(await page.locator("#troubles li").textContent()).toBe("node998space in /srvmake room");
+  expect(await page.locator("#troubles li").textContent()).toBe("node998space in /srvrun rm <i>x</i>");
+  expect(await page.locator("#troubles code").textContent()).toBe("rm <i>x</i>");
 
   const opened: unknown = await page.evaluate("globalThis.times");
   const following = await percentUsed(FOLLOW_MS);

@@ -86,7 +86,7 @@ afterAll(async () => {
 
 test("an upload is followed, and the killed server, the full disk and the key are seen at once", async () => {
   const [wide, narrow] = await Promise.all([open(WIDE, "light"), open(NARROW, "dark")]);
-  await expect.poll(() => textOf(wide, "#summary"), SOON).toBe("10 servers \u00b7 all well");
+  await expect.poll(() => textOf(wide, "#summary"), SOON).toBe("10 servers \u00b7 all healthy");
 
   const source = rig.path("source");
   mkdirSync(source);
@@ -94,17 +94,19 @@ test("an upload is followed, and the killed server, the full disk and the key ar
   const upload = endOf(
     rig.spawnClient(rig.signed("sync", "--replace", `${source}:/site/current`, rig.addressOf(1))),
   );
-  await expect.poll(sharesOf(wide), SOON).toMatch(/n\d+: ([1-9]|[1-9]\d) %/);
+  await expect.poll(sharesOf(wide), SOON).toMatch(/n\d+: ([1-9]|[1-9]\d)%/);
   await rig.stop(KILLED, "SIGKILL");
 
   for (const page of [wide, narrow]) {
     await expect.poll(() => textOf(page, "#ways .count"), SOON).toBe("on 8 of 10");
-    await expect.poll(sharesOf(page), SOON).toContain("n4: no answer");
+    await expect.poll(sharesOf(page), SOON).toContain("n4: unreachable");
     const troubles = page.locator("#troubles li");
-    await expect.poll(() => troubles.filter({ hasText: `n${KILLED}no answer` }).count(), SOON).toBe(1);
+    await expect.poll(() => troubles.filter({ hasText: `n${KILLED}unreachable` }).count(), SOON).toBe(1);
     await expect
       .poll(() => troubles.filter({ hasText: /^n7.*(space|full)/ }).count(), SOON)
       .toBeGreaterThan(0);
+    expect(await textOf(page, "#encryption")).toBe("Traffic is not encrypted");
+    expect(await page.locator(".table-servers .columns .state").isVisible()).toBe(true);
     expect(await page.locator(".rows-servers .row[data-tone=bad] .name").allTextContents()).toEqual([
       `n${KILLED}`,
     ]);
@@ -122,8 +124,10 @@ test("an upload is followed, and the killed server, the full disk and the key ar
     await expect.poll(() => row.locator(".signer").textContent()).toBe(COMMENT);
     await expect.poll(() => page.locator(".rows-changes .name").first().textContent(), SOON).toBe(MARKUP);
     expect(await textOf(page, "#recent h2")).toBe("2 paths: 2 new versions");
+    expect(await row.locator(".state").textContent()).toBe("deployed");
+    expect(await row.locator(".size").textContent()).toBe("7.6 MiB");
     await row.click();
-    await expect.poll(() => textOf(page, "dialog"), SOON).toContain("No answern4");
+    await expect.poll(() => textOf(page, "dialog"), SOON).toContain("Unreachablen4");
     expect(await textOf(page, "dialog .signer")).toContain(COMMENT);
     expect(await page.locator("img, i i").count()).toBe(0);
     await page.keyboard.press("Escape");
@@ -136,8 +140,9 @@ test("an upload is followed, and the killed server, the full disk and the key ar
   const rates = wide.locator(".rows-paths .row", { hasText: "/shop/rates" });
   await expect.poll(() => rates.locator(".state").textContent(), SOON).toBe("on 3 of 3");
   await expect.poll(() => rates.locator(".signer").textContent(), SOON).toBe(COMMENT);
-  // Clients wait for the servers that cannot have it.
-  for (const { stderr } of await Promise.all([upload, second])) expect(stderr).toContain("Upload to");
+  // Both clients wait for the killed server. Only the first version is too large for the small disk.
+  expect((await upload).stderr).toContain(`aborted by n${FULL}: no_space`);
+  expect((await second).stderr).toContain("Upload to");
   expect(complaints).toEqual([]);
   await Promise.all([wide.close(), narrow.close()]);
 });
@@ -148,7 +153,7 @@ test("it reads well at both sizes, light and dark, and by keyboard", async () =>
     [NARROW, "light"],
   ] as const) {
     const page = await open(size, scheme, 2);
-    await expect.poll(() => textOf(page, "#summary"), SOON).toMatch(/1 without an answer . 1 with problems$/);
+    await expect.poll(() => textOf(page, "#summary"), SOON).toMatch(/1 unreachable . 1 with problems$/);
     for (const tab of ["servers", "paths", "changes"]) {
       await page.click(`#tab-${tab}`);
       await page.locator(`.rows-${tab} .row`).first().waitFor();
@@ -171,9 +176,9 @@ test("it reads well at both sizes, light and dark, and by keyboard", async () =>
 test("a page whose server has ended says so, keeps what it showed, and names other servers", async () => {
   const page = await open(WIDE, "light", 3);
   await expect.poll(() => textOf(page, "#summary"), SOON).toContain("10 servers");
-  await expect.poll(() => page.locator(".rows-servers .row", { hasText: "well" }).count(), SOON).toBe(8);
+  await expect.poll(() => page.locator(".rows-servers .row", { hasText: "healthy" }).count(), SOON).toBe(8);
   await rig.stop(3, "SIGKILL");
-  await expect.poll(() => textOf(page, "#following"), SOON).toMatch(/^n3 has not answered since/);
+  await expect.poll(() => textOf(page, "#following"), SOON).toMatch(/^n3 has not responded since/);
   expect(await page.locator(".rows-servers .row").count()).toBe(SERVERS);
   await page.locator("#following a").first().click();
   await expect.poll(() => textOf(page, "#following"), SOON).toMatch(/^seen from n(1|2|5), /);

@@ -1,5 +1,6 @@
 /** Answers of servers as values: nothing is believed but what has the right type. Text in them stays text (`dom.ts`). */
 import { type Contact, isContact } from "../../../kernel/contact.ts";
+import { SECURITY_MODES, type SecurityMode } from "../../../kernel/security.ts";
 
 export type Version = { readonly image: string; readonly signed: number | null };
 export type Problem = { readonly about: string; readonly what: string; readonly since: number | null };
@@ -29,7 +30,12 @@ export type Overview = {
   readonly state: string;
   readonly version: string;
   readonly zone: string;
+  /** Null for an earlier release, as are the sizes. */
+  readonly mode: SecurityMode | null;
   readonly images: number | null;
+  readonly freeBytes: number | null;
+  readonly fetchedBytes: number | null;
+  readonly servedBytes: number | null;
   /** The number of its last change; null of a server that keeps none. */
   readonly lastChange: number | null;
   readonly directories: readonly string[];
@@ -78,6 +84,8 @@ export type Change = {
   readonly client: string;
   readonly peer: string;
   readonly reason: string;
+  readonly fetchedBytes: number | null;
+  readonly linkedBytes: number | null;
 };
 
 type Members = Readonly<Record<string, unknown>>;
@@ -130,7 +138,11 @@ function overviewOf(value: unknown): Overview | null {
     state: textOf(page["state"]),
     version: textOf(page["version"]),
     zone: textOf(page["zone"]),
+    mode: SECURITY_MODES.find((mode) => mode === page["mode"]) ?? null,
     images: numberOf(page["images"]),
+    freeBytes: numberOf(page["free_bytes"]),
+    fetchedBytes: numberOf(page["fetched_bytes"]),
+    servedBytes: numberOf(page["served_bytes"]),
     lastChange: numberOf(page["last_change"]),
     directories: listOf(page["directories"]).map(textOf),
     downloads: numberOf(page["downloads"]) ?? 0,
@@ -165,7 +177,7 @@ function toldOf(value: unknown): Told {
 export function serversOf(value: unknown): ServersAnswer {
   const page = membersOf(value);
   const self = overviewOf(page["self"]);
-  if (self === null) throw new Error("the server has sent another answer than this page expects");
+  if (self === null) throw new Error("the server sent an unexpected response");
   return {
     now: numberOf(page["now"]) ?? Date.now(),
     againMs: numberOf(page["again_ms"]) ?? 1_000,
@@ -205,6 +217,8 @@ export function changesOf(value: unknown, source: string): readonly Change[] {
       client: textOf(change["client"]),
       peer: textOf(change["peer"]),
       reason: textOf(change["reason"]),
+      fetchedBytes: numberOf(change["fetched_bytes"]),
+      linkedBytes: numberOf(change["linked_bytes"]),
     };
   });
 }

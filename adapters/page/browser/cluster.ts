@@ -3,6 +3,7 @@ import type { Contact } from "../../../kernel/contact.ts";
 import { causesFirst } from "../../../kernel/echoes.ts";
 import { unmetServers } from "../../../kernel/shared-name.ts";
 import type { Change, Overview, ServersAnswer, Told, Version } from "./answers.ts";
+import { type ClassifiedChange, classifyChanges } from "./outcome.ts";
 import type { Server } from "./server.ts";
 import { type Spread, spreadOf } from "./spread.ts";
 
@@ -28,7 +29,7 @@ export type Cluster = {
   readonly servers: readonly Server[];
   readonly paths: ReadonlyMap<string, Found>;
   /** Newest first. */
-  readonly changes: readonly Change[];
+  readonly changes: readonly ClassifiedChange[];
   /** Grows with each change of the paths or the list of changes. */
   readonly revision: number;
   readonly self: Overview | null;
@@ -51,7 +52,7 @@ export function createCluster(): Cluster {
   const cluster = {
     servers: [] as readonly Server[],
     paths: new Map<string, Found>(),
-    changes: [] as readonly Change[],
+    changes: [] as readonly ClassifiedChange[],
     revision: 0,
     self: null as Overview | null,
     take(answer: ServersAnswer): void {
@@ -86,9 +87,8 @@ export function createCluster(): Cluster {
         if (what === "stored") cluster.paths.set(path, { image, signed, source: address });
         if (what === "removed") cluster.paths.delete(path);
       }
-      cluster.changes = [...cluster.changes, ...fresh]
-        .sort((a, b) => b.at - a.at || b.number - a.number)
-        .slice(0, CHANGES_MAX);
+      const all = [...cluster.changes, ...fresh].sort((a, b) => b.at - a.at || b.number - a.number);
+      cluster.changes = classifyChanges(all.slice(0, CHANGES_MAX));
       revised();
     },
     forget({ address }: Source): void {

@@ -4,7 +4,7 @@ import type { Server } from "./server.ts";
 import { fill, h } from "./dom.ts";
 import { linkTo } from "./place.ts";
 import { spreadWords } from "./spread.ts";
-import { signerOf, sourceOf, spreadBar, stateOf } from "./views.ts";
+import { problemText, signerOf, sourceOf, spreadBar, stateOf, transferOf } from "./views.ts";
 import {
   ago,
   counted,
@@ -13,8 +13,8 @@ import {
   percent,
   refusalWords,
   shortImage,
+  sizeOf,
   timeOf,
-  withLocalTimes,
 } from "./words.ts";
 
 const NAMES_MAX = 100;
@@ -84,21 +84,25 @@ function facts(rows: readonly (readonly [string, string])[]): HTMLElement {
 
 function serverParts(cluster: Cluster, address: string, now: number): readonly HTMLElement[] {
   const server = find(cluster, address);
-  if (server === null) return [h("p", {}, "This server is not in the peer list any more.")];
+  if (server === null) return [h("p", {}, "This server is no longer in the peer list.")];
   const { overview, heard, state, problems } = server;
   const running = overview?.running ?? [];
-  const unheard = state === "silent" ? "not since the server of this page started" : "";
+  const unheard = state === "silent" ? "not since the dashboard's server started" : "";
   const href = linkTo(location, address);
   return [
     facts([
-      ["State", stateOf(server)],
-      ["Last heard", heard === null ? unheard : `${ago(heard, now)} (${fullTimeOf(heard)})`],
+      ["Status", stateOf(server)],
+      ["Last seen", heard === null ? unheard : `${ago(heard, now)} (${fullTimeOf(heard)})`],
       ["Address", address],
-      ["Version", overview?.version ?? ""],
-      ["Machine id", overview?.machine ?? ""],
+      ["Release", overview?.version ?? ""],
+      ["Security mode", overview?.mode ?? ""],
+      ["Machine ID", overview?.machine ?? ""],
       ["Zone", overview?.zone ?? ""],
-      ["Images", overview?.images == null ? "" : String(overview.images)],
-      ["Directories", overview?.directories.join(", ") ?? ""],
+      ["Paths", overview?.images == null ? "" : String(overview.images)],
+      ["Base directories", overview?.directories.join(", ") ?? ""],
+      ["Free disk", sizeOf(overview?.freeBytes)],
+      ["Total downloaded", sizeOf(overview?.fetchedBytes)],
+      ["Total served", sizeOf(overview?.servedBytes)],
     ]),
     ...listed(
       "Problems",
@@ -108,21 +112,21 @@ function serverParts(cluster: Cluster, address: string, now: number): readonly H
           { class: "warn" },
           h("b", {}, about),
           since === null ? null : h("span", { class: "quiet" }, `since ${fullTimeOf(since)}`),
-          h("span", {}, withLocalTimes(what)),
+          problemText(what),
         ),
       ),
     ),
     ...listed(
-      "Fetches",
+      "Downloads",
       running.map((each) => {
         const { path, image, share, isStalled } = each;
-        const words = [shortImage(image), percent(share), isStalled ? "gets nothing" : holdWords(each)];
+        const words = [shortImage(image), percent(share), isStalled ? "stalled" : holdWords(each)];
         return h("li", {}, h("b", {}, path), h("span", {}, words.filter((text) => text !== "").join(", ")));
       }),
     ),
     ...(href === null
       ? []
-      : [h("p", {}, h("a", { href, rel: "noreferrer" }, "Open the page of this server"))]),
+      : [h("p", {}, h("a", { href, rel: "noreferrer" }, "Open this server's dashboard"))]),
   ];
 }
 
@@ -137,25 +141,25 @@ function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
     const other = server.overview?.paths.get(path)?.image;
     const words =
       server.state === "silent"
-        ? "No answer"
+        ? "Unreachable"
         : other === undefined
-          ? "Have none"
-          : `Have ${shortImage(other)}`;
+          ? "Missing on"
+          : `Serving ${shortImage(other)}`;
     groups.set(words, [...(groups.get(words) ?? []), server.name]);
   }
   const changes = cluster.changes.filter((each) => each.path === path).slice(0, CHANGES_MAX);
   return [
     facts([
-      ["Image", spread.image],
+      ["Image ID", spread.image],
       ["Signed", fullTimeOf(spread.signed)],
       ["Servers", spreadWords(spread)],
-      ["Have it", namesOf(spread.holders.map(({ name }) => name))],
-      ["Fetch it", namesOf(spread.fetching.map(([{ name }, share]) => `${name} ${percent(share)}`))],
-      ["Release", holdWords(spread.hold)],
+      ["Live on", namesOf(spread.holders.map(({ name }) => name))],
+      ["Downloading", namesOf(spread.fetching.map(([{ name }, share]) => `${name} ${percent(share)}`))],
+      ["Rollout", holdWords(spread.hold)],
       ...Array.from(groups, ([words, names]) => [words, namesOf(names)] as const),
-      ["Refused", refusalWords(spread)],
-      ["Not asked yet", spread.unasked.length === 0 ? "" : counted(spread.unasked.length, "server")],
-      ["Too old to tell", namesOf(spread.untold.map(({ name }) => name))],
+      ["Rejected", refusalWords(spread)],
+      ["Not polled yet", spread.unasked.length === 0 ? "" : counted(spread.unasked.length, "server")],
+      ["Unknown (0.6.12)", namesOf(spread.untold.map(({ name }) => name))],
     ]),
     spreadBar(spread),
     ...listed(
@@ -164,15 +168,11 @@ function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
         h(
           "li",
           {},
-          h(
-            "b",
-            {},
-            `${timeOf(change.at)} ${change.what === "given_up" ? "given up" : change.what} ${shortImage(change.image)}`,
-          ),
+          h("b", {}, `${timeOf(change.at)} ${change.outcome} ${shortImage(change.image)}`),
           h(
             "span",
             { class: "signer" },
-            [signerOf(change), sourceOf(change, cluster), change.reason]
+            [signerOf(change), sourceOf(change, cluster), transferOf(change), change.reason]
               .filter((text) => text !== "")
               .join(", "),
           ),

@@ -47,7 +47,7 @@ async function askFrom({ address }: Source, path: string): Promise<unknown> {
     if (!isLater(answer)) return answer;
     await pause(LATER_MS);
   }
-  throw new Error(`${address}: no answer`);
+  throw new Error(`${address}: no response`);
 }
 
 /** What is known of a source. `last`: its last change; null before the first answer. */

@@ -5,9 +5,9 @@ import { fill, h } from "./dom.ts";
 import type { Following } from "./follow.ts";
 import { linkTo } from "./place.ts";
 import { type Spread, spreadWords } from "./spread.ts";
-import { summaryOf } from "./summary.ts";
+import { encryptionWarning, summaryOf } from "./summary.ts";
 import { troublesOf } from "./trouble.ts";
-import { spreadBar } from "./views.ts";
+import { problemText, spreadBar } from "./views.ts";
 import {
   counted,
   fewNames,
@@ -20,7 +20,6 @@ import {
   shortImage,
   sinceWords,
   timeOf,
-  withLocalTimes,
   zonedTimeOf,
 } from "./words.ts";
 
@@ -28,6 +27,8 @@ const TROUBLES_SHOWN = 6;
 const SPREADS_MAX = 8;
 /** A version that has arrived everywhere is shown for a while. */
 const FRESH_MS = 60_000;
+const ENCRYPTION_HINT =
+  "Any host that can reach these servers can read their files. To close the cluster, see docs/security.md.";
 
 export type Open = { server(server: Server): void; path(path: string): void };
 
@@ -35,9 +36,10 @@ export type Head = { readonly element: HTMLElement; draw(now: number): void };
 
 export function createHead(cluster: Cluster, following: () => Following, open: Open): Head {
   const summary = h("p", { class: "summary", id: "summary" });
+  const encryption = h("p", { class: "badge", id: "encryption", hidden: true, title: ENCRYPTION_HINT });
   const state = h("p", { class: "following quiet", id: "following", role: "status" });
   const troubles = h("section", { class: "card troubles", id: "troubles", "aria-label": "Problems" });
-  const ways = h("section", { class: "card ways", id: "ways", "aria-label": "On its way" });
+  const ways = h("section", { class: "card ways", id: "ways", "aria-label": "In progress" });
   let isOpen = false;
   const drawn = { troubles: "", ways: "" };
 
@@ -45,13 +47,16 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
     const { lostSince, lostStatus, answeredAt, aheadMs } = following();
     const isLost = lostSince !== null;
     fill(summary, summaryOf(cluster.servers, isLost));
+    const warning = encryptionWarning(cluster.servers);
+    encryption.hidden = warning === "";
+    fill(encryption, warning);
     state.classList.toggle("lost", isLost);
     const of = cluster.self?.hostname ?? location.host;
     const links = isLost && lostStatus !== NO_TOKEN ? linksTo(cluster.servers) : [];
     const sentences = isLost
       ? [
           lostWords(of, zonedTimeOf(lostSince + aheadMs), lostStatus),
-          answeredAt === null ? "" : `The page shows its answer of ${timeOf(answeredAt + aheadMs)}.`,
+          answeredAt === null ? "" : `The data below is from ${timeOf(answeredAt + aheadMs)}.`,
           links.length === 0 ? "" : "Open another server: ",
         ]
       : [`seen from ${of}, ${zonedTimeOf(now)}`];
@@ -67,7 +72,7 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
     const shown = isOpen ? all.slice(0, 200) : all.slice(0, TROUBLES_SHOWN);
     const rows = shown.map(({ servers, tone, about, what, since }) => {
       const when = tone === "bad" ? heardWords(since, now) : sinceWords(since, now);
-      return { first: servers[0], tone, names: fewNames(servers), about, when, what: withLocalTimes(what) };
+      return { first: servers[0], tone, names: fewNames(servers), about, when, what };
     });
     const text = JSON.stringify([
       all.length,
@@ -95,7 +100,7 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
               names,
             ),
             h("div", {}, h("b", {}, about), h("div", { class: "since quiet" }, when)),
-            h("span", {}, what),
+            problemText(what),
           ),
         ),
       ),
@@ -127,7 +132,7 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
     drawn.ways = text;
     fill(
       ways,
-      h("h2", {}, coming === 0 ? "New" : "On its way"),
+      h("h2", {}, coming === 0 ? "Just deployed" : "In progress"),
       h("ul", {}, ...spreads.map((spread) => way(spread, open))),
       coming > SPREADS_MAX
         ? h("p", { class: "quiet" }, `and ${counted(coming - SPREADS_MAX, "more path")}`)
@@ -139,7 +144,7 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
     element: h(
       "div",
       { class: "head" },
-      h("header", {}, h("h1", {}, "ciruela"), summary, state),
+      h("header", {}, h("h1", {}, "ciruela"), summary, encryption, state),
       troubles,
       ways,
     ),

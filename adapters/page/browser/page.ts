@@ -1,14 +1,22 @@
 /** The page for people at `/` of every server: puts its parts together, and draws them after each answer and each second. */
-import type { Change } from "./answers.ts";
 import { createCluster } from "./cluster.ts";
 import type { Server } from "./server.ts";
 import { createDetail } from "./detail.ts";
 import { fill, h } from "./dom.ts";
 import { type Following, follow, type Wanted } from "./follow.ts";
 import { createHead, pathsOnTheirWay } from "./head.ts";
+import type { ClassifiedChange } from "./outcome.ts";
 import { createRecentCard } from "./recent-card.ts";
 import { createRows } from "./rows.ts";
-import { changeRow, pathRow, serverRow, signerOf } from "./views.ts";
+import {
+  CHANGE_COLUMNS,
+  changeRow,
+  PATH_COLUMNS,
+  pathRow,
+  SERVER_COLUMNS,
+  serverRow,
+  signerOf,
+} from "./views.ts";
 import { timeOf } from "./words.ts";
 
 const TABS = ["servers", "paths", "changes"] as const;
@@ -46,18 +54,21 @@ const lists = {
   servers: createRows<Server>({
     label: "Servers",
     kind: "servers",
+    columns: SERVER_COLUMNS,
     row: (each) => serverRow(each, nowThere()),
     open: open.server,
   }),
   paths: createRows<string>({
     label: "Paths",
     kind: "paths",
+    columns: PATH_COLUMNS,
     row: (path) => pathRow(path, cluster, (image) => signers.get(`${image} ${path}`) ?? ""),
     open: open.path,
   }),
-  changes: createRows<Change>({
+  changes: createRows<ClassifiedChange>({
     label: "Changes",
     kind: "changes",
+    columns: CHANGE_COLUMNS,
     row: (change) => changeRow(change, cluster),
     open: ({ path }) => open.path(path),
   }),
@@ -124,16 +135,16 @@ function pathsFound(word: string): readonly string[] {
   return found.paths;
 }
 
-const foundChanges: { of: string; changes: readonly Change[] } = { of: "", changes: [] };
+const foundChanges: { of: string; changes: readonly ClassifiedChange[] } = { of: "", changes: [] };
 
 /** Also by their times as the list writes them. */
-function changesFound(word: string): readonly Change[] {
+function changesFound(word: string): readonly ClassifiedChange[] {
   const of = `${cluster.revision} ${word}`;
   if (word === "") return cluster.changes;
   if (foundChanges.of === of) return foundChanges.changes;
   foundChanges.of = of;
   foundChanges.changes = cluster.changes.filter((each) =>
-    has(word, [each.path, each.comment, each.key, each.image, each.client, timeOf(each.at)]),
+    has(word, [each.path, each.outcome, each.comment, each.key, each.image, each.client, timeOf(each.at)]),
   );
   return foundChanges.changes;
 }
@@ -162,7 +173,7 @@ function draw(): void {
   head.draw(nowThere());
   const count = show(word);
   const isEmpty = count === 0 && cluster.self !== null;
-  fill(nothing, isEmpty ? (word === "" ? "Nothing yet." : "Nothing is found.") : "");
+  fill(nothing, isEmpty ? (word === "" ? "Nothing has been deployed yet." : "No matches.") : "");
   detail.draw(nowThere());
 }
 

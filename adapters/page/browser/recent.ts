@@ -1,17 +1,17 @@
 /** The changes of some hours in a few lines: one for each path, with its last change. */
-import type { Change } from "./answers.ts";
+import type { ClassifiedChange, Outcome } from "./outcome.ts";
 import { counted } from "./words.ts";
 
 export type Recent = {
   readonly words: string;
   /** The path that was changed last comes first. */
-  readonly paths: readonly { readonly last: Change; readonly words: string }[];
+  readonly paths: readonly { readonly last: ClassifiedChange; readonly words: string }[];
 };
 
 /** @param changes  newest first */
-export function recentOf(changes: readonly Change[], from: number): Recent {
+export function recentOf(changes: readonly ClassifiedChange[], from: number): Recent {
   const all = changes.filter(({ at }) => at >= from);
-  const byPath = new Map<string, { readonly last: Change; readonly changes: Change[] }>();
+  const byPath = new Map<string, { readonly last: ClassifiedChange; readonly changes: ClassifiedChange[] }>();
   for (const change of all) {
     const known = byPath.get(change.path) ?? { last: change, changes: [] };
     known.changes.push(change);
@@ -23,14 +23,14 @@ export function recentOf(changes: readonly Change[], from: number): Recent {
   };
 }
 
-function countsOf(changes: readonly Change[]): string {
-  const count = (kind: string): number => changes.filter(({ what }) => what === kind).length;
+function countsOf(changes: readonly ClassifiedChange[]): string {
+  const count = (kind: Outcome): number => changes.filter(({ outcome }) => outcome === kind).length;
   const counts = [
-    [count("stored"), "new version"],
+    [count("deployed"), "new version"],
+    [count("rolled back"), "rollback"],
     [count("removed"), "removal"],
-    [count("given_up"), "download given up", "downloads given up"],
+    [count("rejected"), "rejected version"],
+    [count("aborted"), "aborted download"],
   ] as const;
-  return counts
-    .flatMap(([number, one, many]) => (number === 0 ? [] : [counted(number, one, many)]))
-    .join(", ");
+  return counts.flatMap(([number, noun]) => (number === 0 ? [] : [counted(number, noun)])).join(", ");
 }

@@ -11,6 +11,9 @@ export type Row = {
   readonly tone?: "bad" | "warn" | "plain";
 };
 
+/** `cell` is the class of the column's cells, so that a narrow window hides or moves the heading together with them. */
+export type Column = readonly [cell: string, heading: string];
+
 export type Rows<T> = {
   readonly element: HTMLElement;
   show(items: readonly T[]): void;
@@ -23,10 +26,16 @@ const SPARE = 4; // rows above and below, so that scrolling shows no gap
 export function createRows<T>(options: {
   readonly label: string;
   readonly kind: string;
+  readonly columns: readonly Column[];
   readonly row: (item: T) => Row;
   readonly open: (item: T) => void;
 }): Rows<T> {
   const body = h("div", { class: `rows rows-${options.kind}`, role: "list", "aria-label": options.label });
+  const headings = h(
+    "div",
+    { class: "columns" },
+    ...options.columns.map(([cell, heading]) => h("span", { class: cell }, heading)),
+  );
   const elements = new Map<
     number,
     { readonly element: HTMLButtonElement; readonly holder: HTMLElement; text: string }
@@ -121,9 +130,10 @@ export function createRows<T>(options: {
   addEventListener("resize", () => draw());
 
   return {
-    element: body,
+    element: h("div", { class: `table table-${options.kind}` }, headings, body),
     show(next) {
       items = next;
+      headings.hidden = items.length === 0;
       draw();
     },
     visible: () => (body.offsetParent === null ? [] : items.slice(range.from, range.to)),

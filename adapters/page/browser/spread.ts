@@ -66,7 +66,7 @@ export function spreadOf(servers: readonly Server[], path: string, listed: Versi
 export function spreadWords({ holders, fetching, lacking, unasked, untold }: Spread): string {
   const known = holders.length + fetching.length + lacking.length;
   if (unasked.length > 0)
-    return holders.length === 0 ? "not asked yet" : `on ${holders.length}, ${unasked.length} not asked yet`;
+    return holders.length === 0 ? "not polled yet" : `on ${holders.length}, ${unasked.length} not polled yet`;
   const words = [
     known === 0 ? "" : `on ${holders.length} of ${known}`,
     untold.length === 0 ? "" : `${untold.length} unknown`,

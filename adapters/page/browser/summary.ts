@@ -1,19 +1,28 @@
 /** The cluster in a line. */
 import type { Server } from "./server.ts";
-import { counted } from "./words.ts";
+import { counted, fewNames } from "./words.ts";
 
 /** @param isLost  the server of this page does not answer, so that nothing is known of the present */
 export function summaryOf(servers: readonly Server[], isLost: boolean): string {
-  if (servers.length === 0) return "no answer yet";
+  if (servers.length === 0) return "waiting for the server";
   const silent = servers.filter((each) => each.state === "silent").length;
   const unasked = servers.filter((each) => each.state === "unasked").length;
   const ill = servers.filter((each) => each.problems.length > 0).length;
   const parts = [
     counted(servers.length, "server"),
-    silent > 0 ? `${silent} without an answer` : "",
+    silent > 0 ? `${silent} unreachable` : "",
     ill > 0 ? `${ill} with problems` : "",
-    unasked > 0 ? `${unasked} not asked yet` : "",
-    isLost ? "out of date" : silent + ill + unasked === 0 ? "all well" : "",
+    unasked > 0 ? `${unasked} not polled yet` : "",
+    isLost ? "out of date" : silent + ill + unasked === 0 ? "all healthy" : "",
   ];
   return parts.filter((part) => part !== "").join(" \u00b7 ");
+}
+
+/** A warning if any server accepts unencrypted traffic, because a cluster is only as secure as its most open server. Otherwise empty. */
+export function encryptionWarning(servers: readonly Server[]): string {
+  const known = servers.filter(({ overview }) => overview?.mode != null);
+  const notClosed = known.filter(({ overview }) => overview?.mode !== "closed");
+  if (notClosed.length === 0) return "";
+  if (known.every(({ overview }) => overview?.mode === "open")) return "Traffic is not encrypted";
+  return `Unencrypted traffic is accepted by ${fewNames(notClosed)}`;
 }

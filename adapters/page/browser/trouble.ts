@@ -36,7 +36,7 @@ export function troublesOf(servers: readonly Server[]): readonly Trouble[] {
     // A server whose datagrams are dropped for their key runs, and its port is open.
     const ofKey = told.get(`key of ${server.address}`);
     const what = ofKey ?? contactWords(server.contact, server.address);
-    const about = ofKey === undefined ? "no answer" : `key of ${server.address}`;
+    const about = ofKey === undefined ? "unreachable" : `key of ${server.address}`;
     const key = silent.length <= SILENT_ROWS_MAX ? server.address : ofKey === undefined ? what : "key";
     add(key, server, { tone: "bad", about, what, since: server.heard }, Math.max);
   }
@@ -69,7 +69,7 @@ function oneForEachDisk(all: readonly Problem[]): readonly Problem[] {
     const waiting = problems.filter(({ about, what }) => about.startsWith(DOWNLOAD) && waits.test(what));
     const names = (some: readonly Problem[], before: string): string =>
       fewNames(some.map(({ about }) => ({ name: about.slice(before.length) })));
-    const more = waiting.length === 0 ? "" : `; this holds up ${names(waiting, DOWNLOAD)}`;
+    const more = waiting.length === 0 ? "" : `; this blocks ${names(waiting, DOWNLOAD)}`;
     const joined = { ...first, about: kind + names(alike, kind), what: first.what + more };
     return problems.flatMap((each) =>
       each === first ? [joined] : alike.includes(each) || waiting.includes(each) ? [] : [each],

@@ -1,4 +1,5 @@
 /** How times, images and keys are written on the page. */
+import { formatBytes } from "../../format-bytes.ts";
 import type { Running } from "./answers.ts";
 import type { Spread } from "./spread.ts";
 
@@ -45,8 +46,8 @@ export function sinceWords(since: number | null, now: number): string {
 
 export function heardWords(heard: number | null, now: number): string {
   return heard === null
-    ? "not heard since the server of this page started"
-    : `last heard ${timeOf(heard)} (${ago(heard, now)})`;
+    ? "not seen since the dashboard's server started"
+    : `last seen ${timeOf(heard)} (${ago(heard, now)})`;
 }
 
 /** Servers write times in UTC. A time that is part of a path stays. */
@@ -64,11 +65,15 @@ export function fewNames(servers: readonly { readonly name: string }[]): string 
 export function refusalWords({ refusal }: Spread): string {
   return refusal === null
     ? ""
-    : `the check of ${fewNames(refusal.servers)} has refused ${shortImage(refusal.image)}`;
+    : `the check hook rejected ${shortImage(refusal.image)} on ${fewNames(refusal.servers)}`;
 }
 
 export function fullTimeOf(time: number | null): string {
   return time === null ? "" : full.format(new Date(time));
+}
+
+export function sizeOf(bytes: number | null | undefined): string {
+  return bytes == null ? "" : formatBytes(bytes);
 }
 
 export function shortImage(image: string): string {
@@ -83,13 +88,13 @@ export function counted(count: number, one: string, many = `${one}s`): string {
 export function holdWords(running: Pick<Running, "isChecked" | "waitsFor" | "step"> | null): string {
   if (running === null) return "";
   const { isChecked, waitsFor, step } = running;
-  if (waitsFor.length === 0) return isChecked ? "a check looks at it" : "";
-  const release = step === null ? "canary release" : `canary release, step ${step[0]} of ${step[1]}`;
-  return `${release}: waits for ${waitsFor.join(", ")}`;
+  if (waitsFor.length === 0) return isChecked ? "the check hook is running" : "";
+  const release = step === null ? "canary rollout" : `canary rollout, step ${step[0]} of ${step[1]}`;
+  return `${release}: waiting for ${waitsFor.join(", ")}`;
 }
 
 export function percent(share: number): string {
-  return `${Math.floor(share * 100)} %`;
+  return `${Math.floor(share * 100)}%`;
 }
 
 /** The HTTP status for a token that opens nothing. Other servers have the same tokens. */
@@ -98,6 +103,6 @@ export const NO_TOKEN = 401;
 /** @param status  of HTTP; null where nothing has answered */
 export function lostWords(server: string, since: string, status: number | null): string {
   if (status === NO_TOKEN)
-    return `Your token has ended: ${server} has refused it since ${since}. Load the page again, and enter a valid token.`;
-  return `${server} has not answered since ${since}${status === null ? "" : ` (HTTP status ${status})`}.`;
+    return `Your token is no longer valid: ${server} has rejected it since ${since}. Reload the page and enter a valid token.`;
+  return `${server} has not responded since ${since}${status === null ? "" : ` (HTTP status ${status})`}.`;
 }

@@ -37,6 +37,18 @@ test("an overview has the versions of the requested paths, and the running downl
   });
 });
 
+test("an overview has the security mode and the rounded free space of the base directory's disk", () => {
+  const rig = createRig();
+  rig.start();
+  const [{ root } = { root: null }] = rig.node.config.directories;
+  const places = [
+    { root, totalBytes: 9e12, freeBytes: 1_234_567_890_123 },
+    { root: null, totalBytes: 9e12, freeBytes: 5e11 },
+  ];
+  rig.feed({ kind: "space", places });
+  expect(overviewOf(rig.node, [])).toMatchObject({ mode: "open", free_bytes: 1.23e12 });
+});
+
 test("all paths come in pieces, each once, whatever their directories are called", () => {
   const names = ["a/b", "a/b c", "a/a", "a b/c", "a-b/c", "b/c", "ü/a"];
   const rig = createRig({ settings: { numLevels: 2 } });

@@ -1,0 +1,13 @@
+/** Formats a size in binary units, for the terminal and the dashboard. It runs in browsers too, so it must not use Node's modules. */
+const UNITS = ["KiB", "MiB", "GiB", "TiB"];
+
+export function formatBytes(bytes: number): string {
+  if (bytes < 1024) return `${Math.floor(bytes)} B`;
+  let value = bytes / 1024;
+  let unit = 0;
+  while (value >= 1023.95 && unit < UNITS.length - 1) {
+    value /= 1024;
+    unit += 1;
+  }
+  return `${value.toFixed(1)} ${UNITS[unit]}`;
+}
