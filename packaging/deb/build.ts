@@ -36,9 +36,10 @@ const PYTHON_READER = "usr/lib/python3/dist-packages/ciruela_reader.py";
 const SCRIPTS = ["config", "postinst", "prerm", "postrm"];
 const { DEBFULLNAME = "The Ciruela authors", DEBEMAIL = "ciruela@maintainer.invalid" } = process.env;
 const MAINTAINER = `${DEBFULLNAME} <${DEBEMAIL}>`;
-const HELP = `npm run deb [-- FOLDER]
+const HELP = `npm run deb [-- DIRECTORY]
 
-Makes a Debian package of the programs and the Node that runs this, in FOLDER or here. DEBFULLNAME and DEBEMAIL name its maintainer.
+Builds a Debian package in DIRECTORY (by default, the current directory). It contains Ciruela and the Node.js that runs this command.
+Set DEBFULLNAME and DEBEMAIL to specify the maintainer.
 `;
 
 function buildPackage(folder: string): string {
@@ -137,10 +138,10 @@ Recommends: libsodium23 | libsodium26
 Suggests: fuse3, python3
 Section: net
 Priority: optional
-Description: directories kept identical on every server
+Description: deploy a directory to every server of a cluster
  ${description.replace(": ", ":\n ")}.
  .
- This package has the server, the client, and the version of Node.js that
+ This package contains the server, the client, and the version of Node.js that
  they run with.
 `;
 }

@@ -1,11 +1,11 @@
-# A server on each node without a taint: kubectl apply --filename ciruela.yaml
-# Other pods read /srv/ciruela of their node by a hostPath volume with readOnly: true.
+# Runs a server on every untainted node. Install with: kubectl apply --filename ciruela.yaml
+# Other pods read /srv/ciruela on their node through a hostPath volume with readOnly: true.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: ciruela
   labels:
-    # The levels baseline and restricted refuse pods with hostPath volumes.
+    # The baseline and restricted levels reject pods with hostPath volumes.
     pod-security.kubernetes.io/enforce: privileged
 ---
 apiVersion: v1
@@ -14,10 +14,10 @@ metadata:
   name: ciruela
   namespace: ciruela
 data:
-  # The headless service below: its name has the addresses of all servers.
+  # The name of the headless service below, which resolves to the addresses of all servers.
   peers.txt: |
     ciruela.ciruela.svc.cluster.local
-  # Public keys that may upload to every path: lines of .pub files, as ssh-keygen -t ed25519 makes them.
+  # Public deploy keys that may deploy to every path, one per line. Generate a key with ssh-keygen -t ed25519.
   master.key: |
     # ssh-ed25519 AAAA... deploy
   site.yaml: |
@@ -25,12 +25,12 @@ data:
     append-only: false
     num-levels: 1
     upload-keys: []
-  # With the secret ciruela below the servers speak TLS. Closed, they answer in nothing else.
+  # The servers use TLS once the ciruela secret (see below) exists. In closed mode, they accept only TLS.
   server.yaml: |
     # mode: closed
     keep-versions: 5
 ---
-# For a closed cluster make the secret from a file of `ciruela-server keygen cluster.key`, before or after the servers start:
+# For a closed cluster, run `ciruela-server keygen cluster.key` and create the secret, before or after the servers start:
 # kubectl --namespace ciruela create secret generic ciruela --from-file cluster.key
 apiVersion: v1
 kind: Service
@@ -39,7 +39,7 @@ metadata:
   namespace: ciruela
 spec:
   clusterIP: None
-  # Servers find each other before they are ready.
+  # Lets the servers find each other before they are ready.
   publishNotReadyAddresses: true
   selector:
     app: ciruela
@@ -68,15 +68,15 @@ spec:
         prometheus.io/port: "24783"
         prometheus.io/path: /metrics
     spec:
-      # To upload from outside of the cluster, give the servers the addresses of their nodes:
+      # To deploy from outside Kubernetes, give the servers the addresses of their nodes:
       # hostNetwork: true
       # dnsPolicy: ClusterFirstWithHostNet
-      # For a server on control-plane nodes, too:
+      # To run a server on control-plane nodes too:
       # tolerations: [{ key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }]
       securityContext:
         # Where SELinux is enforced, as on Fedora and RHEL, the servers and their readers need this for hostPath volumes:
         # seLinuxOptions: { type: spc_t }
-        # Reads the secret, which other users may not.
+        # Lets the server read the secret, which other users cannot read.
         fsGroup: 24783
         seccompProfile:
           type: RuntimeDefault
@@ -114,9 +114,9 @@ spec:
           ports:
             - { name: tcp, containerPort: 24783, protocol: TCP }
             - { name: udp, containerPort: 24783, protocol: UDP }
-          # A closed server answers probes on its loopback address alone. For it replace each httpGet, with the same path, by
+          # A closed server accepts probes only on its loopback address. In closed mode, replace each httpGet with this, keeping its path:
           # exec: { command: ["/usr/lib/ciruela/node", "-e", "fetch('http://127.0.0.1:24783/livez').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"] }
-          # Until it has read its disks the server does not answer: an hour at most.
+          # The server does not respond until it has scanned its disks. This probe allows up to an hour.
           startupProbe:
             httpGet: { path: /livez, port: tcp }
             periodSeconds: 5

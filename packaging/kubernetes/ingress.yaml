@@ -1,10 +1,10 @@
-# The page of the cluster for the servers of ciruela.yaml: kubectl apply --filename ingress.yaml
-# Add the host below to server.yaml of the ConfigMap, and restart the servers:
+# Exposes the dashboard of the servers in ciruela.yaml. Install with: kubectl apply --filename ingress.yaml
+# Add the host below to server.yaml in the ConfigMap, and restart the servers:
 #
 #   page-names: [ciruela.example.org]
 #
-# Pages of an open or mixed cluster have no password: use the authentication of your controller.
-# A browser has to stay with one server. The annotations say so to Traefik and ingress-nginx.
+# The dashboard of an open or mixed cluster has no password. Use your ingress controller's authentication.
+# The dashboard needs sticky sessions. The annotations enable them for Traefik and ingress-nginx.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,8 +12,8 @@ metadata:
   namespace: ciruela
   annotations:
     traefik.ingress.kubernetes.io/service.sticky.cookie: "true"
-    # Closed servers answer only over TLS 1.3. For Traefik, uncomment these two lines and the ServersTransport at the end.
-    # If Traefik runs with safeNaming, write ciruela_closed@kubernetescrd.
+    # Closed servers accept only TLS 1.3. For Traefik, uncomment these two lines and the ServersTransport at the end.
+    # If Traefik runs with safeNaming, use ciruela_closed@kubernetescrd.
     # traefik.ingress.kubernetes.io/service.serversscheme: https
     # traefik.ingress.kubernetes.io/service.serverstransport: ciruela-closed@kubernetescrd
 spec:
@@ -43,8 +43,8 @@ spec:
             pathType: Prefix
             backend:
               service: { name: ciruela-page, port: { name: page } }
-# Traefik cannot verify the certificate that a closed server derives from the cluster key. If server.yaml names a certificate
-# of your own, set serverName and rootCAs instead of insecureSkipVerify.
+# Traefik cannot verify the certificate that a closed server derives from the cluster key. If you set tls-certificate
+# in server.yaml, set serverName and rootCAs instead of insecureSkipVerify.
 # ---
 # apiVersion: traefik.io/v1alpha1
 # kind: ServersTransport

@@ -1,16 +1,16 @@
-# .github/workflows/deploy.yml: after each push to main, /site/current is replaced on all servers.
-# The runner has to reach TCP port 24783 of the server that is named in the last line.
-# Secret CIRUELA_KEY: the text of a private key, whose public key is in master.key of the servers.
-# Variable CIRUELA_CLUSTER: the fingerprint of the cluster key, SHA256:...; empty for an open cluster. Each runner is new,
-# so without it any machine on the way can answer in the place of the server, and gets the upload.
-# Variable CIRUELA_PACKAGE: the URL of the file that npm pack makes of Ciruela. npm 12 installs no URLs, so curl downloads it.
-# Variable CIRUELA_PACKAGE_SHA256: the checksum of that file, from sha256sum. It is verified because the program gets the signing key.
-# With --confirm all the step fails after 30 minutes (--deadline) while a server is down; --confirm 2 is content with two servers.
+# .github/workflows/deploy.yml: deploys to /site/current on all servers after each push to main.
+# The runner must be able to reach TCP port 24783 on the server in the `ciruela sync` command.
+# Secret CIRUELA_KEY: the private deploy key. Its public key must be in master.key on the servers.
+# Variable CIRUELA_CLUSTER: the fingerprint of the cluster key (SHA256:...), or empty for an open cluster. A fresh runner knows no
+# clusters, so without the fingerprint any host on the network path could impersonate the server and receive your files.
+# Variable CIRUELA_PACKAGE: the URL of the Ciruela tarball built by npm pack. curl downloads it, because npm 12 does not install URLs.
+# Variable CIRUELA_PACKAGE_SHA256: the tarball's checksum from sha256sum. It is verified because the client has access to the deploy key.
+# If a server stays down, --confirm all fails after 30 minutes (--deadline). Use --confirm 2 to succeed once two servers confirm.
 name: deploy
 on:
   push:
     branches: [main]
-# A later push waits for the upload of an earlier one.
+# A later push waits for the earlier deployment to finish.
 concurrency: deploy
 jobs:
   deploy:
@@ -28,7 +28,7 @@ jobs:
         env:
           CIRUELA_PACKAGE: ${{ vars.CIRUELA_PACKAGE }}
           CIRUELA_PACKAGE_SHA256: ${{ vars.CIRUELA_PACKAGE_SHA256 }}
-      - run: ciruela sync --confirm all --replace ./build:/site/current node1.example.org
+      - run: ciruela sync --confirm all --replace ./build:/site/current web1.example.org
         env:
           CIRUELA_KEY: ${{ secrets.CIRUELA_KEY }}
           CIRUELA_CLUSTER: ${{ vars.CIRUELA_CLUSTER }}

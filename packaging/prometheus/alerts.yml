@@ -1,8 +1,8 @@
-# Alerts for the servers of a cluster. Add this file to rule_files of Prometheus.
-# The job in up{job="ciruela"} is the job_name of scrape_configs.
+# Prometheus alerts for a Ciruela cluster. Add this file to rule_files, and see docs/monitoring.md.
+# The rules assume that your scrape configuration has job_name: ciruela.
 #
-# One cause fires one alert: a rule is quiet while another one explains what it sees. Links lead to the page of the cluster,
-# which names the cause and the remedy.
+# Each cause fires only one alert: a rule stays silent while another rule explains its symptom. The descriptions link to the
+# dashboard, which shows the cause and the remedy.
 groups:
   - name: ciruela
     rules:
@@ -12,21 +12,21 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Read its log: journalctl -u ciruela-server -n 20"
+          summary: "{{ $labels.instance }} is not responding"
+          description: "Check its log with: journalctl -u ciruela-server -n 20"
 
-      # Servers that hear no other one, though some of the others run.
+      # Servers that are cut off from all their peers, although some of those peers are running.
       - record: instance:ciruela_cut_off:bool
         expr: >-
           max by (job, instance) (ciruela_problems{kind="network"} > 0)
           unless on (job, instance)
           (ciruela_silent_peers <= on (job) group_left () count by (job) (up{job="ciruela"} == 0))
 
-      # Servers that have an alert for their absence, which all others notice.
+      # The number of servers that already have an alert for being down or cut off.
       - record: job:ciruela_absent_servers:count
         expr: count by (job) (up{job="ciruela"} == 0 or instance:ciruela_cut_off:bool)
 
-      # 1 while servers drop datagrams for their cluster key, unless all servers that are missed have an alert for their absence.
+      # 1 while servers drop datagrams because their cluster keys differ, unless every unreachable server already has an alert.
       - record: job:ciruela_keys_differ:bool
         expr: >-
           group by (job) (ciruela_problems{kind="key"} > 0)
@@ -35,14 +35,14 @@ groups:
             <= on (job) job:ciruela_absent_servers:count
           )
 
-      # Servers with a problem that stops their downloads. A server with the wrong key has that problem for each other one.
+      # Servers with a problem that blocks their downloads. A server with the wrong cluster key has one key problem per peer.
       - record: instance:ciruela_hindered:bool
         expr: >-
           max by (job, instance)
           (ciruela_problems{kind=~"space|disk|frozen_disk|network|connections"} > 0 or ciruela_problems{kind="key"} > 1)
 
       - alert: CiruelaProblem
-        # First the kinds of one server, then what may follow from those, then the kinds that many servers see of one cause.
+        # In order: problems local to one server, their possible consequences, and problems that many servers report for one cause.
         expr: >-
           ciruela_problems{kind!~"peer|network|download|removal|cleanup|key|connections|listing|machine_id|num_levels|hooks"} > 0
           or (ciruela_problems{kind="network"} and on (job, instance) instance:ciruela_cut_off:bool)
@@ -56,19 +56,19 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            {{ with $labels.instance }}{{ . }} has{{ else }}{{ $value }} of the servers {{ if eq $value 1.0 }}has{{ else }}have{{ end }}{{ end }}
-            a problem of the kind {{ $labels.kind }}
-          # The page of the alert's server, or of any server of the job.
+            {{ with $labels.instance }}{{ . }} has{{ else }}{{ $value }} {{ if eq $value 1.0 }}server has{{ else }}servers have{{ end }}{{ end }}
+            a problem of kind {{ $labels.kind }}
+          # Links to the dashboard of the affected server, or of any server in the job.
           description: &page >-
             {{ $server := printf "up{job=%q, instance=%q} == 1" $labels.job $labels.instance -}}
             {{ if not $labels.instance }}{{ $server = printf "up{job=%q} == 1" $labels.job }}{{ end -}}
             {{ with query $server }}{{ $host := . | sortByLabel "instance" | first | label "instance" -}}
             http{{ if query (printf "ciruela_closed{instance=%q} == 1" $host) }}s{{ end }}://{{ $host }}/{{ end }}
-            has the cause and the remedy.
+            shows the cause and the remedy.
 
       - alert: CiruelaPeerSilent
-        # More servers are missed than other alerts name: Prometheus does not read them, or only some servers miss them.
-        # A server that hears no other one still answers over TCP, so it explains no peer that is heard and does not answer.
+        # More peers are unreachable than other alerts explain: Prometheus does not scrape them, or only some servers cannot reach them.
+        # A server that receives no UDP traffic still responds over TCP, so it does not explain a peer that is reachable only over UDP.
         expr: >-
           max by (job) (
             (
@@ -88,11 +88,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Servers of {{ $labels.job }} miss {{ $value }} of their listed peers"
+          summary: "Servers in {{ $labels.job }} cannot reach {{ $value }} of their listed peers"
           description: *page
 
       - alert: CiruelaServerBehind
-        # Servers with the same images have the same time. One that lacks a single path may have it, too.
+        # Servers with the same versions report the same timestamp. A server can be behind on one path even if its timestamp matches.
         expr: >-
           (
             ciruela_paths_behind > 0
@@ -106,7 +106,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} lacks the newest version of a path in {{ $labels.directory }}"
+          summary: "{{ $labels.instance }} does not have the newest version of a path in {{ $labels.directory }}"
           description: *page
 
       - alert: CiruelaDownloadStalled
@@ -115,7 +115,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} gets nothing of {{ $value }} images"
+          summary: "{{ $labels.instance }} has {{ $value }} stalled download{{ if ne $value 1.0 }}s{{ end }}"
           description: *page
 
       - alert: CiruelaUnlistedServer
@@ -124,8 +124,8 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "{{ $value }} of the servers of {{ $labels.job }} drop datagrams of a server that their peers.txt does not list"
+          summary: "Datagrams from a host that is not in peers.txt are being dropped by {{ $value }} of the servers in {{ $labels.job }}"
           description: >-
             {{ $drops := printf "increase(ciruela_refused_datagrams_total{job=%q, reason='unlisted'}[10m]) > 0" $labels.job -}}
             {{ with query $drops }}{{ $host := . | sortByLabel "instance" | first | label "instance" -}}
-            datagrams_refused.from of /status/ of {{ $host }} has the address.{{ end }}
+            To find the address, see datagrams_refused.from at /status/ on {{ $host }}.{{ end }}

@@ -2,6 +2,7 @@
 
 import { escapeBytes } from "../../../kernel/index/escape.ts";
 import { type ByteString, textOfByteString } from "../../../kernel/text.ts";
+import { formatBytes } from "../../format-bytes.ts";
 import { HARMFUL, escaped } from "../../printable.ts";
 
 const TEXT_MAX = 1_024; // characters of one foreign text that are still worth reading
@@ -48,18 +49,7 @@ export function shortId(image: string, others: readonly string[] = []): string {
   return image.slice(0, length);
 }
 
-const UNITS = ["KiB", "MiB", "GiB", "TiB"];
-
-export function formatBytes(bytes: number): string {
-  if (bytes < 1024) return `${Math.floor(bytes)} B`;
-  let value = bytes / 1024;
-  let unit = 0;
-  while (value >= 1023.95 && unit < UNITS.length - 1) {
-    value /= 1024;
-    unit += 1;
-  }
-  return `${value.toFixed(1)} ${UNITS[unit]}`;
-}
+export { formatBytes };
 
 /** A part of a whole. More than the whole is told alone: blocks may go to several servers, and a file may grow while it is read. */
 export function formatPart(bytes: number, total: number): string {

@@ -1,4 +1,4 @@
-# The path /site: each directory below it, such as /site/current, is one upload. The same file on each server.
+# The base directory /site. You deploy to the paths under it, such as /site/current. Use the same file on every server.
 directory: /srv/ciruela/site
 append-only: false
 num-levels: 1

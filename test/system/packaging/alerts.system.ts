@@ -192,15 +192,15 @@ test.for(CAUSES)("each cause has one alert: %s", ([, figures, alerts, servers = 
 test.each([
   ["space", 0, { instance: "n7" }, "n7 has", "http://n7/"],
   ["space", 1, { instance: "n7" }, "n7 has", "https://n7/"],
-  ["hooks", 1, {}, "1 of the servers has", "https://n1/"],
+  ["hooks", 1, {}, "1 server has", "https://n1/"],
 ])(
   "an alert for %s links to the page with its scheme, where ciruela_closed is %i",
   (kind, closed, labels, who, link) => {
     const alert = {
       exp_labels: { job: "ciruela", severity: "warning", kind, ...labels },
       exp_annotations: {
-        summary: `${who} a problem of the kind ${kind}`,
-        description: `${link} has the cause and the remedy.`,
+        summary: `${who} a problem of kind ${kind}`,
+        description: `${link} shows the cause and the remedy.`,
       },
     };
     const figures = { [problems(kind)]: { 7: 1 }, "ciruela_closed{}": allBut(0, closed) };
