@@ -150,7 +150,10 @@ export function describeServer(
     .option("--log-machine-id", "add the machine ID to each log line", false)
     .option("--aggressive-index-gc", "delete unused indexes every ten seconds instead of once a day", false)
     .addOption(
-      new Option("--scrub-every <time>", "how often to scrub: check all stored versions for damage")
+      new Option(
+        "--scrub-every <time>",
+        "interval between scrubs, which check all stored versions for damage",
+      )
         .argParser(duration)
         .default(WEEK_MS, "7 days"),
     )

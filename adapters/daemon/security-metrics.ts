@@ -16,7 +16,7 @@ export function securityMetrics({ mode, certificate }: Trusted, made: string | n
     {
       name: "ciruela_closed",
       type: "gauge",
-      help: "1 if the server accepts only TLS connections (closed mode), otherwise 0.",
+      help: "Whether the server accepts only TLS connections (closed mode): 1 or 0.",
       samples: [{ labels: {}, value: mode === "closed" ? 1 : 0 }],
     },
     {

@@ -39,7 +39,8 @@ export function* loadTime(
   const read = own.kind === "bytes" ? decodeTime(own.bytes) : null;
   if (read !== null) return read;
   const backup = yield* setAside(db, TIME_FILE, tag);
-  report(`cannot read the time of the last run; the file was kept as ${backup}`, backup);
+  // The text before the colon becomes the `about` of the problem, which scripts may match.
+  report(`when this server last ran is unreadable: kept as ${backup}`, backup);
   return null;
 }
 

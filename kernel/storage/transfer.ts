@@ -36,7 +36,8 @@ export function* loadTransfer(
   const transfer = own.kind === "bytes" ? decodeTransfer(own.bytes) : null;
   if (transfer !== null) return transfer;
   const backup = yield* setAside(db, TRANSFER_FILE, tag);
-  report(`cannot read the transfer counters, so they restart at 0; the file was kept as ${backup}`, backup);
+  // This text becomes the `about` of the problem, which scripts may match.
+  report(`transfer counters unreadable, start at 0; kept as ${backup}`, backup);
   return NO_TRANSFER;
 }
 

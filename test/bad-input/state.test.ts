@@ -271,6 +271,6 @@ test("counters that are a socket are set aside, and the start goes on", () => {
   socketAt(at("transfer"));
   expect(start()).toMatchObject({
     transfer: { served: { bytes: 0 } },
-    problems: [expect.stringContaining("cannot read the transfer counters")],
+    problems: [expect.stringContaining("transfer counters unreadable")],
   });
 });

@@ -45,9 +45,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     });
     const { ranUntil, problems } = start(world);
     expect(ranUntil).toBe("unknown");
-    expect(problems).toEqual([
-      expect.stringMatching(/^cannot read the time of the last run; the file was kept as /),
-    ]);
+    expect(problems).toEqual([expect.stringMatching(/^when this server last ran is unreadable: kept as /)]);
     expect(start(world, "r2")).toMatchObject({ ranUntil: null, problems: [] });
   });
 

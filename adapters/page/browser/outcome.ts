@@ -42,5 +42,5 @@ export function classifyChanges(changes: readonly Change[]): readonly Classified
   return changes
     .toReversed()
     .map((change) => ({ ...change, outcome: outcomeOf(change) }))
-    .reverse();
+    .toReversed();
 }
