@@ -2,7 +2,8 @@
  * The ports: what a world must offer. Production implements them with sockets, descriptors and threads, the simulator
  * in memory; one contract suite holds both. No protocol decision is made behind a port.
  */
-import type { Effect, HookRun, Mark, SignatureCheck } from "../kernel/effect.ts";
+import type { SignatureCheck } from "../kernel/signature/payload.ts";
+import type { Effect, HookRun, Mark } from "../kernel/effect.ts";
 import type { HookEnd } from "../kernel/hook-report.ts";
 import type { TraceFields } from "../kernel/log-events.ts";
 import type { Event } from "../kernel/event.ts";

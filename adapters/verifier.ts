@@ -3,7 +3,7 @@
  * comes again from every peer that tells of an image, so answers are remembered.
  */
 import { createHash, createPublicKey, type KeyObject, verify } from "node:crypto";
-import type { SignatureCheck } from "../kernel/effect.ts";
+import type { SignatureCheck } from "../kernel/signature/payload.ts";
 import { BoundedMap } from "./bounded-map.ts";
 import type { Verifier } from "./port.ts";
 

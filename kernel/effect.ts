@@ -6,6 +6,7 @@ import type { LogLine, TraceFields } from "./log-events.ts";
 import type { Report } from "./report.ts";
 import type { Result } from "./result.ts";
 import type { KeyedMode } from "./security.ts";
+import type { SignatureCheck } from "./signature/payload.ts";
 import type { DiskRequest, Place } from "./storage/request.ts";
 
 export type Effect =
@@ -111,11 +112,4 @@ export type HookRun = {
   readonly old: ImageId | null;
   /** As `list_changes` says them. */
   readonly changes: Uint8Array;
-};
-
-/** One Ed25519 verification: 32-byte key and 64-byte signature. */
-export type SignatureCheck = {
-  readonly payload: Uint8Array;
-  readonly signature: Uint8Array;
-  readonly publicKey: Uint8Array;
 };

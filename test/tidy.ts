@@ -39,7 +39,7 @@ const ADAPTER_PACKAGES = [
   /^(@peculiar\/x509|reflect-metadata|ws|koffi|hash-wasm|commander|yaml|bcrypt-pbkdf|pino)$/,
 ];
 const KERNEL_SEEN_BY_ADAPTERS =
-  /^kernel\/(features|index|storage)\/|^kernel\/(catalog\/image-name|signature\/public-key|wire\/limits)\.ts$|^kernel\/client\/(uploader|reader|survey|releases|audit|settle)\.ts$|^kernel\/(node|contact|echoes|peer-list|event|effect|config|keep-list|hook-events|hook-report|canary-plan|log-events|page|ids|assert|bounded|brand|result|text|status|overview|relay|report|recording|security|shared-name|zone)\.ts$/;
+  /^kernel\/(features|index|storage)\/|^kernel\/(catalog\/image-name|signature\/(payload|public-key)|wire\/limits)\.ts$|^kernel\/client\/(uploader|reader|survey|releases|audit|settle)\.ts$|^kernel\/(node|contact|echoes|peer-list|event|effect|config|keep-list|hook-events|hook-report|canary-plan|log-events|page|ids|assert|bounded|brand|result|text|status|overview|relay|report|recording|security|shared-name|zone)\.ts$/;
 
 /** Names that bring the clock, entropy, the locale or hidden order into the kernel. */
 const BANNED: readonly (readonly [rule: string, pattern: RegExp])[] = [

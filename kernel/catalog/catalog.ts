@@ -11,15 +11,20 @@ import { assert } from "../assert.ts";
 import { compareVPath, type ImageId, joinVPath, keyOf, nameOf, parentOf, type VPath } from "../ids.ts";
 import { putRare, rareAt, type RareFacts } from "./rare.ts";
 import { accepted, type Result, refused } from "../result.ts";
-import type { Mode } from "../storage/request.ts";
 import { compareText } from "../text.ts";
-import { compareVersions, stateOf, type Version, VERSION_SIGNATURES_MAX } from "./version.ts";
+import {
+  compareVersions,
+  stateOf,
+  type Version,
+  VERSION_SIGNATURES_MAX,
+  type UploadMode,
+} from "./version.ts";
 import type { KeptListing } from "../wire/kept-listing.ts";
 import { LISTING_BYTES_MAX, LISTING_ENTRIES_MAX } from "../wire/limits.ts";
 import { type Listing, listedBytes } from "../wire/signed-state.ts";
 
 /** A running download: where it is written aside, and how it becomes visible. */
-export type Promised = Version & { readonly stage: string; readonly mode: Mode };
+export type Promised = Version & { readonly stage: string; readonly mode: UploadMode };
 /** All that is known of a path, but for what few paths have: `rare.ts`. */
 export type Entry = {
   readonly committed: Version | null;

@@ -89,3 +89,6 @@ function smallest(signatures: readonly Uint8Array[]): readonly Uint8Array[] {
   const distinct = sorted.filter((each, at) => at === 0 || compareBytes(each, sorted[at - 1] ?? each) !== 0);
   return distinct.slice(0, VERSION_SIGNATURES_MAX);
 }
+
+/** An `append` upload only creates its path. A `replace` upload may also replace the version there. */
+export type UploadMode = "append" | "replace";

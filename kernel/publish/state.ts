@@ -1,11 +1,11 @@
 /** The uploads that a server has received and not yet answered. */
 import type { CanaryPlan } from "../canary-plan.ts";
 import type { Promised } from "../catalog/catalog.ts";
-import type { Version } from "../catalog/version.ts";
+import type { Version, UploadMode } from "../catalog/version.ts";
 import type { DirectoryConfig } from "../config.ts";
 import type { Address, ConnId, ImageId, MonoMs, VPath } from "../ids.ts";
 import type { PublicKey } from "../signature/public-key.ts";
-import type { DiskResult, Mode } from "../storage/request.ts";
+import type { DiskResult } from "../storage/request.ts";
 
 /** The sender of an upload: a client, which gets an answer, or reconciliation, which goes on with its listing. */
 export type Origin =
@@ -20,7 +20,7 @@ export type Origin =
 export type Upload = {
   readonly origin: Origin;
   readonly path: VPath;
-  readonly mode: Mode;
+  readonly mode: UploadMode;
   readonly version: Version;
   /** Some servers try it first. */
   readonly canary?: CanaryPlan;

@@ -9,3 +9,10 @@ import { encodeCbor } from "../wire/cbor.ts";
 export function uploadPayload(path: VPath, image: ImageId, timestamp: number): Uint8Array<ArrayBuffer> {
   return encodeCbor([path, fromHex(image), timestamp]);
 }
+
+/** One Ed25519 verification: 32-byte key and 64-byte signature. */
+export type SignatureCheck = {
+  readonly payload: Uint8Array;
+  readonly signature: Uint8Array;
+  readonly publicKey: Uint8Array;
+};

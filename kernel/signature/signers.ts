@@ -1,5 +1,5 @@
 /** Which of the keys that a user trusts have signed a version. The checks themselves are made outside of the kernel. */
-import type { SignatureCheck } from "../effect.ts";
+import type { SignatureCheck } from "./payload.ts";
 import { fromHex } from "../text.ts";
 import type { PublicKey } from "./public-key.ts";
 

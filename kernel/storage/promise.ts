@@ -3,7 +3,7 @@
  * also says which stage it fills and how; 0.6.12 ignores these two members, and leaves them out.
  */
 import { type VPath, nameOf } from "../ids.ts";
-import { compareVersions, versionOf } from "../catalog/version.ts";
+import { compareVersions, versionOf, type UploadMode } from "../catalog/version.ts";
 import type { SignedState } from "../wire/signed-state.ts";
 import { decodeState, decodeStateFile, encodeState, type StateFile } from "../wire/state-file.ts";
 import { type OwnFile, discard, readOwn, replaceFile } from "./own-file.ts";
@@ -37,7 +37,7 @@ import { spareBelow, usingStates } from "./other-levels.ts";
 import { refuse } from "./refusal.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
 import { usingBaseIfPresent } from "./base-directory.ts";
-import type { DiskRequest, Mode, Place } from "./request.ts";
+import type { DiskRequest, Place } from "./request.ts";
 
 /** 0.6.12 adds about 80 bytes at each upload and never trims the list. */
 export const STATE_BYTES_MAX = 4 * 1024 * 1024;
@@ -50,7 +50,7 @@ export type StoredPromise = {
   readonly state: SignedState;
   /** Null in a file of 0.6.12. */
   readonly stage: string | null;
-  readonly mode: Mode;
+  readonly mode: UploadMode;
   readonly canary?: CanaryPlan;
 };
 
@@ -58,7 +58,7 @@ export function encodePromise(
   path: VPath,
   state: SignedState,
   stage: string,
-  mode: Mode,
+  mode: UploadMode,
   canary?: CanaryPlan,
 ): Uint8Array {
   return encodeState(path, state, { stage, mode }, canary);
@@ -120,7 +120,7 @@ function* keepAs(dir: Handle, file: FileName, name: FileName): StorageProgram<bo
 }
 
 /** Something stands there, which may be a stranger's or newer. */
-function* refuseOver(dir: Handle, path: VPath, state: SignedState, mode: Mode): StorageProgram<void> {
+function* refuseOver(dir: Handle, path: VPath, state: SignedState, mode: UploadMode): StorageProgram<void> {
   const name = nameOf(path);
   if (mode === "append" && (yield* unless("missing", statName(dir, stateFile(name)))) === null)
     refuse("already_exists", `${path} exists without an upload record`);

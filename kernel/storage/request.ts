@@ -2,6 +2,7 @@
  * What the kernel asks of a disk: names of images and stages, never descriptors. Each request is one storage program,
  * and each answer one `DiskResult`.
  */
+import type { UploadMode } from "../catalog/version.ts";
 import type { BlockHash, ImageId, UnixMs, VPath } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -21,8 +22,6 @@ import type { CheckedProblem, StartCheck } from "./start-checks.ts";
 
 /** Where an image lives: its base directory below the configured one, and its own name. */
 export type Place = { readonly path: VPath; readonly root: RootName };
-
-export type Mode = "append" | "replace";
 
 /** Of an image that comes back to its path: the stage of its kept tree, and of all trees of the path that no reader finds. */
 export type Comeback = { readonly kept: string; readonly hidden: readonly string[] };
@@ -53,7 +52,7 @@ type Members = {
     place: Place;
     state: SignedState;
     stage: string;
-    mode: Mode;
+    mode: UploadMode;
     /** Stays beside the state until another state takes its place. */
     canary?: CanaryPlan;
   };
@@ -161,7 +160,7 @@ type Members = {
   ready_stage: Staged & { wall: UnixMs; comeback?: Comeback; inherited?: Inherited; copyBytesMax?: number };
   /** U8 to U14: completes, verifies, syncs, publishes, and turns the promise into the state. */
   commit: Staged & {
-    mode: Mode;
+    mode: UploadMode;
     /** Something failed before: the image may be at its name already, and what it displaced at the stage's. */
     again: boolean;
     /** What the clock shows: files are not dated far ahead of it. */
@@ -404,7 +403,7 @@ export type FoundImage = {
   readonly promised: {
     readonly state: SignedState;
     readonly stage: string;
-    readonly mode: Mode;
+    readonly mode: UploadMode;
     readonly canary?: CanaryPlan;
   } | null;
   /** Of `committed`: its plan, if that was not over. */

@@ -4,7 +4,7 @@
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { sha512_256 } from "@noble/hashes/sha2.js";
-import type { SignatureCheck } from "../../kernel/effect.ts";
+import type { SignatureCheck } from "../../kernel/signature/payload.ts";
 import type { Digest } from "../../kernel/ids.ts";
 import type { HashName } from "../../kernel/index/packed.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";

@@ -1,11 +1,12 @@
 /** The images of the sweep, and the disk requests that upload one of them. */
+import type { UploadMode } from "../../kernel/catalog/version.ts";
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
 import type { FileSystem, RootName } from "../../kernel/storage/call.ts";
 import { type Descent, type Heritage, NOTHING_INHERITED } from "../../kernel/storage/descent.ts";
 import { programOf, type StorageContext } from "../../kernel/storage/program.ts";
-import type { DiskRequest, DiskResult, DiskValue, Place, Mode } from "../../kernel/storage/request.ts";
+import type { DiskRequest, DiskResult, DiskValue, Place } from "../../kernel/storage/request.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
 import { isStored } from "../../kernel/storage/prepared.ts";
 import { type ByteString, bytesOf } from "../../kernel/text.ts";
@@ -109,7 +110,7 @@ export type Upload = {
   readonly path: VPath;
   readonly sealed: Sealed;
   readonly stage: string;
-  readonly mode: Mode;
+  readonly mode: UploadMode;
   readonly sources: readonly { readonly path: VPath; readonly image: ImageId }[];
   /** Without it, the one of its mode. */
   readonly timestamp?: number;

@@ -3,6 +3,7 @@ import * as nodeFs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach } from "vitest";
+import type { UploadMode } from "../../kernel/catalog/version.ts";
 import { createFileSystem } from "../../adapters/disk/file-system.ts";
 import type { MountGuard } from "../../adapters/disk/mount-guard.ts";
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
@@ -28,7 +29,6 @@ import type {
   DiskValue,
   Inventory,
   LastRun,
-  Mode,
   Place,
 } from "../../kernel/storage/request.ts";
 import { runProgram } from "../../kernel/storage/run.ts";
@@ -307,7 +307,7 @@ export type Upload = {
   readonly sealed: Sealed;
   readonly place?: Place;
   readonly stage?: string;
-  readonly mode?: Mode;
+  readonly mode?: UploadMode;
   readonly sources?: readonly { readonly path: VPath; readonly image: ImageId }[];
   /** Milliseconds since 1970. What replaces is newer, unless it is given. */
   readonly timestamp?: number;
