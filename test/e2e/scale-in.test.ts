@@ -55,9 +55,12 @@ test("each client names the stopped server, and succeeds once it is removed", as
   expect(lines?.stderr.split(`waiting for ${stopped}: is not responding`)).toHaveLength(2);
   expect(lines?.stderr).toContain(`${stopped} is no longer in the peer list`);
   const rows = rowsOf({ stdout: json?.stdout ?? "" });
-  expect(rows.findLast(({ type }) => type === "waiting")).toMatchObject({
-    servers: [{ address: stopped, cause: "unreachable" }],
-  });
+  // On a loaded machine, a running server may still be downloading when the report is printed.
+  const awaited = rows
+    .filter(({ type }) => type === "waiting")
+    .flatMap(({ servers }) => servers as readonly { address: string; cause: string }[]);
+  expect(awaited.findLast(({ address }) => address === stopped)?.cause).toBe("unreachable");
+  expect(awaited.filter(({ address, cause }) => address !== stopped && cause === "unreachable")).toEqual([]);
   expect(rows.filter(({ type }) => type === "membership")).toMatchObject([
     { change: "left", address: stopped },
   ]);
