@@ -1,0 +1,122 @@
+/**
+ * Follows `docs/tutorial.md`: runs each command as printed, with the client on a pseudo-terminal, and compares the output with the page.
+ * Only the addresses, the port and the `npm install` differ from what a reader does.
+ */
+import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { build } from "../adapters/built.ts";
+import { pageOf } from "../docs/markdown.ts";
+import { type Running, start, until } from "../rig/process.ts";
+import { Rig } from "../rig/rig.ts";
+import { finalScreen } from "../rig/screen.ts";
+import { CLIENT, SERVER } from "../rig/server.ts";
+
+const SUBNET = "127.0.239";
+/** The page tells the reader to wait a few seconds before some of these commands. The test repeats them instead. */
+const READ_ONLY = /^(?:cat web|ciruela (?:status|history) )/;
+const WAIT_MS = 90_000;
+
+type Step = { readonly command: string; readonly output: readonly string[] };
+type Result = { readonly status: number | null; readonly output: readonly string[] };
+
+let rig: Rig;
+const shells: Running[] = [];
+
+beforeAll(async () => {
+  await build();
+  rig = await Rig.create(SUBNET);
+  for (const directory of ["bin", "home"]) mkdirSync(rig.path(directory), { recursive: true });
+  const programs = {
+    npm: "",
+    ciruela: `exec script -qec "stty cols 120 rows 50; ${process.execPath} ${CLIENT} --port ${rig.port} $*" /dev/null`,
+    "ciruela-server": `exec ${process.execPath} ${SERVER} --port ${rig.port} "$@"`,
+  };
+  for (const [name, text] of Object.entries(programs)) symlinkSync(rig.script(text), rig.path(`bin/${name}`));
+});
+
+afterAll(() => {
+  for (const shell of shells) shell.signal("SIGKILL"); // the process groups include the servers
+  return rig.close();
+});
+
+/** A `sh` block is one step without output. In a `console` block, each `$` line starts a step. */
+function parseSteps(path: string): readonly Step[] {
+  return pageOf(path, readFileSync(path, "utf8")).code.flatMap(({ language, text }): readonly Step[] => {
+    if (language === null) return [];
+    if (language !== "console") return [{ command: text, output: [] }];
+    return text
+      .split(/^\$ /m)
+      .slice(1)
+      .map((part) => {
+        const [command = "", ...output] = part.split("\n");
+        return { command, output: normalise(output.join("\n")) };
+      });
+  });
+}
+
+/** Masks the details that depend on timing. Image IDs depend only on content, so they must match. */
+function normalise(text: string): readonly string[] {
+  return text
+    .replaceAll(/^ {2}\S+ +(?:not confirmed|unreachable).*/gm, "") // the client may or may not have noticed the stopped server
+    .replaceAll(/\bweb\d\b|\b127\.0\.\d+\.\d(?::\d+)?/g, "SERVER")
+    .replaceAll(/SERVER(?:(?:,| and) SERVER)+/g, "SERVER")
+    .replaceAll(/(?<=reverted.*)\d of 3/g, "N of 3") // a slow server may never have received the rejected version
+    .replaceAll(/\d+ \w+ ago|just now|(?<= in )\d[^(]*?(?= \(|\.$)/gm, "TIME")
+    .replaceAll(/\d+ B uploaded/g, "N B uploaded")
+    .split("\n")
+    .map((line) => line.replaceAll(/\s+/g, " ").trim())
+    .filter((line) => line !== "");
+}
+
+async function run(command: string): Promise<Result> {
+  const directory = rig.path("home/ciruela-tutorial");
+  const shell = start(["bash", "-ec", command.replaceAll("127.0.0.", `${SUBNET}.`)], {
+    cwd: existsSync(directory) ? directory : rig.path("home"),
+    env: rig.environment({ PATH: `${rig.path("bin")}:${process.env["PATH"]}`, NO_COLOR: "1" }),
+    group: true,
+  });
+  shells.push(shell);
+  const { status, stdout, stderr } = await shell.ended;
+  return { status, output: normalise(finalScreen(stdout + stderr)) };
+}
+
+/** A reader types slowly enough for the servers to start, find each other and stop. The test has to wait for that. */
+async function waitForServers(command: string): Promise<void> {
+  if (command.includes("sh start.sh")) {
+    const knowsPeers = async (server: number): Promise<boolean> => {
+      const page = await rig.page(server, "/cluster/configs/").catch(() => ({}));
+      const peers = Object.values(page as Record<string, { readonly configs: readonly string[] }>);
+      return peers.filter(({ configs }) => configs.length > 0).length === 2;
+    };
+    for (const server of [1, 2, 3])
+      await until(`web${server} knows its peers`, () => knowsPeers(server), WAIT_MS);
+  } else if (command.includes("web3/pid")) {
+    const pid = readFileSync(rig.path("home/ciruela-tutorial/web3/pid"), "utf8").trim();
+    const hasExited = (): Promise<boolean> =>
+      readFile(`/proc/${pid}/stat`, "utf8").then(
+        (stat) => stat.includes(") Z "),
+        () => true,
+      );
+    await until("web3 exits", hasExited, WAIT_MS);
+  }
+}
+
+test("each command of the tutorial prints what the page shows", async () => {
+  const steps = parseSteps("docs/tutorial.md");
+  expect(steps.filter(({ output }) => output.length > 0).length).toBeGreaterThan(10);
+  for (const { command, output } of steps) {
+    if (READ_ONLY.test(command)) {
+      await expect
+        .poll(() => run(command), { timeout: WAIT_MS, message: command })
+        .toEqual({ status: 0, output });
+      continue;
+    }
+    const result = await run(command);
+    const outcome = output.at(-1);
+    expect(result.output.at(-1), command).toBe(outcome);
+    expect(result.output, command).toEqual(expect.arrayContaining([...output])); // a slow run may add notes
+    expect(result.status, command).toBe(outcome?.startsWith("Error:") === true ? 3 : 0);
+    await waitForServers(command);
+  }
+}, 300_000);
