@@ -41,7 +41,11 @@ export function machinesOf(state: SurveyState, path: VPath | null): readonly Sur
   const found = servers.flatMap((server) => {
     const row = rows.get(server);
     if (row === undefined || !counted.has(server)) return [];
-    return [{ ...row, isCopy: (machines.get(row.machine ?? "")?.length ?? 0) > 1 }];
+    const isCopy = (machines.get(row.machine ?? "")?.length ?? 0) > 1;
+    if (!isCopy || row.relayRoute === undefined) return [{ ...row, isCopy }];
+    // A relay falls back on the machine ID if it does not list the address, and would then reach the other server with that ID.
+    const { relay, target } = row.relayRoute;
+    return [{ ...row, isCopy, relayRoute: { relay, target: { ...target, machine: null } } }];
   });
   return found.toSorted((a, b) => Number(b.answered) - Number(a.answered));
 }
