@@ -42,7 +42,7 @@ export function judge(state: UploaderState, transfer: Transfer, now: Now, out: E
 export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
   const { finished, untoldSince, accepted } = transfer;
   if (finished === null || untoldSince === null) return;
-  if (finished.why === "rejected" && !isLost(transfer) && verdict(state, transfer, now) === "received") {
+  if (finished.why === "rejected" && !isLost(transfer) && verdict(state, transfer, now) !== "rejected") {
     transfer.finished = null;
     transfer.untoldSince = null;
     return;
