@@ -70,11 +70,13 @@ function change(node: NodeState, wanted: readonly DirectoryConfig[]): void {
   const before = new Map(node.config.directories.map((each) => [each.key, each]));
   const stay = wanted.filter((each) => isSamePlace(each, before.get(each.key)));
   const staying = new Set(stay.map(({ key }) => key));
-  const { scans } = node.directories;
+  const { scans, partlyRead } = node.directories;
+  let removed = before.size - stay.length;
   for (const [key, { directory }] of scans) {
     if (wanted.some((each) => isSamePlace(each, directory))) continue;
     scans.delete(key);
     forgetDamage(node, key);
+    if (partlyRead.delete(key)) removed += 1; // it was out of service only for a rescan
   }
   setDirectories(node, stay);
   for (const each of before.values()) {
@@ -87,7 +89,6 @@ function change(node: NodeState, wanted: readonly DirectoryConfig[]): void {
     const old = before.get(each.key);
     if (old !== undefined && JSON.stringify(old) !== JSON.stringify(each)) newRules(node, each);
   }
-  const removed = before.size - stay.length;
   trace(node, "config_changed", { directories: wanted.length, added: wanted.length - stay.length, removed });
 }
 
