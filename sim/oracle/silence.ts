@@ -2,8 +2,8 @@
  * Listed servers that are heard no more: a server names each of them in the end, and none that it hears. By the machine id of a
  * packet, since one machine may be heard at several addresses.
  */
-import { decodePacket } from "../../kernel/wire/packet.ts";
 import { SECOND } from "../world/timeline.ts";
+import { memberOf, readPlain } from "./frames.ts";
 import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
@@ -43,8 +43,7 @@ function machineIn(packet: Uint8Array): string {
 }
 
 function answersChallenge(bytes: Uint8Array): boolean {
-  const packet = decodePacket(bytes);
-  return !packet.ok || packet.value.answers !== undefined; // a sealed datagram cannot be inspected
+  return memberOf(readPlain(bytes), "answers") !== null;
 }
 
 export function createSilence(): Silence {
