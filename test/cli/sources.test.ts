@@ -93,7 +93,7 @@ test("programs that run as another user here are named: on the servers they do n
   }
   const warned = await rig.sync("--replace", `${source}:/site/programs`, host);
   expect(warned.stderr).toContain(
-    `warning: "${source}": programs that lose their setuid or setgid bit on the servers, because file modes are not copied: "/locate", "/passwd"\n`,
+    `warning: "${source}": programs will lose their setuid or setgid bit on the servers, because file modes are not copied: "/locate", "/passwd"\n`,
   );
   const json = await rig.sync("--json", "--replace", `${source}:/site/programs`, host);
   expect(rowsOf(json).find(({ done }) => done === true)).toMatchObject({
@@ -108,7 +108,7 @@ test("files that others cannot read here are named, by every command that puts s
   writeFileSync(`${source}/private/inner`, "");
   chmodSync(`${source}/private`, 0o700);
   const what =
-    "private on this machine, but readable by all users of the servers, because file modes are not copied";
+    "private files will be readable by all users on the servers, because file modes are not copied";
   const warned = await rig.sync("--replace", `${source}:/site/certs`, host);
   expect(warned.stderr).toContain(`warning: "${source}": ${what}: "/private", "/privkey.pem"\n`);
   const json = await rig.sync("--json", "--replace", `${source}:/site/certs`, host);

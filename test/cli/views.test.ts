@@ -61,9 +61,9 @@ test("stdout has one line about safety, at the first server; the rest is on stde
   expect(err).toEqual([
     'Indexing "./build": 0 B of 200.0 MiB',
     'warning: "./build": sockets, pipes and devices are not uploaded: "/socket"',
-    `warning: "./build": private on this machine, but readable by all users of the servers, because file modes are not copied: "/privkey.pem"`,
+    `warning: "./build": private files will be readable by all users on the servers, because file modes are not copied: "/privkey.pem"`,
     "Done abababab. Indexed 2 dirs, 3 files, 1 symlinks (200.0 MiB) in 0.500s.",
-    "n1.example.org: cannot connect to 10.0.0.1:24783: no connection; check the host and the port, and that ciruela-server runs there",
+    "n1.example.org: cannot connect to 10.0.0.1:24783: no connection; check the host name and port, and that ciruela-server is running",
     "Progress of n1.example.org:/site/current: 25% (50.0 MiB of 200.0 MiB sent, 10.0 MiB/s, 0:15 left), 2 servers left: n1, n2",
     "Upload to n1.example.org:/site/current: fetched from n1, n2 in 1.2s",
   ]);
@@ -209,9 +209,9 @@ test("at a signal the client tells how far each server is", () => {
   voice.interrupted("SIGTERM");
   expect(stderr.text.split("\n").filter((line) => line.startsWith("SIG"))).toEqual([
     "SIGINT: nothing was uploaded",
-    "SIGINT: no server has accepted the upload so far, but one may have got it: see `ciruela status`",
-    `SIGINT: n1.example.org:/site/current: no server has said yet that it has all blocks of ${IMAGE}: see \`ciruela status\`, or run the command again`,
-    `SIGTERM: n1.example.org:/site/current: n1 has all blocks of ${IMAGE} and sends them to the other servers`,
+    "SIGINT: no server has accepted the upload yet, but one may have received it: see `ciruela status`",
+    `SIGINT: n1.example.org:/site/current: no server has confirmed yet that it has all blocks of ${IMAGE}: see \`ciruela status\`, or run the command again`,
+    `SIGTERM: n1.example.org:/site/current: n1 has all blocks of ${IMAGE} and replicates them to the other servers`,
   ]);
 });
 
@@ -242,7 +242,7 @@ test("at a terminal the picture is drawn in its place, below what was said, and 
   for (const report of said) voice.report(report);
   expect(screenAfter(terminal.text).slice(3)).toEqual([
     'warning: "./build": sockets, pipes and devices are not uploaded: "/socket"',
-    `warning: "./build": private on this machine, but readable by all users of the servers, because file modes are not copied: "/privkey.pem"`,
+    `warning: "./build": private files will be readable by all users on the servers, because file modes are not copied: "/privkey.pem"`,
     "Done abababab. Indexed 2 dirs, 3 files, 1 symlinks (200.0 MiB) in 0.500s.",
     `safe to disconnect: 1 servers hold all blocks of ${IMAGE}`,
     expect.stringMatching(/^n1.example.org:\/site\/current: rejected by/),
@@ -276,7 +276,7 @@ test("what a server gives as a reason is cut when it is long", () => {
 test("a read that a server refuses at a mount point names the mount as the cause", () => {
   const message = (refusal: string): string =>
     readingSentence("/site/x", { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` });
-  expect(message("other_device")).toMatch(/^\/site\/x: incomplete: a mount .*unmount it.*10\.0\.0\.3/);
+  expect(message("other_device")).toMatch(/^\/site\/x: incomplete: a mount .*move the mount point outside.*10\.0\.0\.3/);
   expect(message("other_device")).not.toContain("redeploy the version");
   expect(message("missing")).toContain("redeploy the version");
 });
@@ -284,10 +284,10 @@ test("a read that a server refuses at a mount point names the mount as the cause
 const N3 = { machine: null, address: "10.0.0.3:24783" as Address, hostname: "n3" };
 const LACKING = { ...N3, refusal: null, problems: [], silence: null };
 
-test("progress says how much of what is new the servers have, once that is known", () => {
+test("progress says how much of the new data the servers have, once that is known", () => {
   const { err } = linesOf([SCANNED, progress({ held: 40, bytesPerSecond: 0, remainingMs: null })]);
   expect(err.at(-1)).toBe(
-    "Progress of n1.example.org:/site/current: 40% of what is new is on the servers (50.0 MiB of 200.0 MiB sent), 2 servers left: n1, n2",
+    "Progress of n1.example.org:/site/current: 40% of the new data is on the servers (50.0 MiB of 200.0 MiB sent), 2 servers left: n1, n2",
   );
   expect(objectsOf([SCANNED, progress({ held: 40 })])).toContainEqual(
     expect.objectContaining({ percent: 40 }),
@@ -295,9 +295,9 @@ test("progress says how much of what is new the servers have, once that is known
 });
 
 test.each([
-  [0, "it has 0% of what is new"],
-  [0.999, "it has 99% of what is new, and fetches the rest"],
-  [1, "it has all that is new, and has not confirmed the image yet"],
+  [0, "it has 0% of the new data"],
+  [0.999, "it has 99% of the new data, and is downloading the rest"],
+  [1, "it has all the new data, but has not confirmed the version yet"],
 ])("a server with a share of %d lacks the image", (share, why) => {
   const late = { ...finished(false), missing: [{ ...LACKING, share }] } as Report;
   expect(linesOf([SCANNED, late]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${why}`);
@@ -308,11 +308,11 @@ test.each([
 const keyOf = (number: number) => ({ about: `key of 10.0.0.${number}:1`, what: "another key" });
 
 test.each([
-  [{ isUnread: true }, "it has not confirmed the image; `ciruela status` may say why"],
-  [{}, "it has not confirmed the image, and reports no problem"],
+  [{ isUnread: true }, "it has not confirmed the version; `ciruela status` may show why"],
+  [{}, "it has not confirmed the version, and reports no problem"],
   [
     { share: 0.5, problems: [1, 2, 4].map(keyOf) },
-    "key of 10.0.0.1:1: another key; and 2 more; it has 50% of what is new",
+    "key of 10.0.0.1:1: another key; and 2 more; it has 50% of the new data",
   ],
 ])("of a server that lacks the image no more is said than is known, and a cause first: %j", (known, why) => {
   const late = { ...finished(false), missing: [{ ...LACKING, ...known }] } as Report;
@@ -332,6 +332,6 @@ test.each([
   const { err } = linesOf([SCANNED, ...reports, { ...finished(false), received: [], missing } as Report]);
   expect(err.at(-4)).toMatch(/fetched from 0 hosts \(out of 3 hosts\), \w+ by [^,]* in 1\.2s$/);
   expect(err.at(-1)).toBe(
-    "missing: n3 (10.0.0.3:24783): no server has taken the upload, so none passes it on to this one",
+    "missing: n3 (10.0.0.3:24783): no server accepted the upload, so it was not replicated to this one",
   );
 });

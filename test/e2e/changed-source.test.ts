@@ -39,7 +39,7 @@ test.each([
   }
   const { status, stderr } = await ended;
   expect(stderr).toContain(
-    `"${file}" changed during the upload: try again while the source does not change\n`,
+    `"${file}" changed during the upload: try again when nothing is writing to the source\n`,
   );
   expect(status).toBe(1);
   expect(Date.now() - began).toBeLessThan(AT_ONCE_MS);

@@ -8,8 +8,9 @@ import { clusterKeyOf } from "../../adapters/trust/cluster-key.ts";
 import { build } from "../adapters/built.ts";
 import { CLUSTER, closeServer } from "../rig/closed.ts";
 import { Mounts } from "../rig/mounts.ts";
-import { until } from "../rig/process.ts";
+import { endOf, until } from "../rig/process.ts";
 import { plant, resultOf, Rig, rowsOf } from "../rig/rig.ts";
+import { finalScreen } from "../rig/screen.ts";
 import type { Key } from "../rig/servers.ts";
 
 const NUMBERS = [1, 2, 3];
@@ -138,7 +139,7 @@ test("a server that refuses a key or a reader is not called dead, nor said to la
   const status = await as(bob, "status");
   const audit = await as(bob, "audit", "--json", "-d", "/pay/a", "--local", source);
   const foreign = await rig.client(["status", "--json", "-i", bob.file, entry], { HOME: home });
-  expect(status.stdout, status.stderr).toContain("  refused  runs, but knows none of your keys\n");
+  expect(status.stdout, status.stderr).toContain("  refused  is running, but accepts none of your keys\n");
   expect(status.stdout).not.toMatch(/not responding|does not answer|open its port|site/);
   const states = rowsOf(audit).flatMap(({ state }) => state ?? []);
   expect([audit.status, states], audit.stdout).toEqual([0, ["ok", "ok", "not_configured"]]);
@@ -182,9 +183,22 @@ test("a client whose keys are unknown, or that has none, hears only that", async
   }
   const upload = await as(stranger, "sync", "-t", "3s", "--replace", `${rig.path("source")}:/site/b`);
   expect(upload.status).toBe(3);
-  expect(upload.stderr).toContain("none of your keys is known there");
+  expect(upload.stderr).toContain("the cluster is closed and accepts none of your keys");
   expect(existsSync(join(rig.rootOf(1), "b"))).toBe(false);
 }, 30_000);
+
+test("in a terminal, a rejected key is a single error", async () => {
+  const source = rig.path("source");
+  const commands = [["sync", "--replace", `${source}:/site/b`], ["rollback", "-d", "/site/a"], ["status"]];
+  const screens = commands.map(async (words) => {
+    const { stdout } = await endOf(
+      rig.spawnAtTerminal([...words, "-i", stranger.file, entry], { TERM: "xterm" }),
+    );
+    return finalScreen(stdout).replace(/^Scanned .*\n/, "");
+  });
+  for (const screen of await Promise.all(screens))
+    expect(screen).toMatch(/^Error: \S+: the cluster is closed and accepts none of your keys: .*\n$/);
+}, 60_000);
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
   "a mounted directory is read, and its changes are uploaded, with and without the mount",
@@ -278,7 +292,7 @@ test("a server with another key than before is refused, and so is one without TL
   const others = ["ls", "history"].map((command) => [command, "-d", "/site/a"]);
   for (const words of [upload, [...upload, "--dry-run"], ...others]) {
     const { stderr } = await rig.client([...words, "-i", team.file, rig.addressOf(4)], { HOME: home });
-    expect(stderr, words.join(" ")).toContain("server runs, but does not speak TLS");
+    expect(stderr, words.join(" ")).toContain("server is running, but does not use TLS");
     expect(stderr).not.toContain("check the host");
   }
 }, 30_000);

@@ -36,7 +36,7 @@ test("`status` says in one line where servers differ", async () => {
   const lines = ended.stderr.split("\n").filter((line) => line.includes("servers differ in features"));
   expect(lines).toEqual([
     expect.stringMatching(
-      /: n2 \(\S+\) without canary; n2 \(\S+\) without follow; n2 \(\S+\) without hooks; n2 \(\S+\) without index-differences; n2 \(\S+\) without long-answers; n2 \(\S+\) without many-blocks; n2 \(\S+\) without moved-blocks; n2 \(\S+\) without short-listings; n2 \(\S+\) without times: install one version everywhere/,
+      /: n2 \(\S+\) without canary; n2 \(\S+\) without follow; n2 \(\S+\) without hooks; n2 \(\S+\) without index-differences; n2 \(\S+\) without long-answers; n2 \(\S+\) without many-blocks; n2 \(\S+\) without moved-blocks; n2 \(\S+\) without short-listings; n2 \(\S+\) without times: run the same release on every server/,
     ),
   ]);
   expect(rowsOf(await rig.client(["status", "--json", rig.addressOf(1)]))).toContainEqual(

@@ -205,7 +205,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     chmodSync(at("/key"), 0o600);
     for (const name of ["/id", "/key"]) expect(statSync(at(name)).mode & 0o777).toBe(0o600);
     const said = await ends("commit");
-    expect(said).toMatch(/private on this machine.*"\/id", "\/key"/);
+    expect(said).toMatch(/private files will be readable.*"\/id", "\/key"/);
     await expect.poll(() => statSync(at("/id")).mode & 0o777, { timeout: 3_000 }).toBe(0o644);
     await ends("end");
   });

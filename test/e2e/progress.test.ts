@@ -28,10 +28,10 @@ const words = (path: string, ...more: readonly string[]) => [
   rig.addressOf(1),
 ];
 
-test("the share of what is new grows to all, in lines without control characters", async () => {
+test("the share of the new data grows to all, in lines without control characters", async () => {
   const { status, stderr } = await rig.client(words("/site/lines", "--print-progress", "1s"));
   expect(status, stderr).toBe(0);
-  const shares = [...stderr.matchAll(/^Progress of .*: (\d+)% of what is new is on the servers \(/gm)];
+  const shares = [...stderr.matchAll(/^Progress of .*: (\d+)% of the new data is on the servers \(/gm)];
   const numbers = shares.map(([, share]) => Number(share));
   expect(numbers.length).toBeGreaterThan(1);
   expect(numbers).toEqual(numbers.toSorted((a, b) => a - b));
@@ -60,11 +60,11 @@ test("after a signal the last lines name the servers that lack the image, and ho
   client.stderr?.on("data", (bytes: Buffer) => {
     told += bytes.toString();
     // A second signal would end it at once.
-    if (!isEnded && /: [1-9]\d*% of what is new/.test(told)) isEnded = client.kill("SIGTERM");
+    if (!isEnded && /: [1-9]\d*% of the new data/.test(told)) isEnded = client.kill("SIGTERM");
   });
   const { stderr } = await endOf(client);
   const last = stderr.slice(stderr.indexOf("SIGTERM: ")).trimEnd().split("\n").slice(1);
   expect(last.length).toBeGreaterThanOrEqual(2);
   for (const line of last) expect(line).toMatch(/^missing: /);
-  expect(last.join("\n")).toMatch(/it has \d+% of what is new, and fetches the rest/);
+  expect(last.join("\n")).toMatch(/it has \d+% of the new data, and is downloading the rest/);
 });

@@ -65,7 +65,7 @@ test.each([
     const key = ["-i", rig.path("colleague"), "-d", FAR];
     const ended = await rig.client([command, ...key, ...own, rig.addressOf(1)]);
     expect(ended.status).not.toBe(0);
-    expect(ended.stderr).toMatch(/no key that you trust has made it[^]*older_than_present/);
+    expect(ended.stderr).toMatch(/not made by a key that you trust[^]*older_than_present/);
   },
   20_000,
 );

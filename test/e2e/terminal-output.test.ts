@@ -1,4 +1,7 @@
-/** Golden tests of the concise format on real servers and a real pseudo-terminal, and of the lines that scripts parse in the same cases. */
+/**
+ * Golden tests of the concise format on real servers and a real pseudo-terminal, and of the lines that scripts parse in the same cases.
+ * The tests share one cluster and run in order: a failed deployment names the version that an earlier test left live.
+ */
 import type { ChildProcess } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -152,8 +155,13 @@ test(
       address: `${rig.addressOf(2)}:${rig.port}` as Address,
       hostname: null,
     };
-    await until("n2 is named", async () => (await lookUpHostnames([server], rig.port))[0]?.hostname === "n2");
-    expect(await lookUpHostnames([{ ...server, machine: machineOf(3) }], rig.port)).toEqual([]);
+    await until(
+      "n2 is named",
+      async () => (await lookUpHostnames({ holders: [server], missing: [] }, rig.port))[0]?.hostname === "n2",
+    );
+    expect(
+      await lookUpHostnames({ holders: [{ ...server, machine: machineOf(3) }], missing: [] }, rig.port),
+    ).toEqual([]);
   },
   TIMEOUT_MS,
 );

@@ -132,7 +132,7 @@ test("ten deploys, of which some go wrong", async () => {
   await new Promise((done) => setTimeout(done, 1_500)); // it asks them once a second
   job.kill("SIGTERM");
   expect((await cancelled).stderr).toMatch(
-    /have all blocks of .* go on without this command; `ciruela release stop/,
+    /have all blocks of .* continues without this client; to cancel it, run `ciruela release stop/,
   );
   hold(false);
   await expectAll("five");
@@ -145,7 +145,7 @@ test("ten deploys, of which some go wrong", async () => {
     holdWords((await pageOf(5)).hold).startsWith("canary release, step 1 of 2: waits for"),
   );
   const status = await rig.client(["status", "-d", DEST, rig.addressOf(1)]);
-  expect(status.stdout).toMatch(/downloading .*\(canary release, step 1 of 2: waits for /);
+  expect(status.stdout).toMatch(/downloading .*\(canary rollout, step 1 of 2: waiting for /);
   const stopped = await operate(3, "release", "stop");
   expect(stopped, stopped.stderr).toMatchObject({ status: 0 });
   const since = performance.now();

@@ -125,9 +125,9 @@ function tellServer(server: Seen, newest: ReadonlyMap<string, string>, voice: Vo
 function holdSentence(hold: Hold | undefined): string {
   if (hold === undefined) return "";
   const { waitsFor, step, steps, isChecked } = hold;
-  if (isChecked) return "  (its check looks at it)";
+  if (isChecked) return "  (the check hook is running)";
   const which = step === null ? "" : `, step ${step} of ${steps}`;
-  return `  (canary release${which}: waits for ${printable(waitsFor.join(", "))})`;
+  return `  (canary rollout${which}: waiting for ${printable(waitsFor.join(", "))})`;
 }
 
 function waitsOf({ waitsFor, step, steps, isChecked }: Hold): Part<"waits"> {

@@ -39,7 +39,7 @@ export function newestOf({ timestamp, arriving }: Origin): number {
 
 /** A change waits for a newer version, so that neither of the two is lost. */
 export function awaitedSentence(path: string, image: string): string {
-  return `${printable(path)}: the servers are downloading a newer version, ${image}: waiting for it, to apply the change to it`;
+  return `${printable(path)}: the servers are downloading a newer version, ${image}: waiting to apply the change on top of it`;
 }
 
 /** Why a change was refused: one of it and the newer version would replace the other. */

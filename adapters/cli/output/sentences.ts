@@ -57,11 +57,11 @@ export function sourceWarnings(report: Extract<Report, { type: "scanned" }>): re
     return count === 0 ? [] : [`warning: ${quoted(source)}: ${what}: ${list}`];
   };
   const why = "because file modes are not copied";
-  const open = `private on this machine, but readable by all users of the servers, ${why}`;
+  const open = `private files will be readable by all users on the servers, ${why}`;
   return [
     ...warning("sockets, pipes and devices are not uploaded", skipped),
-    ...warning(open, closed, closedCount, `, ... (${closedCount} in all)`),
-    ...warning(`programs that lose their setuid or setgid bit on the servers, ${why}`, privileged),
+    ...warning(open, closed, closedCount, `, ... (${closedCount} in total)`),
+    ...warning(`programs will lose their setuid or setgid bit on the servers, ${why}`, privileged),
   ];
 }
 
@@ -85,7 +85,7 @@ export function rejectedSentence(
   const reason = printable(report.reason);
   const isAwaited = report.type === "rejected" && !report.fatal && report.reason === ARRIVES;
   const words = isAwaited
-    ? "another image is being uploaded to this destination: waiting for it"
+    ? "waiting for another upload to this path to finish"
     : report.type === "aborted" && report.detail !== undefined
       ? printable(report.detail)
       : wordsOf(report.reason);
@@ -119,7 +119,7 @@ export function uncheckedServers({ holders, hooks }: UploadFacts): readonly Serv
 export function uncheckedSentence(upload: UploadFacts): string | null {
   const others = uncheckedServers(upload);
   if (others.length === 0) return null;
-  return `note: ${nameOf(upload)}: ${listOf(others.map(nameOfServer), ", ...")} checked nothing, or checked before a restart`;
+  return `note: ${nameOf(upload)}: ${listOf(others.map(nameOfServer), ", ...")} ran no check hook, or ran it before a restart`;
 }
 
 /** Servers accept signatures from some minutes ahead, so either of the two clocks may be the wrong one. */
@@ -130,8 +130,8 @@ export function slowClockSentence(
   const times = `this machine ${timeOf(now)}, signature ${timeOf(now + behindMs)}`;
   const ahead = `the newest signature is at least ${formatClock(behindMs)} ahead of this machine's clock (${times})`;
   if (isDoubted === true)
-    return `warning: ${ahead}, and no key that you trust has made it: the upload is signed for the time of this machine, and loses to that version; correct this clock if it is slow`;
-  return `warning: ${ahead}: either this clock is slow, or that of the last uploader was fast; correct the wrong one`;
+    return `warning: ${ahead}, and was not made by a key that you trust: this upload is signed with the local time, so that version takes precedence; correct this clock if it is slow`;
+  return `warning: ${ahead}: either this clock is slow, or the previous client's clock was fast; synchronise the clocks`;
 }
 
 /** Both times, and which clock is wrong, if the other servers decide it. */
@@ -143,7 +143,7 @@ export function clocksSentence(report: Extract<Report, { type: "clocks" }>): str
   const remedy = {
     server: `${others} this machine: correct the clock of ${name}`,
     client: `${others} that server: correct the clock of this machine`,
-    none: "correct the wrong clock",
+    none: "synchronise the clocks",
   }[wrong ?? "none"];
   return `warning: ${name}: ${times}; ${remedy}`;
 }
@@ -189,7 +189,7 @@ function expectedOf({ missing, waitingFor }: UploadFacts): readonly string[] {
 
 export function unreachableSentence(report: Extract<Report, { type: "unreachable" }>): string {
   const remedy =
-    adviceOnRefusal(report.host) ?? "check the host and the port, and that ciruela-server runs there";
+    adviceOnRefusal(report.host) ?? "check the host name and port, and that ciruela-server is running";
   return `${printable(labelOf(report.cluster))}: cannot connect to ${printable(report.host)}: ${printable(report.reason)}; ${remedy}`;
 }
 
@@ -202,7 +202,7 @@ export function sourceSentence({
   if (code === "missing" && detail.startsWith("root:"))
     return `${quoted(source)}: no such directory: check the path`;
   if (code === "changed_while_uploaded")
-    return `${quoted(join(source, detail))} changed during the upload: try again while the source does not change`;
+    return `${quoted(join(source, detail))} changed during the upload: try again when nothing is writing to the source`;
   const words = wordsOfSource(code) ?? printable(code);
   return `${quoted(source)}: ${words} (${printable(code)}: ${printable(detail)})`;
 }
@@ -219,7 +219,7 @@ export function progressSentence(upload: UploadFacts): string {
   const amount = ` (${formatPart(bytes, bytesTotal)} sent${rate}${rest})`;
   // Servers that reuse old files need little of the whole, so what was sent says less than what they have.
   const share =
-    held === null ? `${shareOf(bytes, bytesTotal)}%` : `${held}% of what is new is on the servers`;
+    held === null ? `${shareOf(bytes, bytesTotal)}%` : `${held}% of the new data is on the servers`;
   return `Progress of ${nameOf(upload)}: ${share}${amount}${failuresOf(upload)}${waitingOf(upload)}${fewerFor(upload)}`;
 }
 
@@ -277,7 +277,7 @@ export function interruptedSentences(facts: Facts, signal: string): readonly str
   const uploads = [...facts.uploads.values()];
   // A request may have left as soon as the image is known, and an image of blocks that servers have needs no more than that.
   const unanswered =
-    "no server has accepted the upload so far, but one may have got it: see `ciruela status`";
+    "no server has accepted the upload yet, but one may have received it: see `ciruela status`";
   if (uploads.length === 0)
     return [`${signal}: ${facts.sizes.size === 0 ? "nothing was uploaded" : unanswered}`];
   return uploads.map((upload) => {
@@ -287,17 +287,17 @@ export function interruptedSentences(facts: Facts, signal: string): readonly str
       return `${about} the upload has succeeded, fetched from ${hostsOf(holdersOf(upload), finished.known)}`;
     if (received.length > 0) {
       const one = received.length === 1;
-      const verbs = one ? ["has", "sends"] : ["have", "send"];
+      const verbs = one ? ["has", "replicates"] : ["have", "replicate"];
       return `${about} ${hostsOf(holdersOf(upload), received.length)} ${verbs[0]} all blocks of ${upload.image} and ${verbs[1]} them to the other servers`;
     }
     // Their commands still run, or they wait for the servers that try the version first.
     const whole = [...upload.whole].filter((address) => !upload.rejected.has(address));
     if (whole.length > 0) {
       const has = `${hostsOf(whole, whole.length)} ${whole.length === 1 ? "has" : "have"} all blocks of ${upload.image}`;
-      return `${about} ${has}, and the servers go on without this command; \`ciruela release stop -d ${upload.path}\` with one of them takes the version back`;
+      return `${about} ${has}, and the deployment continues without this client; to cancel it, run \`ciruela release stop -d ${upload.path} HOST\``;
     }
     return upload.accepted.length > 0
-      ? `${about} no server has said yet that it has all blocks of ${upload.image}: see \`ciruela status\`, or run the command again`
+      ? `${about} no server has confirmed yet that it has all blocks of ${upload.image}: see \`ciruela status\`, or run the command again`
       : `${about} ${unanswered}`;
   });
 }
@@ -340,10 +340,10 @@ function listOf(names: readonly string[], more: string): string {
 
 /** Another client has made its change on top of ours. */
 export function followedSentence(path: string, winner: string): string {
-  return `note: ${printable(path)}: the change was made, and another upload has followed it: the servers now have ${winner}`;
+  return `note: ${printable(path)}: the change was deployed, and another deployment has been made on top of it: the servers now have ${winner}`;
 }
 
 /** Another client has changed the directory first. */
 export function supersededSentence(path: string, winner: string): string {
-  return `${printable(path)}: superseded: another change was uploaded first, and the servers now have ${winner}`;
+  return `${printable(path)}: superseded: another change was deployed first, and the servers now have ${winner}`;
 }

@@ -15,7 +15,7 @@ const NAMES_MAX = 3;
 
 /** The same name in all lines of a command. */
 export function nameOfServer({ address, hostname }: Pick<ServerName, "address" | "hostname">): string {
-  if (hostname === null) return address ?? "a server without a known name";
+  if (hostname === null) return address ?? "an unnamed server";
   return address === null ? printable(hostname) : `${printable(hostname)} (${address})`;
 }
 
@@ -35,22 +35,24 @@ export function explainServer(server: Missing, isRefused = false): string {
   const silence =
     silenceSentence(server) ?? (cause === "unreachable" ? contactWords("unreachable", server.address) : "");
   const why = [
-    refusal === null ? "" : `it did not take the image: ${printable(refusal)}`,
+    refusal === null ? "" : `it rejected the version: ${printable(refusal)}`,
     denial === null ? silence : denialWords(denial),
     problemsSentence(problems),
   ].filter((each) => each !== "");
   const activity = activityOf(server);
   if (isRefused && refusal === null)
-    why.unshift("no server has taken the upload, so none passes it on to this one");
+    why.unshift("no server accepted the upload, so it was not replicated to this one");
   else if (activity !== null) why.unshift(activity);
   else if (share === 1 && refusal === null)
-    why.unshift("it has all that is new, and has not confirmed the image yet");
+    why.unshift("it has all the new data, but has not confirmed the version yet");
   else if (share !== undefined && refusal === null) {
     const isFetching = share > 0 && why.length === 0 && cause !== "pending";
-    why.push(`it has ${percentOf(share)}% of what is new${isFetching ? ", and fetches the rest" : ""}`);
+    why.push(
+      `it has ${percentOf(share)}% of the new data${isFetching ? ", and is downloading the rest" : ""}`,
+    );
   }
-  const unknown = server.isUnread === true ? "; `ciruela status` may say why" : ", and reports no problem";
-  return why.length === 0 ? `it has not confirmed the image${unknown}` : why.join("; ");
+  const unknown = server.isUnread === true ? "; `ciruela status` may show why" : ", and reports no problem";
+  return why.length === 0 ? `it has not confirmed the version${unknown}` : why.join("; ");
 }
 
 /** Null for a cause that the server's share or silence describes. */
@@ -59,17 +61,17 @@ function activityOf({ cause, share = 0, waitsFor = [] }: Missing): string | null
     case "no_response":
       return "it has not responded to the upload request";
     case "no_source":
-      return `it has ${percentOf(share)}% of what is new, and no source for the rest`;
+      return `it has ${percentOf(share)}% of the new data, and no source for the rest`;
     case "check":
       return "its `check` hook is running";
     case "after":
-      return "it has the image, and its `after` hook has not finished";
+      return "it has the version, but its `after` hook has not finished";
     case "canary": {
       const names = waitsFor.slice(0, NAMES_MAX).map(printable).join(", ");
       return `it is waiting for the canary servers (${names}${waitsFor.length > NAMES_MAX ? ", ..." : ""})`;
     }
     case "unconfirmed":
-      return "it has sent a receipt, but has not confirmed the image to this client";
+      return "it has sent a receipt, but has not confirmed the version to this client";
     case "unreachable":
     case "fetching":
     case "pending":
@@ -113,10 +115,10 @@ export function relayObject({ relayedBy }: Pick<Surveyed, "relayedBy">): { reado
 
 const RELAY_OBSTACLES: Readonly<Record<RelayObstacle, string>> = {
   relay_too_old:
-    "if only this machine cannot reach it, as behind a bastion, upgrade the reachable server: it is too old to relay requests",
-  target_too_old: "it runs, but is too old to accept relayed requests over TLS: upgrade it",
+    "if you connect through a bastion, upgrade the reachable server: it is too old to relay requests",
+  target_too_old: "it is running, but is too old to accept relayed requests over TLS: upgrade it",
   target_closed:
-    "it runs, but is closed, and the relay was contacted without TLS: name the cluster with --cluster",
+    "it requires TLS, but the relay was contacted without it: specify the cluster key with --cluster",
 };
 
 /** What is wrong with the way to a server, by what the others know of it, and what to do; null when nothing is known. */
@@ -129,10 +131,10 @@ export function silenceSentence({
   if (cause !== undefined) return printable(cause);
   const heard =
     by !== null
-      ? `${printable(by)} does not hear it`
+      ? `${printable(by)} receives no gossip from it`
       : since === null
-        ? "no server has heard it since they started"
-        : `last heard ${printable(since)}`;
+        ? "not seen since the other servers started"
+        : `last seen ${printable(since)}`;
   const words = contactWords(contact, address, contact === "udp_only" ? "" : heard);
   if (relayObstacle === "relay_too_old") return `${words}; ${RELAY_OBSTACLES[relayObstacle]}`;
   if (relayObstacle !== undefined) return `cannot be reached directly; ${RELAY_OBSTACLES[relayObstacle]}`;
@@ -164,7 +166,7 @@ export function tellUncounted(servers: readonly Surveyed[], voice: Voice): void 
   if (older.length === 0 || older.length < answering.length) return; // one report is enough
   const names = older.slice(0, NAMES_MAX).map(nameOfServer).join(", ");
   const all = older.length > NAMES_MAX ? `${names}, ...` : names;
-  const message = `${all}: this version does not report silent servers: a server that is down since the others started is missing in this list`;
+  const message = `${all}: this release does not report unreachable peers, so a server that has been down since the others started is not listed`;
   const reason: keyof typeof WARNING_REASONS = "silent_unknown";
   const hosts = older.map(({ address }) => address);
   voice.note(`note: ${message}`, jsonObject("warning", { reason, message, hosts }));
@@ -180,7 +182,7 @@ export function tellFeatures(servers: readonly Surveyed[], voice: Voice): void {
   });
   if (lacking.length === 0) return;
   const told = lacking.map(({ feature, without }) => `${namesOf(without)} without ${printable(feature)}`);
-  const message = `servers differ in features: ${told.join("; ")}: install one version everywhere, without --disable-feature`;
+  const message = `servers differ in features: ${told.join("; ")}: run the same release on every server, without --disable-feature`;
   const reason: keyof typeof WARNING_REASONS = "features_differ";
   const features = Object.fromEntries(
     lacking.map(({ feature, without }) => [feature, without.map(({ address }) => address)]),

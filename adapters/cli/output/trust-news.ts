@@ -20,29 +20,29 @@ export function trustLine(news: TrustNews, file: string | null): TrustLine {
     case "new_cluster": {
       const kept =
         news.why === null
-          ? `it is kept in ${known}`
-          : `it cannot be kept (${news.why}), so name it with --cluster`;
-      const message = `${name}: first connection to the cluster with the key ${news.key}: compare this fingerprint with that of its operator; ${kept}`;
+          ? `the key was saved in ${known}`
+          : `the key cannot be saved (${news.why}), so specify it with --cluster`;
+      const message = `${name}: first connection to the cluster with the key ${news.key}: verify this fingerprint with the cluster's operator; ${kept}`;
       return { reason: "new_cluster", message, host };
     }
     case "other_cluster": {
       const advice = {
-        named: "--cluster names another one: check the host and the fingerprint",
-        known: `${known} has another one: ask the operator of the cluster which key is the present one; if it is this one, remove the line of ${name} from the file, and all lines with the same fingerprints`,
-        met: "the cluster that names this server has another one: check peers.txt of its servers",
+        named: "--cluster specifies a different key: check the host and the fingerprint",
+        known: `${known} lists a different key: ask the cluster's operator whether the key was replaced; if so, remove the line for ${name} from the file, and every line with the same fingerprints`,
+        met: "the cluster that lists this server uses a different key: check peers.txt on its servers",
       }[news.expected];
-      const message = `${name}: refused, because its cluster key is ${news.key}, and ${advice}`;
+      const message = `${name}: not trusted, because its cluster key is ${news.key}, but ${advice}`;
       return { reason: "other_cluster_key", message, host };
     }
     case "no_tls": {
       const advice = {
-        named: "--cluster is given: check the host, or leave out the option for an open cluster",
-        known: `it did before: ask the operator of the cluster whether it is open now; only then remove the line of ${name} from ${known}`,
+        named: "--cluster requires it: check the host, or omit the option for an open cluster",
+        known: `it did before: ask the cluster's operator whether the cluster is now open; only then remove the line for ${name} from ${known}`,
         met: "the other servers of its cluster do: check its cluster.key and its log",
       }[news.expected];
       return {
         reason: "no_tls",
-        message: `${name}: refused, because it does not speak TLS, and ${advice}`,
+        message: `${name}: not trusted, because it does not use TLS, although ${advice}`,
         host,
       };
     }
@@ -50,9 +50,9 @@ export function trustLine(news: TrustNews, file: string | null): TrustLine {
       const keys = news.keys.map(({ publicKey }) => printPublicKey(publicKey));
       const advice =
         keys.length === 0
-          ? "no private key was found: create one with `ssh-keygen -t ed25519`, or name one with -i"
-          : `none of your keys is known there: ask its operator to add one, or name another with -i: ${keys.join(", ")}`;
-      return { reason: "key_not_allowed", message: `${name}: the cluster is closed, and ${advice}`, host };
+          ? "no private key was found: create one with `ssh-keygen -t ed25519`, or specify one with -i"
+          : `accepts none of your keys: ask its operator to add one, or specify another with -i; keys tried: ${keys.join(", ")}`;
+      return { reason: "key_not_allowed", message: `${name}: the cluster is closed and ${advice}`, host };
     }
     default:
       return unreachable(news);

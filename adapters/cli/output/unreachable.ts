@@ -8,10 +8,10 @@ import type { Refused, TrustNews } from "../../trust/client-dialler.ts";
 import { READING_REASONS, type Reason, type Words } from "./reasons.ts";
 
 const CAUSES = {
-  other_cluster: "has another cluster key than expected",
-  no_tls: "does not speak TLS",
-  key_not_allowed: "knows none of your keys",
-  may_not_read: "none of your keys may read this there",
+  other_cluster: "has an unexpected cluster key",
+  no_tls: "does not use TLS",
+  key_not_allowed: "accepts none of your keys",
+  may_not_read: "none of your keys may read this path",
 } as const;
 
 /** Why a server that runs tells this user nothing. */
@@ -44,7 +44,7 @@ export function isOfUser(denial: Denial | null): boolean {
 
 /** What goes behind the name of the server. */
 export function denialWords(denial: Denial): string {
-  return `runs, but ${CAUSES[denial]}`;
+  return `is running, but ${CAUSES[denial]}`;
 }
 
 /** As `--json` names it in errors. */
@@ -66,7 +66,7 @@ export function contradictsPinnedKey(address: Address): boolean {
 export function adviceOnRefusal(address?: string): string | null {
   const [kind] = address === undefined ? refusals.values() : [refusals.get(address)];
   if (kind === undefined) return null;
-  return `${address === undefined ? "a" : "the"} server runs, but ${CAUSES[kind]}: an error before this one says what to do`;
+  return `${address === undefined ? "a" : "the"} server is running, but ${CAUSES[kind]}: see the earlier error`;
 }
 
 export function wordsOfReading(code: ReadingCode, detail = ""): Words {
@@ -76,6 +76,6 @@ export function wordsOfReading(code: ReadingCode, detail = ""): Words {
 }
 
 const COVERED_BY_MOUNT: Words = [
-  "a mount on the server covers a file of the image, and servers do not read mounted volumes",
-  "unmount it, and mount it outside the image; `ciruela status` names the mount point",
+  "a mount point on the server hides a file of this version, and servers do not read mounted volumes",
+  "move the mount point outside the deployed directory; `ciruela status` shows where it is",
 ];

@@ -1,8 +1,9 @@
 /** Queries that the concise terminal format makes after an upload. They affect its summary, and never the exit status. */
 import { setTimeout } from "node:timers/promises";
 import { shownBy } from "../../../kernel/client/releases.ts";
+import { hostnameIn } from "../../../kernel/client/server-page.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
-import { machineIn, textIn } from "../../../kernel/page.ts";
+import { isPage, machineIn, textIn } from "../../../kernel/page.ts";
 import type { ServerName } from "../../../kernel/report.ts";
 import type { ClusterOptions } from "../words/options.ts";
 import type { Seen } from "./denials.ts";
@@ -37,19 +38,31 @@ export async function surveyAfterFailure(
   }
 }
 
-/** Fetches the host names of servers that are known only by their entry in `peers.txt`, which is an IP address or a domain name. */
+/**
+ * Finds better names than an upload has reported. A server that has the version is asked for its own host name, if it is known only by an
+ * IP address or a domain name. A server that is missing may be down, so its name is taken from the peer list of another.
+ */
 export async function lookUpHostnames(
-  servers: readonly ServerName[],
+  { holders, missing }: Readonly<Record<"holders" | "missing", readonly ServerName[]>>,
   port: number,
 ): Promise<readonly ServerName[]> {
   const pages = createServerPages(port, { pageMs: HOSTNAME_TIMEOUT_MS });
-  const lookUp = async ({ machine, address, hostname }: ServerName): Promise<readonly ServerName[]> => {
+  const fetchOwnName = async ({ machine, address, hostname }: ServerName): Promise<readonly ServerName[]> => {
     if (address === null || hostname?.includes(".") === false) return [];
     const page = await pages.get(address, "/status/");
     // Through a tunnel or a load balancer, the address may lead to another server.
-    return page === null || machineIn(page) !== machine
-      ? []
-      : [{ machine, address, hostname: textIn(page, "hostname") }];
+    if (page === null || machineIn(page) !== machine) return [];
+    return [{ machine, address, hostname: textIn(page, "hostname") }];
   };
-  return (await Promise.all(servers.map(lookUp))).flat();
+  const fetchListedNames = async (): Promise<readonly ServerName[]> => {
+    const unnamed = missing.filter(({ hostname }) => hostname === null);
+    const witness = holders[0]?.address ?? null;
+    const peers = unnamed.length === 0 || witness === null ? null : await pages.get(witness, "/peers/");
+    return unnamed.flatMap(({ machine, address }) => {
+      const peer = peers?.[machine ?? ""];
+      const hostname = isPage(peer) ? hostnameIn(textIn(peer, "name")) : null;
+      return hostname === null ? [] : { machine, address, hostname };
+    });
+  };
+  return (await Promise.all([...holders.map(fetchOwnName), fetchListedNames()])).flat();
 }

@@ -143,7 +143,7 @@ async function namesUnchecked(scene: Scene): Promise<void> {
   const back = await scene.client("rollback", ["-d", PATH, ...SHORT.options], scene.hosts(2)).ended;
   for (const ended of [replaced, back]) {
     scene.ends(ended, 0);
-    const [, named = ""] = /^note: \S+ (.*) checked nothing, /m.exec(ended.stderr) ?? [];
+    const [, named = ""] = /^note: \S+ (.*) ran no check hook, /m.exec(ended.stderr) ?? [];
     for (const node of [1, 2])
       holds(
         `server ${node} has checked it: ${named}`,

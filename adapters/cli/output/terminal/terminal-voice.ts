@@ -55,8 +55,8 @@ export type TerminalOptions = {
   readonly now: () => number;
   /** Surveys the cluster after a failed upload. With `awaitsRevert`, it first gives canary servers time to roll back. */
   readonly surveyAfter: (upload: UploadFacts, awaitsRevert: boolean) => Promise<readonly SurveyedServer[]>;
-  /** Returns those of the servers whose own host name could be fetched. */
-  readonly lookUpNames: (servers: readonly ServerName[]) => Promise<readonly ServerName[]>;
+  /** Returns those of the servers for which a better name was found. */
+  readonly lookUpNames: (servers: Pick<UploadFacts, "holders" | "missing">) => Promise<readonly ServerName[]>;
 };
 
 export function createTerminalVoice(options: TerminalOptions): Voice {
@@ -165,7 +165,7 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
       async prepareSummary() {
         const [first, second] = facts.uploads.values();
         if (first?.finished?.ok === true && second === undefined && first.holders.length <= SERVER_ROWS_MAX)
-          ownNames = await options.lookUpNames(first.holders);
+          ownNames = await options.lookUpNames(first);
         const failed = [...facts.uploads.values()].filter(
           ({ finished }) =>
             finished?.ok === false && finished.why !== "unreachable" && finished.why !== "may_not_read",

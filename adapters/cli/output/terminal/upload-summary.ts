@@ -9,12 +9,13 @@ import { counted } from "../../../plural.ts";
 import { outstandingOf, type UploadFacts } from "../facts.ts";
 import { uncheckedServers } from "../sentences.ts";
 import { formatBytes, printable, shellWord, shortId } from "../text.ts";
+import { refusalAt } from "../unreachable.ts";
 import { CANARY_FAILED, describeCauses, rejectionsOf, TAKEN_BACK } from "./failure-causes.ts";
 import { alignColumns, compareNames, formatDuration, groupBy, joinNames } from "./format.ts";
 import { describeLiveVersion } from "./live-version.ts";
 import { adviseAfter, describeSuccess, type Operation } from "./operation.ts";
 import { createServerNames, type NamedServer, type ServerNames } from "./server-names.ts";
-import { describeMissing, type SurveyedServer } from "./server-state.ts";
+import { describeMissing, type SurveyedServer, unusualSilence } from "./server-state.ts";
 
 /** With more servers, those in the same state share a row. */
 export const SERVER_ROWS_MAX = 10;
@@ -27,7 +28,7 @@ export type UploadContext = {
   readonly isCanary: boolean;
   /** The servers as they were after a failure; empty if no survey was made. */
   readonly survey: readonly SurveyedServer[];
-  /** Host names that servers have reported themselves. Receipts carry only the name under which a peer lists a server. */
+  /** Names that were looked up after a success, because an upload may know a server only by its address. */
   readonly ownNames: readonly ServerName[];
   readonly publicKeys: readonly string[];
   /** Omit the servers that have the version, to keep the output of many uploads short. */
@@ -94,7 +95,11 @@ function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNa
       state: LIVE,
     })),
     ...outstanding.map((server) => {
-      const willCatchUp = isSuccess && server.cause === "unreachable" && server.silence?.isGone !== true;
+      const willCatchUp =
+        isSuccess &&
+        server.cause === "unreachable" &&
+        unusualSilence(server) === null &&
+        refusalAt(server.address) === null;
       const state =
         describeMissing(server, nowMs) + (willCatchUp ? "; it will catch up when it returns" : "");
       return { name: names.of(server), state };
