@@ -40,6 +40,7 @@ export type { Hold } from "./arriving.ts";
 export { type ListedSigning, type ListedVersion, versionsIn } from "./survey/versions.ts";
 export {
   affectsCurrentVersion,
+  hostnameIn,
   isCutOff,
   type Problem,
   type RelayObstacle,

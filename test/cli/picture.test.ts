@@ -1,7 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createFacts, learn, type UploadFacts } from "../../adapters/cli/output/facts.ts";
-import { drawScan, drawUploads, widthOf } from "../../adapters/cli/output/picture.ts";
+import { drawScan, drawUploads } from "../../adapters/cli/output/picture.ts";
+import { widthOf } from "../../adapters/cli/output/text.ts";
 import { ABORTED, ACCEPTED, finished, progress, received, rejected, SCAN, SCANNED } from "./told.ts";
 import type { Report } from "../../kernel/report.ts";
 

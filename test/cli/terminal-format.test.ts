@@ -1,6 +1,5 @@
 /** The concise terminal format for cases that are slow or hard to produce on real servers. `test/e2e/terminal-output.test.ts` has the rest. */
 import { expect, test } from "vitest";
-import { widthOf } from "../../adapters/cli/output/picture.ts";
 import { formatDuration, relativeTime, renderTable } from "../../adapters/cli/output/terminal/format.ts";
 import { createServerNames } from "../../adapters/cli/output/terminal/server-names.ts";
 import type { SurveyedServer } from "../../adapters/cli/output/terminal/server-state.ts";
@@ -9,7 +8,7 @@ import {
   createTerminalVoice,
   type TerminalOptions,
 } from "../../adapters/cli/output/terminal/terminal-voice.ts";
-import { shortId } from "../../adapters/cli/output/text.ts";
+import { shortId, widthOf } from "../../adapters/cli/output/text.ts";
 import type { Voice } from "../../adapters/cli/output/voice.ts";
 import type { Holding } from "../../kernel/client/survey.ts";
 import { NO_REPORT } from "../../kernel/hook-report.ts";

@@ -276,7 +276,9 @@ test("what a server gives as a reason is cut when it is long", () => {
 test("a read that a server refuses at a mount point names the mount as the cause", () => {
   const message = (refusal: string): string =>
     readingSentence("/site/x", { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` });
-  expect(message("other_device")).toMatch(/^\/site\/x: incomplete: a mount .*move the mount point outside.*10\.0\.0\.3/);
+  expect(message("other_device")).toMatch(
+    /^\/site\/x: incomplete: a mount .*move the mount point outside.*10\.0\.0\.3/,
+  );
   expect(message("other_device")).not.toContain("redeploy the version");
   expect(message("missing")).toContain("redeploy the version");
 });

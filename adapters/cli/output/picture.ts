@@ -4,7 +4,7 @@ import { type Report, type ServerName, WAIT_CAUSES } from "../../../kernel/repor
 import type { UploadFacts } from "./facts.ts";
 import { nameOf, shareOf } from "./sentences.ts";
 import { nameOfServer } from "./servers.ts";
-import { formatBytes, formatClock, formatPart, printable } from "./text.ts";
+import { formatBytes, formatClock, formatPart, printable, widthOf } from "./text.ts";
 import { CAUSE_LABELS } from "./waiting.ts";
 
 export type Screen = { readonly columns: number; readonly rows: number; readonly color: boolean };
@@ -164,15 +164,4 @@ export function fit(text: string, columns: number): string {
     out += character;
   }
   return `${out}~`;
-}
-
-/** East Asian wide characters and pictures take two columns, combining marks none. Source: Unicode annex 11. */
-const WIDE =
-  /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/u;
-const NONE = /\p{Mn}/u;
-
-export function widthOf(text: string): number {
-  let width = 0;
-  for (const character of text) width += WIDE.test(character) ? 2 : NONE.test(character) ? 0 : 1;
-  return width;
 }

@@ -1,7 +1,7 @@
 /** Queries that the concise terminal format makes after an upload. They affect its summary, and never the exit status. */
 import { setTimeout } from "node:timers/promises";
 import { shownBy } from "../../../kernel/client/releases.ts";
-import { hostnameIn } from "../../../kernel/client/server-page.ts";
+import { hostnameIn } from "../../../kernel/client/survey.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { isPage, machineIn, textIn } from "../../../kernel/page.ts";
 import type { ServerName } from "../../../kernel/report.ts";

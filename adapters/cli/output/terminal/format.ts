@@ -2,8 +2,7 @@
 import type { PublicKey } from "../../../../kernel/signature/public-key.ts";
 import { printFingerprint } from "../../../keys/public.ts";
 import { counted } from "../../../plural.ts";
-import { widthOf } from "../picture.ts";
-import { printable } from "../text.ts";
+import { printable, widthOf } from "../text.ts";
 
 const LISTED_NAMES_MAX = 5;
 const KEY_NAME_LENGTH_MAX = 40;

@@ -1,5 +1,5 @@
 /** Gives each server one short name for all lines of a command. */
-import { hostnameIn, type Silence } from "../../../../kernel/client/server-page.ts";
+import { hostnameIn, type Silence } from "../../../../kernel/client/survey.ts";
 import type { ServerName } from "../../../../kernel/report.ts";
 import { printable } from "../text.ts";
 import { compareNames, groupBy, joinNames } from "./format.ts";

@@ -1,9 +1,7 @@
 /** Describes servers that are unreachable or do not have a version yet. */
 import { unreachable } from "../../../../kernel/assert.ts";
-import type { Silence } from "../../../../kernel/client/server-page.ts";
-import type { Surveyed } from "../../../../kernel/client/survey.ts";
+import type { Silence, Surveyed } from "../../../../kernel/client/survey.ts";
 import type { Missing } from "../../../../kernel/report.ts";
-import { parseRfc3339 } from "../../../../kernel/rfc3339.ts";
 import { problemsSentence, silenceSentence } from "../servers.ts";
 import { printable } from "../text.ts";
 import { type Denial, denialWords, refusalAt } from "../unreachable.ts";
@@ -58,8 +56,8 @@ export function unusualSilence(server: Pick<Missing, "address" | "silence">): st
 }
 
 function lastSeen(silence: Silence | null, nowMs: number): string {
-  const timeMs = parseRfc3339(silence?.since ?? "");
-  return timeMs === null ? "" : ` (last seen ${relativeTime(timeMs, nowMs)})`;
+  const timeMs = Date.parse(silence?.since ?? "");
+  return Number.isNaN(timeMs) ? "" : ` (last seen ${relativeTime(timeMs, nowMs)})`;
 }
 
 /** One sentence for each reason why servers of a survey have not responded. */

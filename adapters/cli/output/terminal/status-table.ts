@@ -1,7 +1,6 @@
 /** The concise output of `ciruela status`: a table with a row for each version of each path, followed by whatever needs attention. */
 import type { Hold, Holding } from "../../../../kernel/client/survey.ts";
 import { keyOf, type VPath } from "../../../../kernel/ids.ts";
-import { parseRfc3339 } from "../../../../kernel/rfc3339.ts";
 import type { SecurityMode } from "../../../../kernel/security.ts";
 import { counted } from "../../../plural.ts";
 import { printable, shortId } from "../text.ts";
@@ -108,7 +107,7 @@ function statusOfPath(
     .map(([image, group]) => ({
       image,
       group,
-      signedMs: group.reduce((newest, { since }) => Math.max(newest, parseRfc3339(since) ?? 0), 0),
+      signedMs: group.reduce((newest, { since }) => Math.max(newest, Date.parse(since) || 0), 0),
     }))
     .toSorted((a, b) => b.signedMs - a.signedMs || compareNames(b.image, a.image));
   const images = versions.map(({ image }) => image);
