@@ -14,9 +14,11 @@ const PLACEHOLDERS: Readonly<Record<string, string>> = {
   HOST: "node1",
   PATH: "/site/current",
   $image: "e64b71c6",
+  $id: "1".padStart(32, "0"),
+  "127.0.0.$1": "127.0.0.1",
 };
 const REDIRECTION = /^\d?[<>]/;
-const HOST = /^(?:HOST|(?:node|mirror)\d.*|127\.0\.0\.1)$/;
+const HOST = /^(?:HOST|(?:node|web|mirror)\d.*|127\.0\.0\.1)$/;
 /** A sentence may name a command without all that it needs, as in `ciruela mount commit`; with a host it is one to type. */
 const INCOMPLETE =
   /required option|missing required|argument missing|^no server|^nothing to |^give the path to mount|^no directory/;
