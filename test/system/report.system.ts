@@ -104,7 +104,7 @@ test("it names the failing event, the oracle and the cause, and says that a bug 
   const { page, complaints } = await opened(SIZES[0]);
   expect(await shown(page, "#oracle")).toBe("acked_lost");
   expect(await shown(page, "#detail")).toMatch(
-    /^n1 confirmed the upload of c\d+ at \/site\/v4, but has nothing/,
+    /^n1 confirmed the upload of c\d+ at \/site\/v1, but has nothing/,
   );
   expect(await shown(page, "#failing")).toContain("crash n1 weak");
   expect(await shown(page, ".moment")).toContain("This is the failing event.");
@@ -157,7 +157,7 @@ test("what a script says is text in the page, and never markup", async () => {
   const { page, complaints } = await opened(SIZES[0]);
   await page.click("#tab-script");
   const script = await page.inputValue("#script");
-  await page.fill("#script", script.replaceAll("/site/v4", "/site/<img_src=x_onerror=alert(1)>"));
+  await page.fill("#script", script.replaceAll("/site/v1", "/site/<img_src=x_onerror=alert(1)>"));
   await page.click("text=Run in the browser");
   await page.getByText("<img_src=x_onerror=alert(1)>").first().waitFor();
   for (const tab of TABS) {
@@ -185,14 +185,14 @@ test("the scrubber moves by keys, and everything follows it", async () => {
   // At the failing event the name of the image is not durable yet.
   await page.click("#tab-disk");
   await page.selectOption("#disk-host", "n1");
-  const line = page.locator("#panel-disk li", { hasText: "/srv/site/v4/" }).first();
+  const line = page.locator("#panel-disk li", { hasText: "/srv/site/v1/" }).first();
   await expect.poll(() => line.textContent()).toContain("name volatile");
   // What is different is different from the moment that was chosen before.
   await page.click("#tab-state");
   await expect.poll(() => page.locator("#panel-state .changed tr").count()).toBeGreaterThan(0);
   expect(await shown(page, "#panel-state h3")).toMatch(/previously selected event, 2\b/);
   await page.click("#tab-blocks");
-  await expect.poll(() => page.locator("#panel-blocks .way").allTextContents()).toContain("c4 \u2192 n2");
+  await expect.poll(() => page.locator("#panel-blocks .way").allTextContents()).toContain("c3 \u2192 n2");
 
   // The diagram by keys: a row up is an earlier moment.
   await page.focus(".scroll");
@@ -201,7 +201,7 @@ test("the scrubber moves by keys, and everything follows it", async () => {
   await expect.poll(() => page.locator(".row.current").count()).toBe(1);
   // Hosts that are asked for are the only ones with a lane.
   await page.fill("#hosts", "n1 c*");
-  await expect.poll(() => page.locator(".lane-host").allTextContents()).toEqual(["n1", "c3", "c4"]);
+  await expect.poll(() => page.locator(".lane-host").allTextContents()).toEqual(["n1", "c3"]);
   expect(complaints).toEqual([]);
   await page.close();
 });
