@@ -112,7 +112,7 @@ export const merge = command({
   about: `Combines the result files of several shards. Order and duplicates do not matter. Files from \`hunt\` also carry
 kernel coverage: a function is covered if any shard entered it.`,
   words: ["FILE...", 1, WORDS_MAX],
-  options: { "--out": optional("FILE", asText) },
+  options: { "--out": optional("FILE", asText, "write the combined results to this file") },
   async run({ words: files, out }) {
     const { results, reach } = await readResults(files);
     const merged = mergeResults(results);

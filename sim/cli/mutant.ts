@@ -18,8 +18,6 @@ export type Mutant = Change & {
   readonly name: string;
   readonly why: string;
   readonly origin: Origin;
-  /** The commit whose fix it takes back. */
-  readonly fix: string | null;
   /** Only a script that matches this can reach the bug. */
   readonly needs: RegExp | null;
   /** Each passes without the bug, and with it breaks one of its guarantees. */
@@ -77,7 +75,7 @@ export function parseMutant(name: string, saved: string): Mutant {
   const [why, before, file] = [linesOf(text, "//").join(" "), linesOf(text, "-").join("\n"), one("file")];
   if (why === "") throw wrong("needs a `//` line that says what goes wrong");
   if (file === null || before === "") throw wrong("needs a `file` line, and `-` lines that it changes");
-  const [from, fix = null] = (one("origin") ?? "simulator").split(": ");
+  const [from] = (one("origin") ?? "simulator").split(": ");
   const origin = ORIGINS.find((each) => each === from);
   if (origin === undefined) throw wrong(`has an origin that is not one of ${ORIGINS.join(", ")}`);
   const [needs, named] = [one("needs"), one("test")];
@@ -98,7 +96,6 @@ export function parseMutant(name: string, saved: string): Mutant {
     name,
     why,
     origin,
-    fix,
     file,
     before,
     after,

@@ -46,10 +46,11 @@ export function isRecording(file: string): boolean {
 export function parseRecording(bytes: Buffer): Recorded {
   const format = lineAt(bytes, 0);
   const number = Number(format.slice(FIRST.length));
-  if (!format.startsWith(FIRST) || !Number.isSafeInteger(number)) throw new Usage("this is no recording");
+  if (!format.startsWith(FIRST) || !Number.isSafeInteger(number))
+    throw new Usage("this file is not a recording");
   if (number !== FORMAT)
     throw new Usage(
-      `the recording has format ${number}, and this version reads ${FORMAT}: take the version that wrote it`,
+      `the recording has format ${number}, but this version reads format ${FORMAT}: use the version that wrote it`,
     );
   const second = lineAt(bytes, format.length + 1);
   let about: Recorded["about"];
@@ -80,7 +81,7 @@ function lineAt(bytes: Buffer, at: number): string {
 }
 
 function damagedAt(at: number): Usage {
-  return new Usage(`the recording is damaged at byte ${at}: ask for it again`);
+  return new Usage(`the recording is damaged at byte ${at}: get a new copy`);
 }
 
 function ownVersion(): string {
@@ -100,7 +101,7 @@ export async function keepRecorded(file: string, kept: string, mutant: string | 
     throw new Usage(`the recording cannot be replayed: ${recorded.about["incomplete"]}`);
   const { replayed } = await lookAt(recorded, mutant, false);
   if (!replayed.endedInStep)
-    throw new Usage("the server did not end in its kernel, so there is nothing to keep");
+    throw new Usage("the server did not crash in its kernel, so there is nothing to keep");
   writeFileSync(kept, bytes, { flag: "wx" });
   return replayed.failed !== null;
 }
@@ -110,11 +111,11 @@ type Asked = { readonly file: string; readonly mutant: string | null; readonly h
 export async function replayRecorded({ file, mutant, html }: Asked): Promise<number> {
   const recorded = parseRecording(readFileSync(file));
   const { about, isCut } = recorded;
-  say(`${file}: a server of version ${String(about["version"])}, written ${String(about["written"])}`);
+  say(`${file}: recorded by a server of version ${String(about["version"])} at ${String(about["written"])}`);
   const own = ownVersion();
   if (about["version"] !== own)
-    say(`This code is version ${own}: where it decides otherwise, that may be a change and no bug.`);
-  if (isCut) say("The file ends early: its last events are missing.");
+    say(`This checkout is version ${own}, so a difference in behaviour may be intended.`);
+  if (isCut) say("The file is truncated: its last events are missing.");
   if (typeof about["incomplete"] === "string")
     throw new Usage(`the recording cannot be replayed: ${about["incomplete"]}`);
   const looked = await lookAt(recorded, mutant, html !== null);
@@ -146,23 +147,26 @@ async function lookAt({ parts }: Recorded, mutant: string | null, shown: boolean
 
 export function linesOf({ replayed, story, different }: Looked): readonly string[] {
   const { steps, first, last, ended, endedInStep, failed, different: all } = replayed;
-  if (first === null || last === null) return ["It has no events."];
+  if (first === null || last === null) return ["The recording has no events."];
   const out = [`${steps} events in ${((last.mono - first.mono) / 1000).toFixed(1)} s`];
   if (different !== null)
     out.push(
-      `From event ${all[0]} on this code decides otherwise (${all.length} events); there it wants now:`,
+      `The current code diverges at event ${all[0]} (${all.length} events differ). Its effects there are:`,
       different,
     );
   if (failed !== null) {
     const more = story.length - STORY_LINES_MAX;
-    if (more > 0) out.push(`(${more} earlier lines are left out)`);
+    if (more > 0) out.push(`(${more} earlier lines omitted)`);
     out.push(...story.slice(-STORY_LINES_MAX));
   }
   if (ended === null)
-    out.push(failed === null ? "The server went on." : `The server went on, and this code fails`);
-  else if (!endedInStep) out.push(`The server ended outside of its kernel: ${ended.error} (${ended.at})`);
-  else if (failed === null) out.push(`The server ended with: ${ended.error}`, "This code goes on.");
-  else if (failed.error === ended.error) out.push(`The server ended with the same: ${ended.error}`);
-  else out.push(`The server ended with another one: ${ended.error}`);
+    out.push(
+      failed === null ? "The server did not crash." : "The server did not crash, but the current code fails.",
+    );
+  else if (!endedInStep) out.push(`The server crashed outside its kernel: ${ended.error} (${ended.at})`);
+  else if (failed === null)
+    out.push(`The server crashed with: ${ended.error}`, "The current code does not fail.");
+  else if (failed.error === ended.error) out.push(`The server crashed with the same error: ${ended.error}`);
+  else out.push(`The server crashed with a different error: ${ended.error}`);
   return out;
 }

@@ -99,15 +99,15 @@ test("a server that ended on a bug has written what leads to the same bug on ano
   const page = rig.path("page.html");
   const again = await sim("replay", elsewhere, "--mutant", BUG, "--html", page);
   expect(again).toMatchObject({ status: 1 });
-  expect(again.stdout).toContain(`The server ended with the same: ${bug}`);
+  expect(again.stdout).toContain(`The server crashed with the same error: ${bug}`);
   expect(again.stdout).toContain("client 127.0.0.1 sends ReplaceDir to n3");
-  expect(again.stdout).toMatch(/n3 accepts the upload of \/site\/to-[13]\n[^]* machine_failed: /);
-  expect(again.stdout).not.toContain("decides otherwise");
+  expect(again.stdout).toMatch(/n3 accepts \/site\/to-[13]\n[^]* machine_failed: /);
+  expect(again.stdout).not.toContain("diverges");
   expect(readFileSync(page, "utf8")).toContain('id="recording"');
 
   const sound = await sim("replay", elsewhere);
   expect(sound).toMatchObject({ status: 2 });
-  expect(sound.stdout).toContain(`The server ended with: ${bug}\nThis code goes on.`);
+  expect(sound.stdout).toContain(`The server crashed with: ${bug}\nThe current code does not fail.`);
 
   const content = contentOf(elsewhere);
   expect(content).toContain("/site/to-");
@@ -134,7 +134,7 @@ test("SIGUSR2 writes a recording, of which the newest three are kept", async () 
   expect(kept.map((file) => statSync(file).mode & 0o777)).toEqual([0o600, 0o600, 0o600]);
   const replayed = await sim("replay", kept[2] ?? "");
   expect(replayed).toMatchObject({ status: 0 });
-  expect(replayed.stdout).toContain("The server went on.");
+  expect(replayed.stdout).toContain("The server did not crash.");
 }, 60_000);
 
 test("a folder in which nothing can be written stops no server", async () => {

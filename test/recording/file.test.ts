@@ -46,9 +46,11 @@ async function replay(bytes: Buffer): Promise<{ readonly status: number; readonl
 test("a whole file is replayed, and one without its end up to there", async () => {
   const whole = recorded();
   expect(await replay(whole)).toMatchObject({ status: 0, text: expect.stringContaining("51 events") });
-  expect((await replay(whole)).text).toMatch(/a server of version 1\.2\.3, .*\nThis code is version /);
+  expect((await replay(whole)).text).toMatch(
+    /recorded by a server of version 1\.2\.3 at .*\nThis checkout is version /,
+  );
   const cut = await replay(whole.subarray(0, -9));
-  expect(cut.text).toContain("The file ends early: its last events are missing.");
+  expect(cut.text).toContain("The file is truncated: its last events are missing.");
   expect(parseRecording(whole.subarray(0, -9)).isCut).toBe(true);
 });
 
@@ -110,13 +112,13 @@ test("a changed byte is found, wherever it is", () => {
 
 test("another format names the version that is needed", async () => {
   const other = Buffer.concat([Buffer.from("ciruela recording 9\n"), recorded().subarray(20)]);
-  await expect(replay(other)).rejects.toThrow("the recording has format 9, and this version reads 4");
+  await expect(replay(other)).rejects.toThrow("the recording has format 9, but this version reads format 4");
 });
 
 test("a recording of a server that went on is no test", async () => {
   const file = join(folder, "went-on");
   writeFileSync(file, recorded());
-  await expect(keepRecorded(file, join(folder, "kept"), null)).rejects.toThrow("did not end in its kernel");
+  await expect(keepRecorded(file, join(folder, "kept"), null)).rejects.toThrow("did not crash in its kernel");
 });
 
 test("a recording without a state says why it cannot be replayed", async () => {
