@@ -101,7 +101,7 @@ test("a server that ended on a bug has written what leads to the same bug on ano
   expect(again).toMatchObject({ status: 1 });
   expect(again.stdout).toContain(`The server crashed with the same error: ${bug}`);
   expect(again.stdout).toContain("client 127.0.0.1 sends ReplaceDir to n3");
-  expect(again.stdout).toMatch(/n3 accepts \/site\/to-[13]\n[^]* machine_failed: /);
+  expect(again.stdout).toMatch(/n3 accepts \/site\/to-[13]\n[^]* Invariant violated: machine_failed /);
   expect(again.stdout).not.toContain("diverges");
   expect(readFileSync(page, "utf8")).toContain('id="recording"');
 
