@@ -39,7 +39,7 @@ const stdout = createOutput(STDOUT, (code) => {
   if (code === null) return;
   isCut = true;
   stderr.write(
-    `error: stdout cannot be written (${code}): the output is incomplete; write it to another place\n`,
+    `error: stdout cannot be written (${code}): the output is incomplete; redirect it elsewhere and try again\n`,
   );
 });
 
@@ -90,7 +90,7 @@ async function perform(typed: Typed): Promise<number> {
   const crash = (error: unknown): never => process.exit(ended(voice, crashed(error)));
   process.once("uncaughtException", crash);
   // Node itself would end with 0, which a script takes for a success.
-  process.once("beforeExit", () => crash("the command waits for an answer that cannot come any more"));
+  process.once("beforeExit", () => crash("the command is waiting for a response that can no longer arrive"));
   const table: Run["table"] = async () => {
     const describe = await loadClient();
     return tableOf((write) => describe(version, write));
@@ -111,16 +111,16 @@ function causeOf(error: unknown): readonly [code: "keys" | "local_disk" | "bug",
   if (failure !== null)
     return [
       "local_disk",
-      `${failure}: check the disks and limits of this machine, then run the command again`,
+      `${failure}: check this machine's disks and resource limits, then run the command again`,
     ];
   if (error instanceof Error && error.name === KEYS_WRONG) return ["keys", error.message];
   if (error instanceof Error && error.name === AGENT_REFUSED)
     return [
       "keys",
-      `the ssh-agent did not sign (${error.message}): check its keys with \`ssh-add -l\`, and name one that may sign with -i KEY.pub`,
+      `ssh-agent did not sign (${error.message}): list its keys with \`ssh-add -l\`, and choose one with -i KEY.pub`,
     ];
   const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  return ["bug", `a bug of ciruela, please report it: ${what.replace(/\s*\n\s*/g, " ")}`];
+  return ["bug", `internal error, please report it: ${what.replace(/\s*\n\s*/g, " ")}`];
 }
 
 function ended(voice: Voice, status: number): number {

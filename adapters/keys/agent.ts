@@ -58,12 +58,11 @@ async function signedBy(socket: string, blob: Buffer, name: string, bytes: Uint8
   fields.string(); // type
   const signature = fields.string();
   if (signature.length === SIGNATURE_BYTES) return new Uint8Array(signature);
-  throw new AgentRefused(`${name}: it sent no Ed25519 signature`);
+  throw new AgentRefused(`${name}: the agent did not return an Ed25519 signature`);
 }
 
 function wordsOf(error: unknown): string {
-  if (error instanceof Error && error.name === "AbortError")
-    return `does not answer within ${LIST_MS / 1_000} s`;
+  if (error instanceof Error && error.name === "AbortError") return `no response within ${LIST_MS / 1_000} s`;
   return error instanceof Error && !("code" in error) ? error.message : errnoOf(error);
 }
 
@@ -80,15 +79,15 @@ function ask(
     let came = Buffer.alloc(0);
     const fail = (why: string): void => void link.destroy(new Error(why));
     link.on("error", failed);
-    link.on("close", () => failed(new Error("ended the connection"))); // after an answer it changes nothing
+    link.on("close", () => failed(new Error("the agent closed the connection"))); // after an answer it changes nothing
     link.on("data", (bytes: Buffer) => {
       came = Buffer.concat([came, bytes]);
       if (came.length < 5) return;
       const length = came.readUInt32BE();
-      if (length > ANSWER_BYTES_MAX || length === 0) return fail("sent an invalid answer");
+      if (length > ANSWER_BYTES_MAX || length === 0) return fail("invalid response");
       if (came.length < 4 + length) return;
       if (came[4] === FAILED) return fail("refused");
-      if (came[4] !== expected) return fail("sent an invalid answer");
+      if (came[4] !== expected) return fail("invalid response");
       done(came.subarray(5, 4 + length));
       link.destroy();
     });

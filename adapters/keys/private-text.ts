@@ -47,20 +47,20 @@ export function parsePrivateKeys<Locked = never>(
   locked: (key: LockedKey) => Locked | string | null = () => null,
 ): readonly (PrivateKey | Locked)[] | string {
   if (text.trim() === "")
-    return `empty: put an OpenSSH private key here, or make one with \`${makeKey(file)}\``;
+    return `empty: put an OpenSSH private key here, or create one with \`${makeKey(file)}\``;
   if (!text.includes("\n") && text.includes("\\n")) {
-    return 'line ends are written as "\\n": use real line ends, as in `export VARIABLE="$(cat FILE)"`';
+    return 'newlines are escaped as "\\n": use real newlines, as in `export VARIABLE="$(cat FILE)"`';
   }
   if (!text.trim().includes("\n") && text.includes("-----END "))
-    return 'all on one line: keep its line ends, as in `export VARIABLE="$(cat FILE)"`';
+    return 'the key is on a single line: preserve its newlines, as in `export VARIABLE="$(cat FILE)"`';
   const blocks = text.match(BLOCKS);
   if (blocks === null) {
     const inner = Buffer.from(text, "base64").toString("latin1");
     if (inner.startsWith("-----BEGIN ")) return parsePrivateKeys(inner, file, locked); // as secrets of a pipeline are kept
-    if (text.trimStart().startsWith(BODY)) return "without its BEGIN and END lines: copy the whole file";
+    if (text.trimStart().startsWith(BODY)) return "the BEGIN and END lines are missing: copy the whole file";
     return /^(?:ssh|ecdsa|sk)-\S+ /.test(text.trimStart())
-      ? "a public key: name the file without .pub, or add that file to an agent with `ssh-add`"
-      : `not a private key: make one with \`${makeKey(file)}\``;
+      ? "this is a public key: use the file without .pub, or add that file to an agent with `ssh-add`"
+      : `not a private key: create one with \`${makeKey(file)}\``;
   }
   const keys: (PrivateKey | Locked)[] = [];
   for (const block of blocks) {
@@ -74,8 +74,8 @@ export function parsePrivateKeys<Locked = never>(
 
 function parseBlock(block: string, file: string): PrivateKey | LockedKey | string {
   const label = /-----BEGIN ([^\n]*?)-----/.exec(block)?.[1] ?? "";
-  if (!block.includes("-----END ")) return "cut short, there is no END line: copy the whole file";
-  if (label.endsWith("PUBLIC KEY")) return "a public key: name the private one";
+  if (!block.includes("-----END ")) return "truncated before the END line: copy the whole file";
+  if (label.endsWith("PUBLIC KEY")) return "this is a public key: use the private key";
   switch (label) {
     case "OPENSSH PRIVATE KEY":
       return ofOpenSsh(parseOpenSsh(block), file);
@@ -96,7 +96,7 @@ function parseBlock(block: string, file: string): PrivateKey | LockedKey | strin
 }
 
 function ofOpenSsh(key: OpenSshKey | null, file: string): PrivateKey | LockedKey | string {
-  if (key === null) return damaged("it is not an OpenSSH key, or a part is missing");
+  if (key === null) return damaged("it is truncated, or not an OpenSSH key");
   if (key.type !== "ssh-ed25519")
     return unsupported(/^[\w@.-]{1,60}$/.test(key.type) ? key.type : shown(key.type), file);
   const stored = keyOfBlob(key.publicBlob);
@@ -104,14 +104,14 @@ function ofOpenSsh(key: OpenSshKey | null, file: string): PrivateKey | LockedKey
   const open = (passphrase: string | null): PrivateKey | string | null => {
     const secret = seedOf(key, passphrase);
     if (secret === "locked") return null;
-    if (secret === "damaged") return damaged("a part is missing");
+    if (secret === "damaged") return damaged("it is truncated");
     const own = keyOf(createPrivateKey({ key: pkcs8Of(secret.seed), format: "der", type: "pkcs8" }));
     // Signing with halves that do not belong together gives the secret away.
     return own?.publicKey === stored.key
       ? { ...own, comment: secret.comment }
       : damaged("its public and private halves do not match");
   };
-  if (key.cipher === "none") return open(null) ?? damaged("a part is missing");
+  if (key.cipher === "none") return open(null) ?? damaged("it is truncated");
   const closed = isReadable(key) ? null : unreadable(key.cipher);
   return { publicKey: stored.key, rounds: key.rounds, closed, open };
 }
@@ -122,7 +122,7 @@ function ofPkcs8(block: string, file: string, passphrase?: string): PrivateKey |
   try {
     key = createPrivateKey(passphrase === undefined ? block : { key: block, passphrase });
   } catch (error) {
-    return errnoOf(error) === NO_CIPHER ? unreadable("an old algorithm") : null;
+    return errnoOf(error) === NO_CIPHER ? unreadable("a legacy algorithm") : null;
   }
   if (key.asymmetricKeyType !== "ed25519") return unsupported(String(key.asymmetricKeyType), file);
   return keyOf(key) ?? damaged("an unsafe key");

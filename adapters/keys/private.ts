@@ -80,7 +80,7 @@ export function findPrivateKeys(
       if (ofAgent.length > 0) return;
     }
     if (read.kind === "missing") {
-      if (given) problems.push(`${file}: no such file: make a key with \`${makeKey(file)}\``);
+      if (given) problems.push(`${file}: no such file: create a key with \`${makeKey(file)}\``);
       return;
     }
     if (read.kind === "wrong") {
@@ -88,7 +88,7 @@ export function findPrivateKeys(
       return;
     }
     if ((read.mode & OTHERS_MAY_READ) !== 0) {
-      warnings.push(`${file}: other users may read this key: run \`chmod 600 ${quoted(file)}\``);
+      warnings.push(`${file}: this key is readable by other users: run \`chmod 600 ${quoted(file)}\``);
     }
     const wide = wideEncoding(file, read.bytes);
     if (wide === null) add(file, read.bytes.toString("utf8"), file);
@@ -98,10 +98,10 @@ export function findPrivateKeys(
     const text = environment[name];
     if (text !== undefined && isFileName(text.trim()))
       problems.push(
-        `variable ${name}: the name of a file, not the text of a key: name the file with -i, or use \`export ${name}="$(cat FILE)"\``,
+        `variable ${name}: contains a file name instead of a key: pass the file with -i, or use \`export ${name}="$(cat FILE)"\``,
       );
     else if (text !== undefined) add(`variable ${name}`, text, "FILE");
-    else if (given) problems.push(`variable ${name}: not set: put the text of a private key into it`);
+    else if (given) problems.push(`variable ${name}: not set: set it to the contents of a private key file`);
   };
   const given = choice.files.length > 0 || choice.variables.length > 0;
   if (given) {
@@ -132,7 +132,7 @@ function openLocked(key: LockedKey, where: string, means: Means): SigningKey | s
     const opened = key.open(passphrase);
     if (opened !== null) return opened;
   }
-  return `the passphrase was wrong ${TRIES} times: run the command again with the right one`;
+  return `the passphrase was wrong ${TRIES} times: run the command again with the correct passphrase`;
 }
 
 /** The keys of a public key file whose private halves are at hand. */

@@ -125,7 +125,8 @@ test.each([
   execFileSync("ssh-keygen", ["-q", "-p", "-a", "1", "-Z", cipher, "-P", "", "-N", "geheim", "-f", file]);
   const text = readFileSync(file, "utf8");
   expect(unlock(text, "falsch", "geheim")).toEqual([[PUBLIC_1], 2]);
-  const wrong = "/locked: the passphrase was wrong 3 times: run the command again with the right one";
+  const wrong =
+    "/locked: the passphrase was wrong 3 times: run the command again with the correct passphrase";
   expect(unlock(text, "a", "b", "c", "geheim")).toEqual([wrong, 3]);
 });
 
@@ -179,7 +180,7 @@ test.each<[string, () => string]>([
     expect([name, existsSync(name), existsSync(`${name}.pub`)]).toEqual([name, false, false]);
 });
 
-const NEW = "make one with `ssh-keygen -t ed25519 -N '' -f K`";
+const NEW = "create one with `ssh-keygen -t ed25519 -N '' -f K`";
 const NEW_TYPE =
   "but only ssh-ed25519 keys can sign: create one with `ssh-keygen -t ed25519 -N '' -f K_ed25519`";
 const PASSPHRASE =
@@ -193,25 +194,25 @@ function mismatched(): string {
   return `-----BEGIN OPENSSH PRIVATE KEY-----\n${body.toString("base64")}\n-----END OPENSSH PRIVATE KEY-----\n`;
 }
 
-const PUBLIC = "a public key: name the file without .pub, or add that file to an agent with `ssh-add`";
+const PUBLIC = "this is a public key: use the file without .pub, or add that file to an agent with `ssh-add`";
 
 test.each<[string, () => string, string]>([
   [
     "nothing",
     () => " \n",
-    "empty: put an OpenSSH private key here, or make one with `ssh-keygen -t ed25519 -N '' -f K`",
+    "empty: put an OpenSSH private key here, or create one with `ssh-keygen -t ed25519 -N '' -f K`",
   ],
   ["other text", () => "hello\n", `not a private key: ${NEW}`],
   ["a public key", () => "ssh-ed25519 AAAA x\n", PUBLIC],
   [
     "written line ends",
     () => VECTOR_1.trim().replaceAll("\n", "\\n"),
-    'line ends are written as "\\n": use real line ends, as in `export VARIABLE="$(cat FILE)"`',
+    'newlines are escaped as "\\n": use real newlines, as in `export VARIABLE="$(cat FILE)"`',
   ],
   [
     "no line ends",
     () => VECTOR_1.trim().replaceAll("\n", " "),
-    'all on one line: keep its line ends, as in `export VARIABLE="$(cat FILE)"`',
+    'the key is on a single line: preserve its newlines, as in `export VARIABLE="$(cat FILE)"`',
   ],
   ["a passphrase", () => make("secret", "-t", "ed25519"), PASSPHRASE],
   [
@@ -232,23 +233,23 @@ test.each<[string, () => string, string]>([
   [
     "the body alone",
     () => VECTOR_1.replace(/-----.*-----\n/g, ""),
-    "without its BEGIN and END lines: copy the whole file",
+    "the BEGIN and END lines are missing: copy the whole file",
   ],
   [
     "a label of anything",
     () => `-----BEGIN \u001b[2J${"x".repeat(500)}-----\n-----END x-----\n`,
     `a key of type ${JSON.stringify(`\u001b[2J${"x".repeat(56)}`)}..., ${NEW_TYPE}`,
   ],
-  ["a key cut short", () => VECTOR_1.slice(0, 200), "cut short, there is no END line: copy the whole file"],
+  ["a key cut short", () => VECTOR_1.slice(0, 200), "truncated before the END line: copy the whole file"],
   [
     "a line left out",
     () => VECTOR_1.split("\n").toSpliced(2, 1).join("\n"),
-    "damaged (it is not an OpenSSH key, or a part is missing): copy the file again",
+    "damaged (it is truncated, or not an OpenSSH key): copy the file again",
   ],
   [
     "a file of no keys",
     () => readFileSync(new URL("../programs/fuzz/corpus/keys/3d06486da21a.bin", import.meta.url), "latin1"),
-    "damaged (it is not an OpenSSH key, or a part is missing): copy the file again",
+    "damaged (it is truncated, or not an OpenSSH key): copy the file again",
   ],
   [
     "halves of two keys",
@@ -283,7 +284,7 @@ test("a default file that is there and cannot be used is a problem", () => {
   const file = put(".ssh/id_ed25519", make("secret", "-t", "ed25519"));
   const { problems } = findPrivateKeys({ files: [], variables: [] }, { HOME: home, CIRUELA_KEY: "" });
   expect(problems).toEqual([
-    "variable CIRUELA_KEY: empty: put an OpenSSH private key here, or make one with `ssh-keygen -t ed25519 -N '' -f FILE`",
+    "variable CIRUELA_KEY: empty: put an OpenSSH private key here, or create one with `ssh-keygen -t ed25519 -N '' -f FILE`",
     `${file}: ${PASSPHRASE.replace(" K_ciruela", ` ${file}_ciruela`).replace("f K", `f ${file}`)}`,
   ]);
 });
@@ -295,8 +296,8 @@ test("given keys are the only ones, files first, and each must exist", () => {
   const found = findPrivateKeys(choice, { HOME: home, CIRUELA_KEY: "broken", TWO: VECTOR_2 });
   expect(found.keys.map(({ publicKey }) => publicKey === PUBLIC_1)).toEqual([true, false]);
   expect(found.problems).toEqual([
-    `${home}/none: no such file: make a key with \`ssh-keygen -t ed25519 -N '' -f ${home}/none\``,
-    "variable NONE: not set: put the text of a private key into it",
+    `${home}/none: no such file: create a key with \`ssh-keygen -t ed25519 -N '' -f ${home}/none\``,
+    "variable NONE: not set: set it to the contents of a private key file",
   ]);
 });
 
@@ -306,7 +307,7 @@ test("a key that others may read is used with a warning; a directory and a pipe 
   const found = findPrivateKeys({ files: [open, home, join(home, "pipe")], variables: [] }, {});
   expect(found.keys.length).toBe(1);
   expect(found.warnings).toEqual([
-    `${open}: other users may read this key: run \`chmod 600 '${home}/it'\\''s open'\``,
+    `${open}: this key is readable by other users: run \`chmod 600 '${home}/it'\\''s open'\``,
   ]);
   expect(found.problems).toEqual([
     `${home}: not a regular file: replace it with a regular file`,

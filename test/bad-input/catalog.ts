@@ -74,7 +74,7 @@ export const ELSEWHERE: readonly (readonly [id: string, file: string, text: stri
   ["BK8", PRIVATE, "%s: exact advice"],
   ["BK9", FOLDER, "all problems of all files come at once"],
   ["BK9", PRIVATE, "a directory and a pipe are refused at once"],
-  ["BL1", WORDS, "no destination"],
+  ["BL1", WORDS, "the destination is missing"],
   ["BL3", WORDS, "--early-fraction"],
   ["BL4", WORDS, "two uploads"],
   ["BL5", WORDS, "is not an image ID"],

@@ -23,6 +23,7 @@ async function sync(...words: readonly string[]): Promise<SyncCommand> {
 test("without options the defaults are those of 0.6.12", async () => {
   expect(await sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
     kind: "sync",
+    plain: false,
     cluster: null,
     trustedKeys: null,
     port: 24783,
@@ -141,6 +142,12 @@ test.each([
   ["destination", ["sync", "--append", `a:/site/x:${ID}`, "n1"], /only --replace/],
   ["destination", ["sync", "--append", "a:/k/1", "--replace", "b:/k/1", "n1"], /two uploads/],
   ["destination", ["sync", "--append", "a:/k/.tmp", "n1"], /starts with a dot/],
+  ["host", ["sync", "./site:/site/current", "n1"], /`ciruela sync --replace \.\/site:\/site\/current HOST`$/],
+  [
+    "host",
+    ["sync", "./site", "/site/current", "n1"],
+    /`ciruela sync --replace \.\/build:\/site\/current HOST`$/,
+  ],
   ["host", ["status", "./site:/site/current", "n1"], /use `ciruela sync --replace SRC:DEST HOST`/],
   ["host", ["status", "/site/current", "n1"], /use -d PATH$/],
   ["host", ["sync", "--append", "a:/k/1", "http://n1:24783"], /remove the URL scheme/],

@@ -157,7 +157,7 @@ test("an agent that will not sign is told as that, not as a bug", async () => {
   inAgent("-c", rig.keyFile); // asks somebody, and nobody is there
   const refused = await sync([], { SSH_AUTH_SOCK: socket });
   expect(refused.status).toBe(2);
-  expect(refused.stderr).toContain("the ssh-agent did not sign");
+  expect(refused.stderr).toContain("error: ssh-agent did not sign");
 });
 
 test("skips an agent key that refuses to sign, unless the user named it", async () => {

@@ -66,7 +66,7 @@ test.each<[string, string | Buffer, string | RegExp]>([
 });
 
 const secret = newKeyPair("test").private;
-const IS_NAME = /^variable CIRUELA_KEY: the name of a file, not the text of a key: name the file with -i/;
+const IS_NAME = /^variable CIRUELA_KEY: contains a file name instead of a key: pass the file with -i/;
 
 test.each<[string, readonly string[], string | undefined, RegExp | null]>([
   ["a sound file", [file("key", secret)], undefined, null],

@@ -148,6 +148,6 @@ test("a server that cannot wait is named before anything is sent", async () => {
   await rig.start(3, "--disable-feature", "canary");
   const ended = await rig.sync(...words({ page: "new" }, "--canary", "1,all"));
   expect(ended.status).toBe(3);
-  expect(ended.stderr).toMatch(/n3 \(\S+\) cannot wait for other servers/);
+  expect(ended.stderr).toMatch(/canary rollouts are not supported by n3 \(\S+\):/);
   expect(SERVERS.map(here)).toEqual(SERVERS.map(() => `before ${before}`));
 }, 60_000);

@@ -91,7 +91,7 @@ test("an agent proves its keys, and one that refuses is told as that", async () 
   add("-c", rig.keyFile); // asks for a confirmation, which has no terminal
   const refused = await run(["cat", "-f", "/file"], home);
   expect(refused.status).toBe(78);
-  expect(refused.stderr).toContain("the ssh-agent did not sign");
+  expect(refused.stderr).toContain("error: ssh-agent did not sign");
   const other = rig.path("refusing");
   execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", other]);
   add("-D");

@@ -65,7 +65,7 @@ const temporary = () => readdirSync(rig.path("tmp")).filter((name) => name.start
 
 /** What was kept, which is all that a client has left behind. */
 function textKept({ stderr }: Ended): string {
-  const kept = /your text is kept in "([^"]+)"/.exec(stderr)?.[1] ?? "";
+  const kept = /your edits are kept in "([^"]+)"/.exec(stderr)?.[1] ?? "";
   const text = readFileSync(kept, "utf8");
   expect(temporary()).toHaveLength(1);
   rmSync(dirname(dirname(kept)), { recursive: true });
@@ -143,7 +143,7 @@ describe("nothing is changed", () => {
   const before = () => SERVERS.map((server) => readTree(current(server)).digest);
   test.each([
     ["by an editor that changes nothing", "true", 0, /file is unchanged.*code --wait/],
-    ["by an editor that fails and has written nothing", "exit 7", 1, /ended with status 7/],
+    ["by an editor that fails and has written nothing", "exit 7", 1, /exited with status 7/],
     ["by an editor that removes the file", `rm "$1"`, 1, /removed the file/],
     ["by an editor that is not there", null, 1, /cannot be started \(ENOENT\)/],
   ])("%s", async (_, script, status, says) => {
@@ -151,12 +151,12 @@ describe("nothing is changed", () => {
     const environment = script === null ? { CIRUELA_EDITOR: rig.path("absent") } : editor(script);
     const ended = await edit("/data.json", environment);
     expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
-    expect(ended.stderr).not.toContain("your text is kept");
+    expect(ended.stderr).not.toContain("your edits are kept");
     expect(before()).toEqual(trees);
   });
 
   test.each([
-    ["ends with an error", "exit 7", 1, /ended with status 7: nothing was uploaded/],
+    ["ends with an error", "exit 7", 1, /exited with status 7: nothing was uploaded/],
     ["is killed", "kill -KILL $$", 1, /was terminated by SIGKILL: nothing was uploaded/],
     ["still runs when the client is ended", "kill -TERM $PPID; sleep 1", 143, /SIGTERM/],
   ])("by an editor that has written and %s: the text is kept", async (_, script, status, says) => {
@@ -205,7 +205,7 @@ describe("nothing is changed", () => {
     const script = `${faster("/data.json", "theirs")}\necho mine > "$1"`;
     const ended = await edit("/data.json", editor(script), "--redo", "3");
     expect(ended).toMatchObject({ status: 3, stdout: "" });
-    expect(ended.stderr).toMatch(/another upload has changed this file meanwhile/);
+    expect(ended.stderr).toMatch(/another deployment changed this file while you were editing it/);
     expect(textKept(ended)).toBe("mine\n");
     await everywhere("/data.json", Buffer.from("theirs"));
   });
@@ -217,7 +217,7 @@ test("the command that is told for a text that was kept works when it is pasted"
   const words = ["edit", "-i", key, "-k", "KEY", "-d", "/site/current", "-f", "/data.json", rig.addressOf(2)];
   const environment = { KEY: readFileSync(rig.keyFile, "utf8"), TMPDIR: rig.path("tmp") };
   const ended = await rig.client(words, { ...environment, ...editor(`echo pasted > "$1"; exit 1`) });
-  const [, command = ""] = / over the present file: (.*)/.exec(ended.stderr) ?? [];
+  const [, command = ""] = / the deployed file with them, run: (.*)/.exec(ended.stderr) ?? [];
   expect(command).toMatch(/^ciruela --port [0-9]+ put-file -i '/);
   const program = `ciruela() { ${[process.execPath, CLIENT].map(shellWord).join(" ")} "$@"; }`;
   const pasted = await endOf(
@@ -282,12 +282,14 @@ test("what cannot be put is told, with what to do", async () => {
   });
   expect(await put(rig.path("source"), "/x")).toMatchObject({
     status: 1,
-    stderr: expect.stringMatching(/^error: --source .* is a directory: name a file$/m),
+    stderr: expect.stringMatching(/^error: --source .* is a directory: specify a file$/m),
   });
   // Memory of a process can be opened, and its first page not be read: also root is refused.
   expect(await put("/proc/self/mem", "/x")).toMatchObject({
     status: 1,
-    stderr: expect.stringMatching(/^error: --source .* cannot be read \(EIO\): name a readable file$/m),
+    stderr: expect.stringMatching(
+      /^error: --source .* cannot be read \(EIO\): check that it exists and is readable$/m,
+    ),
   });
 });
 
@@ -299,7 +301,7 @@ test.each([
   const ended = await edit("/data.json", editor(script), "--redo", "1", ...more);
   expect(ended).toMatchObject({
     status: 0,
-    stderr: expect.stringMatching(/superseded: .* applying the change to it/),
+    stderr: expect.stringMatching(/superseded: .* reapplying your change on top of it/),
   });
   await everywhere("/data.json", Buffer.from(`${mine}\n`));
   await everywhere("/theirs", Buffer.from(`beside ${mine}`));

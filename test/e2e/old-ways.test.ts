@@ -28,13 +28,32 @@ test("a dry run warns of a key that cannot be used, and goes on", async () => {
   });
 });
 
+test("sync suggests -m when its hosts turn out to be in one cluster, and only then", async () => {
+  const hosts = [rig.addressOf(1), rig.addressOf(2)];
+  const hint = `note: ${hosts.join(" and ")} appear to be in the same cluster`;
+  const apart = await rig.sync("--append", `${source}:/site/apart`, ...hosts);
+  expect(apart).toMatchObject({ status: 0, stderr: expect.stringContaining(hint) });
+  const together = await rig.sync(
+    "--append",
+    `${source}:/site/one`,
+    "--append",
+    `${source}:/site/two`,
+    "-m",
+    ...hosts,
+  );
+  expect(together.status).toBe(0);
+  expect(together.stderr).not.toContain("same cluster");
+});
+
 test("a dry run says files, bytes and hosts, what is new, and uploads nothing", async () => {
   const first = await dryRun("--replace", `${source}:/site/dry`, rig.addressOf(1));
   expect(first).toMatchObject({
     status: 0,
-    stdout: expect.stringMatching(/1 files, 1000 B, 1000 B of it new/),
+    stdout: expect.stringMatching(
+      /would replace the current version with "[^"]+": 1 file, 1000 B, 1000 B of it new/,
+    ),
   });
-  expect(first.stdout).toMatch(/n2 \(\S+\) {2}has no image there/);
+  expect(first.stdout).toMatch(/n2 \(\S+\) {2}has no version at this path/);
   expect(existsSync(`${rig.rootOf(1)}/dry`)).toBe(false);
   expect(await rig.sync("--replace", `${source}:/site/dry`, rig.addressOf(1))).toMatchObject({ status: 0 });
   writeFileSync(`${source}/b`, "b".repeat(10));

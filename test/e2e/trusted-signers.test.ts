@@ -109,7 +109,7 @@ test("--trusted-keys hides no version: the present one of another key is named, 
   await uploadBy(other);
   const listed = await run("history", "--trusted-keys", mine);
   expect(listed).toMatchObject({ status: 0, stdout: expect.not.stringContaining("present") });
-  expect(listed.stderr).toMatch(/leaves out the present version: .*mallory/);
+  expect(listed.stderr).toMatch(/excludes the current version: .*mallory/);
   expect(await run("diff", "--trusted-keys", mine)).toMatchObject({
     status: 65,
     stderr: expect.stringContaining(named()),
@@ -146,7 +146,7 @@ test("what a key has signed after its expiry-time does not count", async () => {
   expect(await run("history", "--trusted-keys", `${keys}/past`)).toMatchObject({ status: 65 });
   expect(await run("cat -f /price", "--trusted-keys", `${keys}/future`)).toMatchObject({ status: 0 });
   writeFileSync(file, `* / ${dated("20200101")}`);
-  expect((await run(PUT)).stderr).toContain(`was signed by a key that had expired: ${fingerprint}`);
+  expect((await run(PUT)).stderr).toContain(`was signed after its key's expiry-time: ${fingerprint}`);
 });
 
 async function editAtTerminal(

@@ -65,7 +65,7 @@ test("with a host the command gets both images, and on that machine the director
   await until("it runs for the new version", () => linesIn(runs).length === 2);
   const ended = await stopped(client);
   expect(ended.status).toBe(143);
-  expect(ended.stderr).toMatch(/^warning: ".*" ended with status 3$/m);
+  expect(ended.stderr).toMatch(/^warning: ".*" exited with status 3$/m);
   const [first = "", second = ""] = linesIn(runs);
   const [, image] = /^\/site\/asked ([0-9a-f]{64})  1$/.exec(first) ?? [];
   expect(image).toBeDefined();

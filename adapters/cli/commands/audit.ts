@@ -100,7 +100,10 @@ export default command({
 
 function imageId(text: string): ImageId {
   const image = parseImageId(text.toLowerCase());
-  if (image === null) throw new InvalidArgumentError("Expected a full image ID of 64 hexadecimal digits.");
+  if (image === null)
+    throw new InvalidArgumentError(
+      "Expected the full 64-digit image ID, which `ciruela status --plain` prints.",
+    );
   return image;
 }
 
@@ -269,7 +272,9 @@ function tellNowhere(path: VPath, rows: readonly Row[], voice: Voice): void {
   if (why === null) return;
   const none = rows.some(({ finding }) => finding?.kind === "silent") ? "no reachable server" : "no server";
   const what = why === "absent" ? "has a version at this path" : "is configured for this path";
-  voice.note(`${printable(path)}: ${none} ${what}: run \`ciruela status\` to list the deployed paths`);
+  voice.note(
+    `${printable(path)}: ${none} ${what}: check the path, or run \`ciruela status\` to list the deployed paths`,
+  );
 }
 
 function tellRow({ server, reading, finding }: Row, expected: Expected | null, voice: Voice): void {

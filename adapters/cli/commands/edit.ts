@@ -30,7 +30,7 @@ import {
 import { agrees, differenceOf, edit, isTerminal } from "../steps/editor.ts";
 
 const SOON_MS = 3_000; // an editor with a window of its own may return before that is closed
-const WINDOW = " If the editor opens a window of its own, make it wait, as in `EDITOR='code --wait'`.";
+const WINDOW = " If the editor opens its own window, make it wait, as in `EDITOR='code --wait'`.";
 
 export default command({
   options: {
@@ -89,7 +89,7 @@ function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
         return {
           kind: "failed",
           code: "remote",
-          message: `${name}: another upload has changed this file meanwhile`,
+          message: `${name}: another deployment changed this file while you were editing it`,
         };
       if (before === null) {
         mkdirSync(dirname(file));
@@ -147,5 +147,5 @@ function keptSentence(command: FileCommand, place: Place): string {
   const global = port === PORT ? [] : ["--port", String(port)];
   const words = ["ciruela", ...global, "put-file", ...options, ...change, ...hostWords(clusters)];
   const line = words.map(shellWord).join(" ");
-  return `your text is kept in ${quoted(file)}; to upload it over the present file: ${line}`;
+  return `your edits are kept in ${quoted(file)}; to overwrite the deployed file with them, run: ${line}`;
 }

@@ -22,6 +22,7 @@ import { errnoOf, removeQuietly } from "../../os-error.ts";
 import { command, type Decided } from "../command.ts";
 import { STATUSES, SYSEXIT } from "../exit.ts";
 import { signing } from "../opening.ts";
+import { counted } from "../../plural.ts";
 import { jsonObject } from "../output/objects.ts";
 import { newestOf } from "../output/origin.ts";
 import { CHANGE_REASONS, READING_REASONS, sentenceOf } from "../output/reasons.ts";
@@ -64,7 +65,7 @@ type Written = readonly { readonly name: string; readonly text: string }[];
 /** All add to one list, so that the changes stay in the order in which they are written. */
 const WRITTEN: Row<Written> = {
   options: Object.entries(DIRECTIVES).map(([name, [form, about]]) =>
-    new Option(`--${name} <${form}>`, `${about}; repeatable`).argParser((text, before?: Written) => [
+    new Option(`--${name} <${form}>`, `${about}; can be repeated`).argParser((text, before?: Written) => [
       ...(before ?? []),
       { name, text },
     ]),
@@ -221,7 +222,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
       voice.note(
         ended.isIn === true
           ? followedSentence(path, displayId(voice, ended.by))
-          : `${message}: applying the change to it`,
+          : `${message}: reapplying your change on top of it`,
       );
       return null;
     };
@@ -241,7 +242,7 @@ async function changesOf({ changes, changesFile }: PatchCommand): Promise<readon
     const note = noteInSources(more.value);
     return note === null ? [...changes, ...more.value] : `${name}: ${note}`;
   } catch (error) {
-    return `${name} cannot be read (${errnoOf(error)}): name a readable file, or - for stdin`;
+    return `${name} cannot be read (${errnoOf(error)}): give a readable file, or - for stdin`;
   }
 }
 
@@ -256,9 +257,9 @@ async function dryRun({ index }: Base, { base }: Edited, folder: string, voice: 
     voice.terminal.conclude([`Dry run: would change the version ${change} (${size}). Nothing was changed.`]);
     return SYSEXIT.ok;
   }
-  const amount = `${staged.value.totalBytes} bytes are read from this machine`;
+  const amount = `${counted(staged.value.totalBytes, "byte")} read from local files`;
   voice.note(
-    `the image would change from ${index.image} to ${made.image}; ${amount}`,
+    `the version would change from ${index.image} to ${made.image}; ${amount}`,
     jsonObject("dry_run of patch", {
       image: made.image,
       old_image: index.image,

@@ -98,12 +98,12 @@ function ofFile(report: Report, local: string): Report {
 /** Why the local file cannot be used, or null. `/dev/stdin` and `<(command)` can. */
 function wrongLocal(file: string): string | null {
   try {
-    return statSync(file).isDirectory() ? `--source ${quoted(file)} is a directory: name a file` : null;
+    return statSync(file).isDirectory() ? `--source ${quoted(file)} is a directory: specify a file` : null;
   } catch (error) {
     return unreadableSentence(file, error);
   }
 }
 
 function unreadableSentence(file: string, error: unknown): string {
-  return `--source ${quoted(file)} cannot be read (${errnoOf(error)}): name a readable file`;
+  return `--source ${quoted(file)} cannot be read (${errnoOf(error)}): check that it exists and is readable`;
 }

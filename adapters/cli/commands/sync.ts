@@ -7,6 +7,7 @@ import { command, type Decided } from "../command.ts";
 import { EXIT, EXIT_OF, OLD_STATUSES } from "../exit.ts";
 import { openToUpload, signing } from "../opening.ts";
 import { quoted } from "../output/text.ts";
+import { sameClusterHint } from "../steps/same-cluster.ts";
 import type { Voice } from "../output/voice.ts";
 import { canarySteps } from "../words/canary-steps.ts";
 import { parseClusters } from "../words/entry-points.ts";
@@ -21,7 +22,7 @@ import {
   UPLOAD_OPTIONS,
   type Values,
 } from "../words/options.ts";
-import { parseUploadArgument } from "../words/upload-argument.ts";
+import { misplacedUpload, parseUploadArgument } from "../words/upload-argument.ts";
 
 const OPTIONS = {
   ...UPLOAD_OPTIONS,
@@ -92,22 +93,29 @@ function parse(values: Values<typeof OPTIONS>, hosts: readonly string[]) {
       if (uploads.has(path))
         return refused(
           "destination",
-          `two uploads have the destination ${quoted(path)}: name each destination once`,
+          `two uploads have the destination ${quoted(path)}: give each destination only once`,
         );
       uploads.set(path, upload.value);
     }
+  const misplaced = misplacedUpload(hosts);
+  if (misplaced !== null) return refused("host", misplaced);
   const clusters = parseClusters(hosts, values.multiple);
   if (!clusters.ok) return clusters;
   if (uploads.size === 0)
     return refused("see_help", "nothing to upload: add --replace SRC:DEST or --append SRC:DEST");
   if (clusters.value.length === 0)
-    return refused("see_help", "no server to upload to: add a host at the end");
+    return refused("see_help", "no server given: add a host at the end of the command");
   return accepted({ uploads: [...uploads.values()], clusters: clusters.value });
 }
 
 async function sync(command: SyncCommand, voice: Voice, keys: readonly SigningKey[]): Promise<number> {
   const { exitOf, uploadSources } = await import("../steps/upload.ts");
-  if (command.canary === null) return exitOf(await uploadSources(command.uploads, command, keys, voice));
+  if (command.canary === null) {
+    const ended = await uploadSources(command.uploads, command, keys, voice);
+    const hint = sameClusterHint(ended.transfers ?? []);
+    if (hint !== null) voice.note(`note: ${hint}`);
+    return exitOf(ended);
+  }
   const { exitOfCanaries, withCanaries } = await import("../steps/canary.ts");
   const jobs = await withCanaries(command, command.canary, keys, voice);
   if (!jobs.ok) return voice.fail(jobs.code, jobs.detail, exitOfCanaries(jobs.code));

@@ -34,7 +34,10 @@ export async function withCanaries(
   const { uploads, clusters } = command;
   const [cluster] = clusters;
   if (cluster === undefined || clusters.length > 1)
-    return refused("usage", "--canary takes one cluster: name one host, or add -m if all are of one cluster");
+    return refused(
+      "usage",
+      "--canary works on one cluster at a time: give one host, or add -m if the hosts are in the same cluster",
+    );
   const jobs: UploadJob[] = [];
   for (const job of uploads) {
     const about = nameOf({ cluster: cluster.name, path: job.path });
@@ -45,18 +48,18 @@ export async function withCanaries(
     if (answering.length === 0)
       return refused(
         "unreachable",
-        `${about}: no server answered: ${adviceOnRefusal() ?? "check the hosts and the port"}`,
+        `${about}: no server responded: ${adviceOnRefusal() ?? "check the host and port"}`,
       );
     const unable = answering.filter((server) => !server.features.includes("canary"));
     if (unable.length > 0)
       return refused(
         "canary_unknown",
-        `${about}: ${namesOf(unable)} cannot wait for other servers: install this version there, or leave out --canary; nothing was sent`,
+        `${about}: canary rollouts are not supported by ${namesOf(unable)}: upgrade Ciruela there, or omit --canary; nothing was sent`,
       );
     const silent = servers.filter(({ answered }) => !answered);
     // The concise format lists these servers in its summary.
     for (const [words, some] of byCause(voice.terminal === undefined ? silent : []))
-      voice.note(`note: ${about}: ${namesOf(some)} ${words}, and takes the version with the last step`);
+      voice.note(`note: ${about}: ${namesOf(some)} ${words}, so it is left for the last step`);
     const groups = groupsOf(answering, steps);
     if (!groups.ok) return groups;
     const before = presentAt(answering);
@@ -103,7 +106,7 @@ export function groupsOf(
       if (named.length === 0)
         return refused(
           "usage",
-          `--canary: no server of the cluster is called ${quoted(step.name)}: see \`ciruela status\``,
+          `--canary: the cluster has no server named ${quoted(step.name)}: run \`ciruela status\` to list the servers`,
         );
       group.push(...named.filter((server) => !taken.has(server)));
     } else {

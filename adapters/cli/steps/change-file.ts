@@ -86,7 +86,7 @@ export function parseFileCommand(
 ) {
   const path = parseDestination(dir);
   return allOf({
-    path: path.ok ? path : refused("destination", `--dir: ${path.detail}; write it as in --dir ${path.code}`),
+    path: path.ok ? path : refused("destination", `--dir: ${path.detail}; for example: --dir ${path.code}`),
     file: fileOf(file, "is not the path of a file in the directory"),
     clusters: clustersOf(hosts, multiple),
   });
@@ -139,7 +139,7 @@ export async function changeFile(
 export function stagingSentence(name: string, error: unknown): string | null {
   if (isOfWriting(error)) return temporarySentence(error);
   if (errnoOf(error) !== "ENAMETOOLONG") return null;
-  return `--file ${quoted(name)} is too long for the file system of this machine (ENAMETOOLONG): choose a shorter name`;
+  return `--file ${quoted(name)} is too long for the local file system (ENAMETOOLONG): choose a shorter name`;
 }
 
 async function perform(work: Work): Promise<Changed> {
@@ -176,7 +176,7 @@ async function perform(work: Work): Promise<Changed> {
       voice.trouble("arriving", arrivingSentence(command.path, arriving.image));
     if (outcome.kind === "failed" && isRefused && command.clusters.length > 1)
       voice.note(
-        `note: the change was made to the version of ${command.clusters[0]?.name}: where another cluster has another one, run the command for that cluster alone`,
+        `note: the change was based on the version at ${command.clusters[0]?.name}: if another cluster has a different version, run the command separately for that cluster`,
       );
     if (finished !== null) voice.report(won ? asReceived(finished) : finished);
     if (won && seen.kind === "superseded")
@@ -195,7 +195,7 @@ async function checkSigner(
   const { image } = index;
   const base = { scope, image, trust, signer: await signerAt(scope, image, origin, trust) };
   if (asks && !trust.mustBeSigned) {
-    const message = "you do not trust the signer of the present version: nothing was changed";
+    const message = "you do not trust the signer of the current version: nothing was changed";
     return (await agreesTo(base, voice)) ? null : { kind: "failed", code: "source", message };
   }
   const message = refusalOf(base, voice);
@@ -253,7 +253,7 @@ async function isRedone(
 ): Promise<boolean> {
   const message = supersededSentence(command.path, displayId(voice, winner));
   if (kind === "redo") {
-    voice.note(`${message}: applying the change to it`);
+    voice.note(`${message}: reapplying your change on top of it`);
     return true;
   }
   if (!asks) {

@@ -6,6 +6,7 @@ import { type ClusterJob, SOURCE_EMPTY, type UploadJob } from "../../../kernel/c
 import { keyProblems } from "../../keys/gather.ts";
 import { readPipes } from "../../keys/piped.ts";
 import type { ClusterOptions } from "../words/options.ts";
+import { counted } from "../../plural.ts";
 import { EXIT } from "../exit.ts";
 import { indexOfDirectory } from "./local-index.ts";
 import { jsonObject } from "../output/objects.ts";
@@ -37,8 +38,8 @@ export async function dryRun(command: SyncCommand, voice: Voice): Promise<number
     for (const cluster of command.clusters) {
       if (await tellUpload(command, job, cluster, own, voice)) continue;
       const about = nameOf({ cluster: cluster.name, path: job.path });
-      const advice = adviceOnRefusal() ?? "check the hosts and the port";
-      status = voice.fail("unreachable", `${about}: no server answered: ${advice}`, EXIT.upload);
+      const advice = adviceOnRefusal() ?? "check the host and port";
+      status = voice.fail("unreachable", `${about}: no server responded: ${advice}`, EXIT.upload);
     }
   }
   return status;
@@ -56,7 +57,7 @@ async function warnOfKeys({ identityFiles, identityVariables }: SyncCommand, voi
   }
 }
 
-/** False when no server answered. */
+/** False when no server responded. */
 async function tellUpload(
   command: SyncCommand,
   job: UploadJob,
@@ -89,10 +90,10 @@ async function tellUpload(
     return hasResponded;
   }
   const refusal = isRefused
-    ? "; it has no files, but the image at the destination has some: the upload needs --allow-empty"
+    ? "; the source has no files but the current version does, so the upload needs --allow-empty"
     : "";
-  const files = `${counts.files} files, ${formatBytes(index.totalBytes)}, ${formatBytes(fresh)} of it new${refusal}`;
-  const line = `${about}: would ${mode.replace("_", "-")} ${quoted(source)}: ${files}`;
+  const files = `${counted(counts.files, "file")}, ${formatBytes(index.totalBytes)}, ${formatBytes(fresh)} of it new${refusal}`;
+  const line = `${about}: would ${mode === "replace" ? "replace the current version with" : "deploy"} ${quoted(source)}: ${files}`;
   const object = jsonObject("dry_run of sync", {
     cluster: name,
     path,
@@ -121,9 +122,12 @@ async function tellUpload(
         ? "unreachable"
         : denialWords(server.denial)
       : holding === undefined
-        ? "has no image there"
+        ? "has no version at this path"
         : `has ${holding.image}`;
-    voice.data(`  ${nameOfServer(server)}  ${holding?.image === index.image ? "has this image" : has}`, null);
+    voice.data(
+      `  ${nameOfServer(server)}  ${holding?.image === index.image ? "already has this version" : has}`,
+      null,
+    );
   }
   return hasResponded;
 }

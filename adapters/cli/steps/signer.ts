@@ -80,7 +80,7 @@ export function signerSentence(image: ImageId, { key, comment, trust }: Signer):
   if (key === null)
     return `${version} is not signed by a key that you trust, and the server does not report who signed it`;
   const name = comment === null ? "" : `, which the server calls ${quoted(comment.slice(0, COMMENT_MAX))}`;
-  const whose = trust === "expired" ? "by a key that had expired" : "by a key that you do not trust yet";
+  const whose = trust === "expired" ? "after its key's expiry-time" : "by a key that you do not trust yet";
   return `${version} was signed ${whose}: ${printFingerprint(key)}${name}`;
 }
 

@@ -61,7 +61,8 @@ export async function versionsAt(
   if (mayNotRead(all)) return refused("may_not_read", path);
   const servers = all.filter(({ answered }) => answered);
   const silent = all.filter(({ answered, isConfigured }) => !answered && isConfigured !== false);
-  if (servers.length === 0) return refused("unreachable", `no answer from ${options.entryPoints.join(" ")}`);
+  if (servers.length === 0)
+    return refused("unreachable", `no response from ${options.entryPoints.join(" ")}`);
   noteRelayed(servers, voice);
   const found = releasesAt(servers);
   const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
@@ -124,8 +125,8 @@ export function chosenIn(
   const found = all.versions.filter(({ image }) => image.startsWith(text));
   const [one, other] = found;
   if (one === undefined)
-    return silenceRefusal(all) ?? refused("no_such_version", `no server has a version ${quoted(text)}`);
-  if (other !== undefined) return refused("ambiguous", `${quoted(text)} is the beginning of two versions`);
+    return silenceRefusal(all) ?? refused("no_such_version", `no server has version ${quoted(text)}`);
+  if (other !== undefined) return refused("ambiguous", `${quoted(text)} matches more than one image ID`);
   return accepted(one);
 }
 
@@ -162,7 +163,7 @@ export async function readVersion(
     if (reading.ok || isDirect || (reading.code !== "gone" && reading.code !== "nothing_there"))
       return reading;
     if (reads < RELAY_READS_MAX) continue;
-    const detail = `only ${holders.join(", ")} keep this version, and ${sources.join(", ")} relays status pages but no indexes`;
+    const detail = `this version is kept only on ${holders.join(", ")}, and indexes cannot be relayed through ${sources.join(", ")}`;
     return { ok: false, code: "unreachable", detail };
   }
 }

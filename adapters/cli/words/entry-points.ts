@@ -8,7 +8,7 @@ import { quoted } from "../output/text.ts";
 const NAME_MAX = 253; // of DNS
 const NAME = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9_])?\.?$/;
 const WHOLE = /^(?:\[([^\]]*)\]|([^:[\]]*))(?::([0-9]*))?$/;
-const URL_SCHEME = /^[a-z]+:\/\//i;
+export const URL_SCHEME = /^[a-z]+:\/\//i;
 const EXAMPLES = "expected HOST or HOST:PORT, such as web1, 10.0.0.1:24783 or [fd00::1]:24783";
 
 /** Null when it can be resolved; else what is wrong with it. */

@@ -64,7 +64,7 @@ export function usually<Value>(
 
 export function repeated(flags: string, about: string, without?: string): Row<readonly string[]> {
   const add = (value: string, before: readonly string[] = []) => [...before, value];
-  const option = new Option(flags, `${about}; repeatable`).argParser(add);
+  const option = new Option(flags, `${about}; can be repeated`).argParser(add);
   return { options: [without === undefined ? option : option.default([], without)], absent: [] };
 }
 

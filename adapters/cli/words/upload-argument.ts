@@ -8,6 +8,7 @@ import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
 import type { UploadJob, UploadMode } from "../../../kernel/client/uploader.ts";
 import { quoted } from "../output/text.ts";
+import { URL_SCHEME } from "./entry-points.ts";
 
 export const FLAG_OF: Readonly<Record<UploadMode, string>> = {
   append: "--append",
@@ -33,7 +34,10 @@ export function parseUploadArgument(mode: UploadMode, text: string): Result<Uplo
   if (destination.includes(":")) {
     const image = `--replace ./build:/site/current:${"0123456789abcdef".repeat(4)}`;
     return mode === "replace"
-      ? wrong(`${quoted(destination.slice(destination.indexOf(":") + 1))} is not an image ID`, image)
+      ? wrong(
+          `${quoted(destination.slice(destination.indexOf(":") + 1))} is not an image ID (use all 64 digits, which \`ciruela status --plain\` prints)`,
+          image,
+        )
       : wrong("the destination contains a colon", example);
   }
   const path = parseDestination(destination);
@@ -44,6 +48,15 @@ export function parseUploadArgument(mode: UploadMode, text: string): Result<Uplo
     mode,
     oldImage: id === null ? null : imageOf(id[1] ?? ""),
   });
+}
+
+/** Explains a source or destination that was given to `sync` in place of a host. Null if there is none. */
+export function misplacedUpload(words: readonly string[]): string | null {
+  const word = words.find((each) => each.includes("/") && !URL_SCHEME.test(each));
+  if (word === undefined) return null;
+  const isUpload = parseUploadArgument("replace", word).ok && /^[\w./:-]+$/.test(word);
+  const example = `ciruela sync --replace ${isUpload ? word : "./build:/site/current"} HOST`;
+  return `${quoted(word)}: not a valid host; to deploy a directory, use --replace or --append, as in \`${example}\``;
 }
 
 function imageOf(hex: string): ImageId | null {
