@@ -1,12 +1,13 @@
 /** What comes through a pipe is waited for as long as it takes; a signal ends that, and nothing is left behind. */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import {
+  chmodSync,
   closeSync,
   constants,
   existsSync,
   openSync,
-  readdirSync,
   readFileSync,
+  readdirSync,
   readlinkSync,
   writeFileSync,
   writeSync,
@@ -150,18 +151,28 @@ test("a client whose terminal is closed ends with 129, and does not crash", asyn
   expect(left()).toEqual([]);
 });
 
-test("a command that ends by itself when its terminal has gone does not crash either", async () => {
-  const status = rig.path("gone.status");
-  const line = rig.commandLine(rig.signed("patch", ...dir, "--changes", "-", host));
-  const shell = rig.script(`trap '' HUP\n${line}\necho $? > ${status}`);
-  const terminal = spawn("script", ["-qec", shell, "/dev/null"], { env: rig.environment() });
-  let shown = "";
-  terminal.stdout.on("data", (bytes: Buffer) => (shown += bytes.toString()));
-  await until("it reads the terminal", () => shown.includes("ssh-ed25519 "));
-  terminal.kill("SIGKILL");
-  await until("it has ended", () => existsSync(status) && readFileSync(status, "utf8") !== "");
-  expect(readFileSync(status, "utf8")).toBe("74\n"); // its only line could not be written
-});
+test.each([
+  ["plain", ["--plain"], 74], // its only line on stdout could not be written
+  ["concise", [], 0], // it writes only to stderr
+])(
+  "a command that ends by itself when its terminal has gone does not crash either: %s",
+  async (format, options, expected) => {
+    const status = rig.path(`gone-${format}.status`);
+    // The warning about a readable key shows that the command has started, in either format.
+    const key = rig.path("readable-key");
+    writeFileSync(key, readFileSync(rig.keyFile));
+    chmodSync(key, 0o644);
+    const line = rig.commandLine(["patch", "-i", key, ...options, ...dir, "--changes", "-", host]);
+    const shell = rig.script(`trap '' HUP\n${line}\necho $? > ${status}`);
+    const terminal = spawn("script", ["-qec", shell, "/dev/null"], { env: rig.environment() });
+    let shown = "";
+    terminal.stdout.on("data", (bytes: Buffer) => (shown += bytes.toString()));
+    await until("it reads the terminal", () => shown.includes("chmod 600"));
+    terminal.kill("SIGKILL");
+    await until("it has ended", () => existsSync(status) && readFileSync(status, "utf8") !== "");
+    expect(readFileSync(status, "utf8")).toBe(`${expected}\n`);
+  },
+);
 
 test("a signal ends patch --changes - while stdin is open", async () => {
   const client = rig.spawnClient(rig.signed("patch", ...dir, "--changes", "-", host), { stdin: "pipe" });

@@ -227,7 +227,7 @@ test("says whether a deployment continues after an interrupt", async () => {
 });
 
 test("status shows a rollout in progress, merges problems, and counts only the servers that have the base directory", () => {
-  const hold = { waitsFor: ["web1"], step: 1, steps: 2, isChecked: false };
+  const hold = { waitsFor: ["web1.example.org"], step: 1, steps: 2, isChecked: false };
   const problems = [{ about: "space in /srv", what: "2% free" }];
   const facts: StatusFacts = {
     servers: [

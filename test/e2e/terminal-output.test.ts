@@ -173,7 +173,8 @@ test(
     const { status, text, raw } = await run("terminal", sync({ broken: "" }, ...everyServer), {
       TERM: "dumb",
     });
-    expect(text.replace(/^(?:\(3 hosts\).*\n {2}.*\n)+/m, "")).toMatchInlineSnapshot(`
+    // A dumb terminal cannot erase the progress lines that a slow run prints.
+    expect(text.replace(/^\(3 hosts\).*\n(?: {2}.*\n)+/gm, "")).toMatchInlineSnapshot(`
     "Scanned ./build: 1 file, 0 B. Signed by key.
     The check hook failed on n1, n2 and n3 (exit code 1):
         index.html is missing or empty

@@ -1,6 +1,7 @@
 /** A minimal terminal emulator, so that tests can assert what a user sees after the progress display has been erased. */
 
-const TOKENS = new RegExp(`${"\u001b"}\\[(\\d*)([A-Za-z])|[^]`, "gu");
+const ESCAPE = "\u001b";
+const TOKENS = new RegExp(`${ESCAPE}\\[(\\d*)([A-Za-z])|[^]`, "gu");
 
 /** Applies the control sequences that the client uses and returns the remaining text. Any other sequence is an error. */
 export function finalScreen(output: string): string {

@@ -65,7 +65,7 @@ function wordsOf(operation: Operation, nowMs: number): Readonly<Record<"verb" | 
       return {
         verb: `stop ${rollout} and keep ${path} at ${target}`,
         doing: `Stopping ${rollout} and keeping ${path} at ${target}`,
-        done: `Stopped ${rollout}. ${path} is serving ${id}`,
+        done: `Stopped ${rollout} and returned ${path} to ${id}`,
       };
     }
     case "redeploy":

@@ -33,11 +33,11 @@ export function drawProgress(
 }
 
 /** Explains the waits that will not end by themselves. The line below the bar already covers the ordinary ones. */
-export function describeWait(upload: UploadFacts, nowMs: number): readonly string[] {
+function describeWait(upload: UploadFacts, nowMs: number): readonly string[] {
   const names = namesIn(upload);
   const isStuck = ({ refusal, cause, problems }: Missing): boolean =>
     refusal === null && (cause === "unreachable" || cause === "no_source" || problems.length > 0);
-  const stuck = groupBy(upload.missing.filter(isStuck), (server) => describeMissing(server, nowMs));
+  const stuck = groupBy(upload.missing.filter(isStuck), (server) => describeMissing(server, names, nowMs));
   const isQueued = upload.accepted.length === 0 && [...upload.rejected.values()].includes(ARRIVES);
   return [
     ...(isQueued ? ["Waiting for another upload to this path to finish."] : []),

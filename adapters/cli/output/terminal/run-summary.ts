@@ -9,8 +9,8 @@ import type { UploadFacts } from "../facts.ts";
 import type { Reason } from "../reasons.ts";
 import { printable } from "../text.ts";
 import { adviceOnRefusal } from "../unreachable.ts";
-import { groupBy, joinNames } from "./format.ts";
-import { summariseUpload, type UploadContext } from "./upload-summary.ts";
+import { compareNames, groupBy, joinNames } from "./format.ts";
+import { summariseUpload, type UploadContext, type UploadSummary } from "./upload-summary.ts";
 
 export type CommandError = { readonly reason: string; readonly message: string };
 export type ConnectionFailure = Extract<Report, { type: "unreachable" }>;
@@ -45,14 +45,16 @@ export function summariseRun(run: RunFacts): readonly string[] {
   const failed = (status === EXIT.ok || hasConflict ? [] : unsuccessful).filter((upload) =>
     upload.finished === null ? isInterrupted : !isAuthenticationFailure(upload, run.connectionFailures),
   );
-  const [successes, failures] = [succeeded, failed].map((uploads) =>
-    uploads.map((upload) => summariseUpload(upload, contextOf(upload))),
-  );
-  const details = [...(successes ?? []), ...(failures ?? [])].flatMap((summary) => summary.details);
+  const summarise = (uploads: readonly UploadFacts[]): readonly UploadSummary[] =>
+    uploads
+      .toSorted((a, b) => compareNames(`${a.cluster} ${a.path}`, `${b.cluster} ${b.path}`))
+      .map((upload) => summariseUpload(upload, contextOf(upload)));
+  const [successes, failures] = [summarise(succeeded), summarise(failed)];
+  const details = [...successes, ...failures].flatMap((summary) => summary.details);
   const outcomes = [
-    ...(successes ?? []).map(({ outcome }) => outcome),
+    ...successes.map(({ outcome }) => outcome),
     ...(status === EXIT.ok ? [] : errors.map((message) => `Error: ${message}`)),
-    ...(failures ?? []).map(({ outcome }) => outcome),
+    ...failures.map(({ outcome }) => outcome),
   ];
   if (isInterrupted && run.uploads.length === 0)
     outcomes.push(

@@ -13,6 +13,8 @@ export type ServerNames = {
   of(server: NamedServer): string;
   /** The sorted names as a phrase, such as `web1 and web2`. */
   list(servers: readonly NamedServer[]): string;
+  /** The same for servers that another server has named by their entries in its `peers.txt`. */
+  listEntries(entries: readonly string[]): string;
 };
 
 /**
@@ -35,7 +37,23 @@ export function createServerNames(known: readonly NamedServer[]): ServerNames {
     return printable(host === null ? best.address : `${host} (${best.address})`);
   }
 
-  return { of, list: (servers) => joinNames([...new Set(servers.map(of))].toSorted(compareNames)) };
+  function ofEntry(entry: string): string {
+    const host = entry.replace(/:\d+$/, "");
+    const matches = [...new Set(byAddress.values())].filter(
+      ({ address, hostname }) =>
+        address === entry ||
+        address?.startsWith(`${entry}:`) === true ||
+        (hostname !== null && `${host}.`.startsWith(`${hostname}.`)),
+    );
+    return matches.length === 1 && matches[0] !== undefined ? of(matches[0]) : printable(entry);
+  }
+
+  const join = (names: readonly string[]): string => joinNames([...new Set(names)].toSorted(compareNames));
+  return {
+    of,
+    list: (servers) => join(servers.map(of)),
+    listEntries: (entries) => join(entries.map(ofEntry)),
+  };
 }
 
 function shortNameOf(server: NamedServer): string {

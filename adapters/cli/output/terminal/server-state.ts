@@ -3,23 +3,22 @@ import { unreachable } from "../../../../kernel/assert.ts";
 import type { Silence, Surveyed } from "../../../../kernel/client/survey.ts";
 import type { Missing } from "../../../../kernel/report.ts";
 import { problemsSentence, silenceSentence } from "../servers.ts";
-import { printable } from "../text.ts";
 import { type Denial, denialWords, refusalAt } from "../unreachable.ts";
-import { groupBy, joinNames, relativeTime } from "./format.ts";
+import { groupBy, relativeTime } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
 
 /** A server of a survey. With a denial, it is running but has not responded to this user. */
 export type SurveyedServer = Surveyed & { readonly denial: Denial | null };
 
 /** Why a server does not have the uploaded version yet, as a phrase that follows its name. */
-export function describeMissing(server: Missing, nowMs: number): string {
+export function describeMissing(server: Missing, names: ServerNames, nowMs: number): string {
   const denial = refusalAt(server.address);
   if (denial !== null) return denialWords(denial);
   const problems = problemsSentence(server.problems);
-  return describeCause(server, nowMs) + (problems === "" ? "" : ` (${problems})`);
+  return describeCause(server, names, nowMs) + (problems === "" ? "" : ` (${problems})`);
 }
 
-function describeCause(server: Missing, nowMs: number): string {
+function describeCause(server: Missing, names: ServerNames, nowMs: number): string {
   const { cause = "pending", share = 0, waitsFor = [] } = server;
   const percent = `${Math.floor(100 * share)}%`;
   switch (cause) {
@@ -34,7 +33,7 @@ function describeCause(server: Missing, nowMs: number): string {
     case "check":
       return "running the check hook";
     case "canary":
-      return `waiting for the canary ${waitsFor.length === 1 ? "server" : "servers"} ${joinNames(waitsFor.map(printable))}`;
+      return `waiting for the canary ${waitsFor.length === 1 ? "server" : "servers"} ${names.listEntries(waitsFor)}`;
     case "after":
       return "running the after hook";
     case "unconfirmed":

@@ -115,7 +115,7 @@ function statusOfPath(
     const live = group.filter(({ state }) => state === "complete");
     const pending = groupBy(
       group.filter(({ state }) => state !== "complete"),
-      ({ hold }) => describeHold(hold),
+      ({ hold }) => describeHold(hold, names),
     );
     const listOf = (some: readonly Copy[]): string => names.list(some.map(({ server }) => server));
     const states = [
@@ -137,11 +137,11 @@ function statusOfPath(
   return { rows, outdated: expected.filter((server) => server.answered && !current.has(server)) };
 }
 
-function describeHold(hold: Hold | undefined): string {
+function describeHold(hold: Hold | undefined, names: ServerNames): string {
   if (hold === undefined) return "downloading";
   if (hold.isChecked) return "running the check hook";
   const step = hold.step === null ? "" : ` (canary step ${hold.step} of ${hold.steps})`;
-  return `waiting for ${joinNames(hold.waitsFor.map(printable))}${step}`;
+  return `waiting for ${names.listEntries(hold.waitsFor)}${step}`;
 }
 
 function describeOutdated(

@@ -101,7 +101,7 @@ function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNa
         unusualSilence(server) === null &&
         refusalAt(server.address) === null;
       const state =
-        describeMissing(server, nowMs) + (willCatchUp ? "; it will catch up when it returns" : "");
+        describeMissing(server, names, nowMs) + (willCatchUp ? "; it will catch up when it returns" : "");
       return { name: names.of(server), state };
     }),
   ].toSorted((a, b) => compareNames(a.name, b.name));
