@@ -111,7 +111,10 @@ test("Ctrl-C at the question for a passphrase ends the command, and no other one
   client.stdout?.on("data", (bytes: Buffer) => (shown += bytes.toString()));
   await until("it asks", () => shown.includes("Enter passphrase"));
   client.stdin?.end("\u0003");
-  expect(await ended).toMatchObject({ status: 130, stdout: expect.stringContaining("SIGINT: ") });
+  expect(await ended).toMatchObject({
+    status: 130,
+    stdout: expect.stringContaining("nothing was uploaded."),
+  });
   expect(shown.match(/Enter passphrase/g)).toHaveLength(1);
 });
 
