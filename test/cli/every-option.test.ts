@@ -161,6 +161,7 @@ describe("the client", () => {
       "--trusted-keys",
       "--multiple",
       "--print-progress",
+      "--plain",
     ];
     if (name === "put-file") OURS.push("--source"); // the name that help shows
     const ENDS = ["--early-timeout", "--early-fraction", "--early-hosts", "--deadline"]; // of `upload`, which has none there
