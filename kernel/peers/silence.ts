@@ -174,10 +174,13 @@ export function answerLacks(node: NodeState, address: Address): void {
     each.silence = newSilence("tcp", node.now.mono, AGAIN_MS);
 }
 
-/** A listed address has answered over TCP. */
+/** A listed address has answered over TCP. Probes that failed before no longer indicate a closed port: it may have been down. */
 export function pageCame(node: NodeState, address: Address): void {
   const place = node.gossip.view.listed.get(address);
-  if (place !== undefined && !isOwnPlace(node, place)) node.peers.pageAt = node.now.mono;
+  if (place === undefined || isOwnPlace(node, place)) return;
+  node.peers.pageAt = node.now.mono;
+  if (place.silence?.of === "tcp" && place.silence.told === null)
+    Object.assign(place.silence, { unanswered: 0, found: null });
 }
 
 function newSilence(of: Silence["of"], now: MonoMs, wait: number): Silence {
