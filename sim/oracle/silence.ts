@@ -140,7 +140,9 @@ export function createSilence(): Silence {
       if (mark !== "problem") return;
       known.told.add(address);
       if (doubt || known.changed.has(address)) return;
-      const isHeard = time - heardAt(known, address) < HEARD;
+      // A peer that has only ever sent from a second address cannot be matched to its listed one.
+      const senders = known.machineAt.has(address) ? [address] : [...known.verified];
+      const isHeard = senders.some((each) => time - heardAt(known, each) < HEARD);
       if (what.includes(CLOSED) && !isHeard)
         throw new Violation(
           "silence_untold",
