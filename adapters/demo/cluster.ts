@@ -10,7 +10,7 @@ import { newKeyPair } from "../keys/pair.ts";
 
 const SERVER = fileURLToPath(new URL("../daemon/main.js", import.meta.url));
 const CLIENT = fileURLToPath(new URL("../cli/main.js", import.meta.url));
-const START_MS_MAX = 10_000;
+const START_MS_MAX = 60_000;
 const STOP_MS_MAX = 6_000;
 
 export type Cluster = {

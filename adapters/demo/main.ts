@@ -17,7 +17,7 @@ import { fileURLToPath } from "node:url";
 import { type Cluster, createCluster, pause } from "./cluster.ts";
 import { readTree } from "./tree.ts";
 
-const CATCH_UP_MS_MAX = 20_000;
+const CATCH_UP_MS_MAX = 60_000;
 const DEFAULT_SOURCE = fileURLToPath(new URL("../../../docs", import.meta.url)); // of the package
 const USAGE = `Usage: npm start [-- [--once] [DIRECTORY]]
 
