@@ -1,5 +1,5 @@
 /** The simulator as a program: seeds or a script in, a verdict and a digest out. */
-import { exitOnClosedPipe } from "./cli/command.ts";
+import { exitOnClosedPipe } from "./cli/closed-pipe.ts";
 import { runLine } from "./cli/commands.ts";
 
 exitOnClosedPipe();

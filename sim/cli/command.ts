@@ -14,16 +14,6 @@ export const EXIT = {
   closedPipe: 141,
 } as const;
 
-/** Exits quietly when the reader of a pipe closes it, as `head` does. The status is not 0, because the run is unfinished. */
-export function exitOnClosedPipe(): void {
-  for (const stream of [process.stdout, process.stderr]) {
-    stream.on("error", (error: NodeJS.ErrnoException) => {
-      if (error.code !== "EPIPE") throw error;
-      process.exit(EXIT.closedPipe);
-    });
-  }
-}
-
 export function say(text: string): void {
   process.stdout.write(`${text}\n`);
 }

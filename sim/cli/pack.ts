@@ -27,6 +27,20 @@ const PROJECT = fileURLToPath(new URL("../..", import.meta.url));
 const KERNEL = join(PROJECT, "kernel");
 const PLAYED = join(PROJECT, "sim/run/played.ts");
 
+const runningBuilds = new Set<Promise<unknown>>();
+
+const trackedBuild: typeof build = (options) => {
+  const running = build(options).finally(() => runningBuilds.delete(running));
+  runningBuilds.add(running);
+  return running;
+};
+
+/** Calls `action` once no build is running. If the process exits during a build, esbuild prints a Go stack trace. */
+export async function afterBuilds(action: () => void): Promise<void> {
+  while (runningBuilds.size > 0) await Promise.allSettled(runningBuilds);
+  action();
+}
+
 /** No bug, one, or several at different places. */
 export type Planted = Change | readonly Change[] | null;
 
@@ -110,7 +124,7 @@ export async function bundled(
 
 async function built(mutant: Planted, own: Own, options: BuildOptions): Promise<readonly string[]> {
   if (own.cast != null && !existsSync(own.cast)) throw new Usage(`${resolve(own.cast)}: no such file`);
-  const { outputFiles } = await build({
+  const { outputFiles } = await trackedBuild({
     ...options,
     absWorkingDir: PROJECT,
     bundle: true,

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { pack, PACKED_FLAGS } from "../../sim/cli/pack.ts";
+import { afterBuilds, bundled, pack, PACKED_FLAGS } from "../../sim/cli/pack.ts";
 import { formatDuration } from "../../sim/cli/text.ts";
 
 test("exits with status 141 and no stack trace when the reader closes the pipe", {
@@ -16,6 +16,15 @@ test("exits with status 141 and no stack trace when the reader closes the pipe",
   child.stdout.destroy();
   const [errors] = await Promise.all([text(child.stderr), once(child, "exit")]);
   expect({ status: child.exitCode, errors }).toEqual({ status: 141, errors: "" });
+});
+
+test("waits for a running build before it exits", { timeout: 120_000 }, async () => {
+  const events: string[] = [];
+  const building = bundled(new URL("../../sim/cli/code.ts", import.meta.url), null, {});
+  const exiting = afterBuilds(() => events.push("exit"));
+  expect(events).toEqual([]);
+  await Promise.all([building, exiting]);
+  expect(events).toEqual(["exit"]);
 });
 
 test.each([

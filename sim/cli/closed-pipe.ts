@@ -1,0 +1,19 @@
+/** Ends the simulator quietly when the reader of its output closes the pipe, as `head` does. */
+import { EXIT } from "./command.ts";
+import { afterBuilds } from "./pack.ts";
+
+/**
+ * The exit status is not 0, because the run is unfinished.
+ * @returns a function that removes the handler
+ */
+export function exitOnClosedPipe(): () => void {
+  const streams = [process.stdout, process.stderr];
+  const onError = (error: NodeJS.ErrnoException): void => {
+    if (error.code !== "EPIPE") throw error;
+    void afterBuilds(() => process.exit(EXIT.closedPipe));
+  };
+  for (const stream of streams) stream.on("error", onError);
+  return () => {
+    for (const stream of streams) stream.off("error", onError);
+  };
+}
