@@ -62,7 +62,7 @@ const NEEDS_PROOF: Refusal = {
   status: 401,
   reason: "Unauthorized",
   headers: { "WWW-Authenticate": 'Basic realm="any user name, and the page token as password"' },
-  body: "Sign in with any user name, and use the page token as the password. Run `ciruela-server token` on a server to print it.\n",
+  body: "Sign in with any user name, and use the page token as the password.\n",
 };
 
 /** To a client whose keys the cluster knows. */

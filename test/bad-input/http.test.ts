@@ -259,7 +259,7 @@ test("BK10 without a key the client warns, and the server refuses, as with 0.6.1
   const { status, stderr } = await endOf(client);
   expect([status, stderr.split("\n")[0]]).toEqual([
     3,
-    "warning: no private key was found, so servers will refuse uploads: create one with `ssh-keygen -t ed25519`, or name one with -i",
+    "warning: no private key was found, so servers will reject the upload: create one with `ssh-keygen -t ed25519`, or specify one with -i",
   ]);
   expect(stderr).toContain("signature_mismatch");
   await expectUnharmed();

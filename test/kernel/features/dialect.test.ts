@@ -88,7 +88,7 @@ test.each([
   ]);
   const [one] = problems(rig);
   expect(one?.about).toBe("download /site/x");
-  expect(one?.what).toContain("/J\\xfcrgen.txt is not UTF-8");
+  expect(one?.what).toContain("/J\\xfcrgen.txt is not valid UTF-8");
   expect(one?.what).toContain(addressOf(2));
   expect(one?.what).not.toContain(addressOf(1));
 });
