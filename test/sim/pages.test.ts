@@ -84,7 +84,7 @@ test("downloads, counts and directories are compared with what there is", () => 
     "/list-dir/site": { a: { image: "aaaa", signatures: [{ timestamp: "2023-11-14T22:13:20Z" }] } },
     "/metrics": metrics(1, 0),
     "/metrics as text": "# TYPE ciruela_downloads gauge\nciruela_downloads 1\n",
-    "words for systemd": "1 image, fetching 1",
+    "words for systemd": "1 image, downloading 1",
     "/overview/": { downloads: 1, all: {}, paths: {}, problems: [] },
   };
   const wrongWith = (more: Record<string, unknown>): string | null =>

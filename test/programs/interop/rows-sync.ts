@@ -370,7 +370,7 @@ export const SYNCS: readonly Row[] = [
       const wrongs = [
         ["/", '"/"'],
         ["/site/../etc", "/site/../etc"],
-        ["/site/.well-known/v1", '"/site/.well-known/v1" cannot be used: a part starts with a dot'],
+        ["/site/.well-known/v1", '"/site/.well-known/v1" cannot be used: a path component starts with a dot'],
       ] as const;
       for (const [path, says] of wrongs.slice(0, scene.isForeign("client") ? 1 : undefined))
         await isUnusable(scene, ["--append", `${scene.source(V1)}:${path}`, ...SHORT], says);
