@@ -142,7 +142,7 @@ test("ten deploys, of which some go wrong", async () => {
   const tried = endOf(deploying("six", {}, true));
   await comes();
   await until("the page says what they wait for", async () =>
-    holdWords((await pageOf(5)).hold).startsWith("canary release, step 1 of 2: waits for"),
+    holdWords((await pageOf(5)).hold).startsWith("canary rollout, step 1 of 2: waiting for"),
   );
   const status = await rig.client(["status", "-d", DEST, rig.addressOf(1)]);
   expect(status.stdout).toMatch(/downloading .*\(canary rollout, step 1 of 2: waiting for /);
