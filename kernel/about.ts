@@ -1,7 +1,14 @@
+/**
+ * The catalog of problems that a server can report to its operator, and a map that limits the number of problems per
+ * kind.
+ *
+ * Each problem is identified by its subject, such as `damage of /site/current`. The status page serialises the subject
+ * as `about`.
+ */
 import { keyOf, type VPath } from "./ids.ts";
 
 /**
- * Every kind of problem (`about` on the status page), with its cause and its remedy. `docs/reference/server.md` shows this table, and
+ * Every kind of problem, with its cause and its remedy. `docs/reference/server.md` shows this table, and
  * `test/adapters/problem-kinds.test.ts` triggers each kind.
  */
 export const PROBLEMS = {
@@ -124,18 +131,19 @@ export const PROBLEMS = {
   "listing of PATH": ["A peer sent an invalid listing for this path.", "Upgrade or restart that peer."],
 } as const satisfies Readonly<Record<string, readonly [happened: string, remedy: string]>>;
 
-/** A row of the table: capitals stand for a name. */
+/** A key of `PROBLEMS`. A word in capitals, such as PATH or ADDRESS, is a placeholder. */
 export type Kind = keyof typeof PROBLEMS;
-/** A row with a name in the place of its capitals. */
+/** Replaces the placeholder in a problem kind (KEY, PATH, PLACE or ADDRESS) with any string. */
 type Named<Text extends string> = Text extends `${infer Before}${"KEY" | "PATH" | "PLACE" | "ADDRESS"}`
   ? `${Before}${string}`
   : Text;
+/** Identifies one problem: its kind with the placeholder filled in, such as `damage of /site/current`. */
 export type About = Kind extends infer Each ? (Each extends string ? Named<Each> : never) : never;
 
 const ROWS = Object.keys(PROBLEMS);
 const KINDS = ROWS.map((row) => row.replace(/(KEY|PATH|PLACE|ADDRESS)$/, ""));
 
-/** The key of the directory that a problem is about; null where it is about none. */
+/** Returns the key of the configured directory that a problem concerns, or null if it concerns no directory. */
 export function directoryOfProblem(about: string): string | null {
   for (const row of ROWS) {
     const kind = row.replace(/(KEY|PATH)$/, "");
@@ -146,7 +154,10 @@ export function directoryOfProblem(about: string): string | null {
   return null;
 }
 
-/** What is known, by what it is about. Each kind has so many places of its own: one never keeps out another. */
+/**
+ * A map keyed by problem subject that counts its entries per kind, so that a flood of one kind cannot crowd out the
+ * others.
+ */
 export class ByAbout<Value> extends Map<About, Value> {
   readonly #taken = new Map<string, number>();
 
@@ -154,7 +165,7 @@ export class ByAbout<Value> extends Map<About, Value> {
     return this.has(about) || this.countOf(kindOf(about)) < max;
   }
 
-  /** @param kind  a row of the table without the name in capitals */
+  /** Returns the number of problems of one kind. `kind` is a key of `PROBLEMS` without its placeholder. */
   countOf(kind: string): number {
     return this.#taken.get(kind) ?? 0;
   }
@@ -180,7 +191,7 @@ function kindOf(about: About): string {
   return KINDS.find((each) => about.startsWith(each)) ?? about;
 }
 
-/** Short names of the kinds, such as `keep_list` and `damage`, each with the number of its problems. */
+/** Returns the number of problems of each kind, under short names such as `keep_list` and `damage`. */
 export function countByKind(problems: ByAbout<unknown>): readonly (readonly [kind: string, count: number])[] {
   return KINDS.map((kind) => [
     kind.replace(/(:| of| in)? $/, "").replaceAll(/[ -]/g, "_"),

@@ -1,4 +1,4 @@
-/** Paths of which a server knows a newer version than the one that it shows. */
+/** Finds outdated paths: paths for which this server knows of a newer version than the one it serves. */
 import { awaited, canaryOf } from "./canary/plans.ts";
 import { getEntry } from "./catalog/catalog.ts";
 import { compareVersions, type Rank } from "./catalog/version.ts";
@@ -7,7 +7,9 @@ import type { NodeState } from "./node/state.ts";
 
 const UNSTORED = "download ";
 
-/** A version that waits for the servers of a canary release is not due yet. */
+/**
+ * Returns the outdated paths. A version that is waiting for earlier canary servers is not due yet and does not count.
+ */
 export function pathsBehind(node: NodeState): ReadonlySet<VPath> {
   const paths = new Set<VPath>();
   for (const { path, promised } of node.downloads.running.values()) {
@@ -17,13 +19,15 @@ export function pathsBehind(node: NodeState): ReadonlySet<VPath> {
   for (const { path, light } of node.reconcile.backlog) if (!light) paths.add(path);
   for (const [path, { isMissing }] of node.catalog.rare) if (isMissing) paths.add(path);
   for (const path of node.hooks.marks.keys()) if (refusedAt(node, path) !== null) paths.add(path);
-  // Between two attempts only the problem remembers an image that the disk refuses.
+  // Between retries of a download that failed on a disk error, only the problem list records that the path is outdated.
   for (const about of node.problems.list.keys())
     if (about.startsWith(UNSTORED)) paths.add(about.slice(UNSTORED.length) as VPath);
   return paths;
 }
 
-/** The newer version that the check of this server keeps out. */
+/**
+ * Returns the version that this server's `check` hook rejected at `path`, if it is newer than the committed version.
+ */
 export function refusedAt({ hooks, catalog }: NodeState, path: VPath): Rank | null {
   const refused = hooks.marks.get(path)?.refused ?? null;
   if (refused === null) return null;

@@ -1,6 +1,6 @@
-/** Maps with a bound. A `Map` keeps the order of insertion, so its first key is the oldest. */
+/** Helpers for maps with a size limit. A `Map` iterates in insertion order, so its first key is the oldest. */
 
-/** The entry becomes the newest, also where the map had the key. */
+/** Inserts or refreshes `key` as the newest entry, then evicts the oldest entries until at most `max` remain. */
 export function setNewest<Key, Value>(map: Map<Key, Value>, key: Key, value: Value, max: number): void {
   map.delete(key);
   dropOldest(map.set(key, value), max);

@@ -1,15 +1,24 @@
-/** A version that some servers try first: which these are, and what comes back when one of them has trouble. */
+/**
+ * The plan of a canary release: which servers try a version first, and which image to roll back to if it fails on one
+ * of them.
+ */
 import type { ImageId, MachineId } from "./ids.ts";
 
 export type CanaryPlan = {
-  /** Servers of each step. All others are the last one, and have no place here. */
+  /** The servers in each canary step. All unlisted servers form an implicit last step. */
   readonly steps: readonly (readonly MachineId[])[];
-  /** The image that was there, signed for a moment later than the version; null: nothing was there. */
+  /**
+   * The pre-signed rollback to the previous image, or null if the path was empty. The wire format calls it `retreat`.
+   */
   readonly retreat: Retreat | null;
 };
+/**
+ * The previous image, signed in advance with a timestamp just after that of the canary version so that it supersedes
+ * it.
+ */
 export type Retreat = {
   readonly image: ImageId;
-  /** Milliseconds since 1970. */
+  /** Signing time, in milliseconds since the Unix epoch. */
   readonly timestamp: number;
   readonly signatures: readonly Uint8Array[];
 };

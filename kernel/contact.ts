@@ -1,15 +1,14 @@
-/**
- * What can be wrong with the way to a server, and what to do: in problems, in the log, on the page and in all commands the same
- * words.
- */
+/** Connectivity errors and their messages. Problems, logs, the dashboard and all commands share this wording. */
+
+/** The ways in which connectivity to a server can fail. */
 export type Contact =
-  /** Neither a datagram nor an answer comes from it. */
+  /** We receive neither UDP datagrams nor TCP responses from the server. */
   | "unreachable"
-  /** Some of its answers come, and others not in time. */
+  /** The server responds to some requests, but others time out. */
   | "slow"
-  /** It answers over TCP, and no datagram comes from it. */
+  /** The server responds over TCP, but none of its datagrams arrive. */
   | "tcp_only"
-  /** Its datagrams come, and it does not answer over TCP. */
+  /** The server's datagrams arrive, but it does not respond over TCP. */
   | "udp_only";
 
 type Words = { readonly what: string; readonly remedy: (port: string) => string };
@@ -40,17 +39,17 @@ export function isContact(value: unknown): value is Contact {
 }
 
 /**
- * What goes behind the name of the server.
+ * Formats a connectivity error and its remedy, to be printed after the server's name.
  *
- * @param address  `HOST:PORT`, or null where that is not known
- * @param heard  when or by which server it was heard last, in words; empty where that says nothing
+ * @param address  `HOST:PORT`, or null if unknown
+ * @param heard  text that says when or by whom the server was last seen; empty to omit it
  */
 export function contactWords(contact: Contact, address: string | null, heard = ""): string {
   const { what, remedy } = WORDS[contact];
   return `${what}${heard === "" ? "" : ` (${heard})`}: ${remedy(portOf(address))}`;
 }
 
-/** Of a server that misses the datagrams of all others, which hear each other. */
+/** Formats the error for a server that receives no datagrams although the other servers can reach each other. */
 export function wordsOfDeaf(name: string, address: string): string {
   const remedy = `open ${portOf(address)} on ${name} for UDP in both directions, and check that the other servers list it in their peers.txt`;
   return `${name} receives no UDP traffic from any other server: ${remedy}`;

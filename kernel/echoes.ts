@@ -1,6 +1,9 @@
+/** Orders problems so that root causes come before their consequences. */
+
 /**
- * Problems that often follow from another one: a server that hears no other has a problem for each peer, and a full disk one for
- * each download. Short lists show them last, so that they hide no cause.
+ * Matches problems that are often caused by another problem. For example, an isolated server has a problem for each
+ * peer, and a full disk causes one for each download. Truncated lists show these last, so that they do not hide the
+ * cause.
  */
 const ECHO = /^(?:peer|key of|connections of|download|removal of|cleanup of) /;
 
@@ -8,7 +11,7 @@ export function isEcho(about: string): boolean {
   return ECHO.test(about);
 }
 
-/** Otherwise in the order in which they are given. */
+/** Moves secondary problems to the end of the list, preserving the order otherwise. */
 export function causesFirst<Each extends { readonly about: string }>(all: readonly Each[]): readonly Each[] {
   return [...all.filter(({ about }) => !isEcho(about)), ...all.filter(({ about }) => isEcho(about))];
 }

@@ -1,4 +1,7 @@
-/** Everything a node or an uploader can want. An effect is a wish until its event returns. */
+/**
+ * Effects: all the I/O that the kernel can request, for both servers and clients. The kernel must not assume that an
+ * effect has taken place until the corresponding event arrives.
+ */
 import type { Hook } from "./config.ts";
 import type { HookEvent } from "./hook-events.ts";
 import type { Address, ConnId, ImageId, OpId } from "./ids.ts";
@@ -10,33 +13,33 @@ import type { SignatureCheck } from "./signature/payload.ts";
 import type { DiskRequest, Place } from "./storage/request.ts";
 
 export type Effect =
-  /** `sealed`: with the first key of the cluster. */
+  /** Sends a UDP datagram. If `sealed` is set, it is encrypted with the first cluster key. */
   | {
       readonly kind: "send_datagram";
       readonly to: Address;
       readonly bytes: Uint8Array;
       readonly sealed?: true;
     }
-  /** Opens a connection; answered by `conn_open` or `conn_closed` with the same id. */
-  /** `tls`: only to a server that has a key of the cluster. */
+  /** Opens a connection. Completes with `conn_open` or `conn_closed` for the same ID. */
+  /** If `tls` is set, the connection only succeeds if the server has a cluster key. */
   | { readonly kind: "dial"; readonly conn: ConnId; readonly address: Address; readonly tls?: true }
-  /** `told`: answered by `sent`, once for each. */
+  /** Sends a frame. If `told` is true, the adapter reports its transmission with one `sent` event. */
   | {
       readonly kind: "send_frame";
       readonly conn: ConnId;
       readonly bytes: Uint8Array;
       readonly told: boolean;
-      /** It asks for an index: the answer may be as long as a message can be. */
+      /** Set if the frame requests an index, in which case the response may be as large as the maximum message size. */
       readonly asksIndex?: true;
     }
   | { readonly kind: "close"; readonly conn: ConnId }
   | { readonly kind: "disk"; readonly op: OpId; readonly request: DiskRequest }
   | { readonly kind: "verify"; readonly op: OpId; readonly checks: readonly SignatureCheck[] }
-  /** BLAKE2b-256 of bytes too many to hash inside a decision. */
+  /** Computes the BLAKE2b-256 hash of data that is too large to hash within a kernel step. */
   | { readonly kind: "digest"; readonly op: OpId; readonly bytes: Uint8Array }
-  /** `port`: of a name that has none; without it the one that the user has set. */
+  /** Resolves a host name. `port` applies if the name has none, and defaults to the port that the user configured. */
   | { readonly kind: "resolve"; readonly op: OpId; readonly name: string; readonly port?: number }
-  /** A status page of a configured peer: how a server that no peer lists yet learns the base directories. */
+  /** Fetches a peer's status page. This is how a server that no peer lists yet discovers the base directories. */
   | {
       readonly kind: "http_get";
       readonly op: OpId;
@@ -46,13 +49,13 @@ export type Effect =
       /** Waits twice as long as usual for the response. */
       readonly extendedTimeout?: true;
     }
-  /** Runs a command of the operator; answered by `hook_done`. */
+  /** Runs a hook command. Completes with `hook_done`. */
   | ({ readonly kind: "run_hook"; readonly op: OpId } & HookRun)
-  /** Stops the command; `hook_done` follows all the same. */
+  /** Stops a running hook. A `hook_done` event still follows. */
   | { readonly kind: "end_hook"; readonly op: OpId }
-  /** For the log and the simulator: an event of the log and its members. Decides nothing. */
+  /** Emits a structured log event, which the simulator also observes. It has no effect on the protocol. */
   | LogLine
-  /** Of simulated clients, which have no log. */
+  /** Emits a trace event, named by `mark`. Used by simulated clients, which have no log. */
   | {
       readonly kind: "trace";
       readonly mark:
@@ -64,38 +67,41 @@ export type Effect =
         | "block_missed";
       readonly fields: TraceFields;
     }
-  /** Signs each payload with every key of the user; answered by `signed`. */
+  /** Signs each payload with each of the user's keys. Completes with `signed`. */
   | {
       readonly kind: "sign";
       readonly op: OpId;
-      /** Milliseconds since 1970, as in the payloads. */
+      /** The timestamp contained in the payloads, in milliseconds since the Unix epoch. */
       readonly timestamp: number;
       readonly payloads: readonly Uint8Array[];
     }
-  /** For the user of an uploader. */
+  /** Reports upload progress to the user. */
   | { readonly kind: "report"; readonly report: Report }
-  /** A server has read its disk, and others may connect. A reader has the index, and takes questions for blocks. */
+  /**
+   * Signals that a server has scanned its disks and accepts connections, or that a reader has its index and accepts
+   * block requests.
+   */
   | { readonly kind: "ready" }
-  /** A new server has learnt its mode from the others; answered by `security_changed`. */
+  /** Adopts the security mode that a new server has learnt from its peers. Completes with `security_changed`. */
   | { readonly kind: "settle_mode"; readonly mode: KeyedMode }
   /** Requests a `space` event before the next periodic one. */
   | { readonly kind: "measure_space" }
-  /** Answers `want_blocks`, once for each block: its verified bytes, or why it does not come. */
+  /** Responds to `want_blocks`, once per block, with either the verified bytes or an error code. */
   | {
       readonly kind: "block";
       readonly block: number;
       readonly given: Result<Uint8Array, BlockCode>;
     }
-  /** It cannot begin; nothing follows. */
+  /** Reports a fatal start-up error. No further effects follow. */
   | { readonly kind: "failed"; readonly code: string; readonly detail: string }
-  /** After `stop`: everything that had to reach the disk has reached it. */
+  /** Confirms a `stop` event after all required disk writes have completed. */
   | { readonly kind: "stopped" };
 
-/** Why a reader that lives on does not give a block. */
+/** The reason why a long-lived reader, such as a mount, failed to fetch a block. */
 export type BlockCode =
-  | "gone" // all servers have refused it
-  | "may_not_read" // the same, and one because of the user's keys
-  | "forged" // no server gives it, and one has sent other bytes
+  | "gone" // every server refused the request
+  | "may_not_read" // every server refused, at least one because the user is not authorised
+  | "forged" // no server supplied the block, and at least one sent wrong data
   | "deadline"
   | "stopped";
 
@@ -105,11 +111,11 @@ export type HookRun = {
   readonly event: HookEvent;
   readonly hook: Hook;
   readonly place: Place;
-  /** Of the complete tree that has no name yet; null for the tree at its name. */
+  /** Tag of the stage that holds the uncommitted tree, or null to run the hook on the committed tree. */
   readonly stage: string | null;
   readonly image: ImageId;
-  /** Null: nothing was there. */
+  /** The previous image at the path, or null if there was none. */
   readonly old: ImageId | null;
-  /** As `list_changes` says them. */
+  /** The list of changed files, as returned by the `list_changes` disk request. */
   readonly changes: Uint8Array;
 };

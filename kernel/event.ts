@@ -1,4 +1,7 @@
-/** Everything that happens to a node or an uploader. Time comes beside it, as an argument of `step`. */
+/**
+ * Events: all the inputs to the kernel, for both servers and clients. The current time is passed separately, as an
+ * argument of `step`.
+ */
 import type { DirectoryConfig, KeyRing, ServerSettings } from "./config.ts";
 import type { Address, ConnId, Digest, OpId, UnixMs } from "./ids.ts";
 import type { KeepFile, ListPlace } from "./keep-list.ts";
@@ -10,35 +13,35 @@ import type { Proof, Seal, Security } from "./security.ts";
 import type { ByteString } from "./text.ts";
 
 export type Event =
-  /** `seal`: it was sealed with a key of the cluster, and `bytes` is what was in it. Absent: it came in plain. */
+  /** A UDP datagram arrived. If `seal` is set, it was encrypted with a cluster key and `bytes` is the plaintext. */
   | { readonly kind: "datagram"; readonly from: Address; readonly bytes: Uint8Array; readonly seal?: Seal }
-  /** A sealed datagram that no key of this server opens: told once a second at most for each address. */
+  /** An encrypted datagram arrived that none of our keys can decrypt. Reported at most once a second per address. */
   | { readonly kind: "datagram_unopened"; readonly from: Address }
-  /** A connection is ready for frames: one that we dialled, or one that was accepted. */
+  /** An outgoing or incoming connection has completed its handshake and is ready for frames. */
   | {
       readonly kind: "conn_open";
       readonly conn: ConnId;
       readonly address: Address;
       readonly side: ConnSide;
-      /** The header `ciruela-features` of the other side, as it came; absent when it sent none. */
+      /** The raw `ciruela-features` header that the remote side sent, if any. */
       readonly offer?: string | undefined;
-      /** What the other side has proved. Absent: nothing, or the connection is in plain. */
+      /** How the remote side authenticated. Absent if it did not, or if the connection is unencrypted. */
       readonly proof?: Proof;
     }
-  /** One unfragmented binary message. The bytes belong to the receiver. */
+  /** A complete binary message arrived. The kernel takes ownership of `bytes`. */
   | { readonly kind: "frame"; readonly conn: ConnId; readonly bytes: Uint8Array }
-  /** A long frame goes on coming: told every second or so, to clients. */
+  /** A large frame is still being received. Delivered to clients about once a second. */
   | { readonly kind: "arriving"; readonly conn: ConnId }
-  /** A frame has gone out as far as this process can see, and does not fill its memory any more. In order. */
+  /** A frame has been handed to the operating system and no longer uses our memory. Delivered in sending order. */
   | { readonly kind: "sent"; readonly conn: ConnId }
-  /** The end of a connection, also of a dial that failed; nothing follows for this id. */
+  /** A connection closed, or a connection attempt failed. This is the last event for its ID. */
   | { readonly kind: "conn_closed"; readonly conn: ConnId; readonly why: CloseReason }
   | { readonly kind: "disk_done"; readonly op: OpId; readonly result: DiskResult }
-  /** A long request goes on: told every second or so. */
+  /** Heartbeat of a long disk request that is still making progress. Delivered about once a second. */
   | { readonly kind: "disk_moves"; readonly op: OpId }
-  /** Answers `verify`: which of its checks hold, in their order. */
+  /** Completes a `verify` effect. `holds` has one result per signature check, in the same order. */
   | { readonly kind: "verified"; readonly op: OpId; readonly holds: readonly boolean[] }
-  /** Answers `sign`: of each payload the signatures by all keys, 64 bytes each. */
+  /** Completes a `sign` effect. Each payload has one 64-byte signature per key. */
   | {
       readonly kind: "signed";
       readonly op: OpId;
@@ -46,43 +49,49 @@ export type Event =
       readonly signatures: readonly (readonly Uint8Array[])[];
     }
   | { readonly kind: "digested"; readonly op: OpId; readonly digest: Digest }
-  /** Answers `resolve`; empty when the name does not resolve. */
+  /** Completes a `resolve` effect. `addresses` is empty if the name does not resolve. */
   | { readonly kind: "resolved"; readonly op: OpId; readonly addresses: readonly Address[] }
-  /** Answers `http_get`; null when there was no answer of status 200. */
+  /** Completes an `http_get` effect. `body` is null unless the server responded with status 200. */
   | (ResponseInfo & {
       readonly kind: "http_got";
       readonly op: OpId;
       readonly body: Uint8Array | null;
-      /** What the clock of the server showed, in whole seconds (`Date`); absent when its answer did not say. */
+      /**
+       * The server's clock according to the `Date` header, which has a resolution of one second. Absent without that
+       * header.
+       */
       readonly date?: UnixMs;
     })
   | { readonly kind: "hook_done"; readonly op: OpId; readonly end: HookEnd }
   | { readonly kind: "keys_changed"; readonly keys: KeyRing }
-  /** The cluster keys or the mode of this server are others from now on. */
+  /** This server's cluster keys or security mode have changed. */
   | { readonly kind: "security_changed"; readonly security: Security }
-  /** All directories as the operator wants them from now on, sorted by key. Not before `ready`. */
+  /** The configuration was reloaded. Contains all directories, sorted by key. Never delivered before `ready`. */
   | {
       readonly kind: "config_changed";
       readonly directories: readonly DirectoryConfig[];
-      /** Absent: as before. */
+      /** The new server settings. If absent, the settings are unchanged. */
       readonly settings?: ServerSettings;
     }
-  /** Files of the operator are wrong, so that what they said before goes on, or cannot be obeyed; with null they are sound again. */
+  /**
+   * Configuration files are invalid or cannot be applied, so their previous contents stay active. A null `why` clears
+   * the error.
+   */
   | { readonly kind: "files_kept"; readonly files: OperatorFiles; readonly why: string | null }
-  /** The images of a directory that stay whatever their age, as their file says it. */
+  /** A keep list was read. It names the images of a directory that must be retained regardless of their age. */
   | { readonly kind: "keep_list"; readonly place: ListPlace; readonly file: KeepFile }
-  /** The peer file, with its names resolved; replaces what was known. */
+  /** The peer list was read and its names were resolved. Replaces the previous list. */
   | {
       readonly kind: "peers_resolved";
       readonly peers: readonly ListedPeer[];
-      /** Names that lead nowhere, or to more than can count. */
+      /** Host names that resolve to no address or to too many addresses. */
       readonly troubles?: readonly NameTrouble[];
-      /** Some name has no address yet. */
+      /** Set if at least one host name has not been resolved yet. */
       readonly isPartial?: true;
     }
-  /** The places that are used: how much room they have now, and whether they can be written. */
+  /** Reports the free space and writability of each directory that the server stores data in. */
   | { readonly kind: "space"; readonly places: readonly Space[] }
-  /** Asks a reader that lives on for blocks. `isAhead`: they come after those that are wanted now. */
+  /** Requests blocks from a long-lived reader. `isAhead` marks read-ahead, which has lower priority. */
   | {
       readonly kind: "want_blocks";
       readonly first: number;
@@ -92,18 +101,18 @@ export type Event =
   | { readonly kind: "stop" }
   | { readonly kind: "wake" };
 
-/** `root`: of a directory, or null for the database. */
+/** Disk usage of one storage location. `root` identifies an image directory, or is null for the database. */
 export type Space = {
   readonly root: RootName | null;
   readonly totalBytes: number;
   readonly freeBytes: number;
-  /** Device and inode of the directory: another one has been put in its place, or mounted over it, when it differs. */
+  /** Device and inode of the directory. A change means that it was replaced or that something was mounted over it. */
   readonly identity?: string;
-  /** A try to write there has waited for a minute. */
+  /** Set if a test write to this location has been blocked for a minute. */
   readonly isFrozen?: true;
-  /** The mount points below a directory of images, as paths like `/a/b`. */
+  /** The mount points inside an image directory, as paths such as `/a/b`. */
   readonly mounts?: readonly ByteString[];
-  /** Why the server cannot write there. */
+  /** The error that prevents the server from writing to this location. */
   readonly refusal?: { readonly code: FsCode; readonly detail: string };
 };
 export type OperatorFiles =
@@ -114,13 +123,13 @@ export type OperatorFiles =
   | "page tokens"
   | "certificate";
 export type ConnSide = "dialled" | "accepted";
-/** `left`: the peer list does not name this address any more, and it counts for a while yet. */
+/** An entry of the peer list. `left` is set during the grace period after the address was removed from the list. */
 export type ListedPeer = { readonly address: Address; readonly name: string; readonly left?: true };
 export type NameTrouble = { readonly name: string; readonly what: string };
 
 export type CloseReason =
-  | "refused" // no program listens, or it is no server of ours
-  | "closed" // the other side ended it
-  | "silent" // no answer to the handshake in time, or no byte for the silence bound
-  | "broken" // reset, or a frame outside the rules
-  | "asked"; // our own `close`
+  | "refused" // nothing is listening, or the listener is not a Ciruela server
+  | "closed" // the remote side closed the connection
+  | "silent" // the handshake or the idle timer timed out
+  | "broken" // the connection was reset, or a frame violated the protocol
+  | "asked"; // we closed the connection with a `close` effect

@@ -1,4 +1,4 @@
-/** Whether a server is to be restarted, and whether it is to be used, in the sense of Kubernetes' probes. */
+/** Liveness and readiness checks, with the same meaning as Kubernetes probes. */
 import type { NodeState } from "./node/state.ts";
 
 export type Health = { readonly ok: boolean; readonly reason: string };
@@ -10,7 +10,9 @@ const REASONS: Readonly<Record<NodeState["life"]["phase"], string>> = {
   failed: "the server has failed: see its log for the reason",
 };
 
-/** A problem is no reason to restart a server: it goes on by itself when the cause is gone. */
+/**
+ * Reports whether the server is alive. Problems do not affect liveness, because the server recovers without a restart.
+ */
 export function liveness({ life: { phase } }: NodeState): Health {
   return phase === "failed" ? { ok: false, reason: REASONS.failed } : { ok: true, reason: "ok" };
 }
@@ -19,7 +21,7 @@ export function readiness({ life: { phase } }: NodeState): Health {
   return { ok: phase === "running", reason: REASONS[phase] };
 }
 
-/** One line for `systemctl status`. */
+/** Formats a one-line summary of the server's state for `systemctl status`. */
 export function healthWords({ life: { phase }, catalog, downloads, problems }: NodeState): string {
   if (phase !== "running") return REASONS[phase].replace(/^the server is /, "");
   const fetching = downloads.running.size === 0 ? "" : `, downloading ${downloads.running.size}`;

@@ -1,19 +1,21 @@
+/** The events at which a server runs a hook, that is, a command configured by its operator. */
+
 /**
- * The events at which a server runs a command of its operator, in the order in which a version meets them. An event's name is its
- * option in `server.yaml`, its member in reports, and `CIRUELA_EVENT`; all of these follow from this table.
- * `docs/dev/architecture.md` says what else a new event needs.
+ * The hook events, in the order in which they occur for a version. An event's name is also its option in `server.yaml`,
+ * its field in reports and the value of `CIRUELA_EVENT`, which all derive from this table. `docs/dev/architecture.md`
+ * lists what else a new event needs.
  */
 const EVENTS = {
-  /** The command sees the complete tree of a version before that takes its name, and can refuse it. */
+  /** The `check` hook runs on the complete tree before it is committed, and can reject the version. */
   check: { succeeded: "passed", failed: "refused", when: "before a version goes live" },
-  /** The command runs once for each version that has taken its name. */
+  /** The `after` hook runs once for each version, after it has been committed. */
   after: { succeeded: "done", failed: "failed", when: "after a version goes live" },
 } as const;
 
 export type HookEvent = keyof typeof EVENTS;
 export const HOOK_EVENTS = Object.keys(EVENTS) as readonly HookEvent[];
 
-/** `succeeded`, `failed`: how a report calls the ends of the command. `when`: for `--check-config`. */
+/** A hook event's labels: `succeeded` and `failed` name its outcomes in reports, and `--check-config` prints `when`. */
 export type EventWords<Event extends HookEvent> = (typeof EVENTS)[Event];
 
 export function wordsOfEvent<Event extends HookEvent>(event: Event): EventWords<Event> {

@@ -1,36 +1,41 @@
-/** What the hooks of a server have said of a version: a part of its receipt. A server without hooks has none. */
+/**
+ * The results of a server's hooks for one version, which are sent as part of its receipt. A server without hooks sends
+ * none.
+ */
 import { byEvent, type EventWords, HOOK_EVENTS, type HookEvent, wordsOfEvent } from "./hook-events.ts";
 
-/** An event has null where the server has no such hook. */
+/** The outcome of each hook event, or null if the server has no hook for that event. */
 export type HookReport = {
   readonly [Event in HookEvent]: EventWords<Event>["succeeded" | "failed"] | null;
 } & {
-  /** How the one ended that did not succeed, such as `exit code 1`; empty when all did. */
+  /** How the failing hook ended, such as `exit code 1`. Empty if all hooks succeeded. */
   readonly how: string;
-  /** The last lines that it printed. */
+  /** The last lines of the failing hook's output. */
   readonly output: string;
 };
 
 export const NO_REPORT: HookReport = { ...byEvent(() => null), how: "", output: "" };
 
-/** The event whose command did not succeed; null when all did. */
+/** Returns the event whose hook failed, or null if all hooks succeeded. */
 export function failedEvent(report: HookReport): HookEvent | null {
   return HOOK_EVENTS.find((event) => report[event] === wordsOfEvent(event).failed) ?? null;
 }
 
-/** How a command ended. */
+/** The result of running one hook command. */
 export type HookEnd = {
-  /** `refused`: it ended with another exit code than 0. `failed`: it did not end by itself, or could not begin. */
+  /**
+   * `refused` means a non-zero exit status. `failed` means that the command could not start or did not exit by itself.
+   */
   readonly kind: "ok" | "refused" | "failed";
   readonly how: string;
   readonly output: string;
 };
 
-/** Another version has taken the place of one whose command `after` had failed. */
+/** Reason code: a version whose `after` hook failed has been replaced by another version. */
 export const AFTER_FAILED = "after_failed";
-/** What a server gives up a version with that its check has refused. */
+/** Reason code for abandoning a version that the `check` hook rejected. */
 export const CHECK_REFUSED = "check_refused";
-/** The same where the check has written into the version. */
+/** Reason code for abandoning a version because the `check` hook modified its files. */
 export const CHECK_CHANGED = "check_changed";
-/** The same where the check has not come to its end: that may pass. */
+/** Reason code for abandoning a version because the `check` hook did not finish. This failure may be temporary. */
 export const CHECK_FAILED = "check_failed";

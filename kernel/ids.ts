@@ -1,4 +1,7 @@
-/** Names of things, each made by one parser. Ids are hex text here and bytes only on the wire. */
+/**
+ * Branded types for identifiers, virtual paths and times, with their parsers. IDs are hex strings in memory and raw
+ * bytes on the wire.
+ */
 import type { Brand } from "./brand.ts";
 import { compareText, toHex } from "./text.ts";
 
@@ -10,19 +13,28 @@ export type ImageId = Brand<string, "ImageId">;
 export type BlockHash = Brand<string, "BlockHash">;
 /** BLAKE2b-256 of a base directory's listing or of a config list, 64 lowercase hex digits. */
 export type Digest = Brand<string, "Digest">;
-/** Cluster-wide name in normal form: `/key/part/part`, no empty, `.` or `..` part, no NUL, no final slash. */
+/**
+ * A normalised virtual path such as `/key/part/part`: no empty, `.` or `..` component, no NUL and no trailing slash.
+ */
 export type VPath = Brand<string, "VPath">;
-/** Where a server answers just now: `IP:PORT`, an IPv6 address in brackets; each in one form, so that texts are compared. */
+/**
+ * A network address as `IP:PORT`, with IPv6 in brackets. It is in canonical form, so addresses can be compared as
+ * strings.
+ */
 export type Address = Brand<string, "Address">;
-/** One connection, unique for the life of the process. Dialled ones are odd, accepted ones even. */
+/**
+ * Identifies a connection for the lifetime of the process. Outgoing connections have odd IDs, incoming ones even IDs.
+ */
 export type ConnId = Brand<number, "ConnId">;
-/** One asked-for operation, unique for the life of the process. */
+/** Identifies an asynchronous operation for the lifetime of the process. */
 export type OpId = Brand<number, "OpId">;
-/** Milliseconds of a clock that never jumps; drives deadlines. */
+/** Monotonic time in milliseconds. Used for all deadlines. */
 export type MonoMs = Brand<number, "MonoMs">;
-/** Milliseconds since 1970; compared with signed timestamps and shown, never a deadline. */
+/**
+ * Wall-clock time in milliseconds since the Unix epoch. Used for signed timestamps and display, never for deadlines.
+ */
 export type UnixMs = Brand<number, "UnixMs">;
-/** Two clocks that must not meet. */
+/** The current time on the monotonic clock and on the wall clock. The two must never be compared with each other. */
 export type Now = { readonly mono: MonoMs; readonly wall: UnixMs };
 
 const LONE_SURROGATE = /\p{Surrogate}/u;
@@ -41,7 +53,7 @@ export function parseDigest(text: string): Digest | null {
   return HEX_32_BYTES.test(text) ? (text as Digest) : null;
 }
 
-/** Ids as they are on the wire; null when they have another length. */
+/** Converts an image ID from its wire form. Returns null if it has the wrong length. */
 export function imageIdOfBytes(bytes: Uint8Array): ImageId | null {
   return bytes.length === 32 ? (toHex(bytes) as ImageId) : null;
 }
@@ -58,12 +70,14 @@ export function machineIdOfBytes(bytes: Uint8Array): MachineId | null {
   return bytes.length === 16 ? (toHex(bytes) as MachineId) : null;
 }
 
-/** Longest virtual path in UTF-16 units: Linux paths end at 4,096 bytes, and the base directory comes in front. */
+/**
+ * Maximum length of a virtual path in UTF-16 code units. Linux allows 4,096 bytes, including the directory's own path.
+ */
 export const VPATH_LENGTH_MAX = 1024;
-/** Most components of a virtual path: `num-levels` is at most 16, and the key comes in front. */
+/** Maximum number of components in a virtual path: the key plus `num-levels`, which is at most 16. */
 export const VPATH_PARTS_MAX = 17;
 
-/** A virtual path in normal form, or null. Level and configuration are judged elsewhere. */
+/** Parses a normalised virtual path, or returns null. Does not check the path against the configuration. */
 export function parseVPath(text: string): VPath | null {
   if (text.length < 2 || text.length > VPATH_LENGTH_MAX || !text.startsWith("/")) return null;
   let parts = 1;
@@ -83,58 +97,58 @@ export function parseVPath(text: string): VPath | null {
 const SLASH = 0x2f;
 const DOT = 0x2e;
 
-/** An empty part, `.` or `..`. */
+/** Returns true if the path component between `begin` and `end` is empty, `.` or `..`. */
 function isSpecial(text: string, begin: number, end: number): boolean {
   if (end - begin > 2) return false;
   for (let at = begin; at < end; at++) if (text.charCodeAt(at) !== DOT) return false;
   return true;
 }
 
-/** An address without its port. */
+/** Returns the host part of an address, without the port. */
 export function hostOf(address: Address): string {
   return address.slice(0, address.lastIndexOf(":"));
 }
 
-/** First component: selects the configuration. */
+/** Returns the key of a virtual path: its first component, which selects the configured directory. */
 export function keyOf(path: VPath): string {
   const end = path.indexOf("/", 1);
   return end < 0 ? path.slice(1) : path.slice(1, end);
 }
 
-/** Number of components after the key. */
+/** Returns the number of path components after the key. */
 export function levelOf(path: VPath): number {
   let level = -1;
   for (let at = 0; at < path.length; at++) if (path.charCodeAt(at) === SLASH) level++;
   return level;
 }
 
-/** The base directory of an image's path, or null for a path of one component. */
+/** Returns the base directory of an image's path, or null if the path has only one component. */
 export function parentOf(path: VPath): VPath | null {
   const end = path.lastIndexOf("/");
   return end <= 0 ? null : (path.slice(0, end) as VPath);
 }
 
-/** Last component. */
+/** Returns the last component of a virtual path. */
 export function nameOf(path: VPath): string {
   return path.slice(path.lastIndexOf("/") + 1);
 }
 
-/** Components after the key. */
+/** Returns the components of a virtual path after its key. */
 export function suffixOf(path: VPath): readonly string[] {
   return path.split("/").slice(2);
 }
 
-/** The path of a name in a base directory, or null when the name is not one component. */
+/** Appends `name` to a base directory. Returns null unless `name` is a single valid path component. */
 export function joinVPath(base: VPath, name: string): VPath | null {
   return name.includes("/") ? null : parseVPath(`${base}/${name}`);
 }
 
-/** Component-wise byte order, the order of sorted maps on the wire. */
+/** Compares paths component by component in byte order, which is the order of sorted maps on the wire. */
 export function compareVPath(a: VPath, b: VPath): number {
   const length = Math.min(a.length, b.length);
   let at = 0;
   while (at < length && a.charCodeAt(at) === b.charCodeAt(at)) at++;
-  // The end of a part comes before all that may follow in it.
+  // A slash sorts before every other character, so that a component precedes any longer one that it is a prefix of.
   if (at < length && a.charCodeAt(at) === SLASH) return -1;
   if (at < length && b.charCodeAt(at) === SLASH) return 1;
   return compareText(a, b);

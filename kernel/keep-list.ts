@@ -1,76 +1,84 @@
 /**
- * The text of a keep list, and which images it means.
+ * Parses keep lists, which name the images that `auto-clean` must not remove.
  *
- *   v1     /KEY/v1     /srv/images/v1/     "v1"     - v1     v1   # in use        each names v1
+ *   v1     /KEY/v1     /srv/images/v1/     "v1"     - v1     v1   # in use        all name the image v1
  *
- * People copy such lines from `ciruela status`, from `ls`, from a table or a YAML file. A line means the image that is
- * called just so, if there is one; else what is left of it without what such programs put around a name. A line of
- * which nothing is left that can be a name is unread, and so is one that has the name of an image and more. While a list has
- * an unread line the server removes nothing, since it does not know which image that line protects.
+ * Operators paste lines from `ciruela status`, `ls`, tables and YAML files, so parsing is lenient. A line names the
+ * image with exactly that name if there is one, and otherwise the name that remains after stripping quotes, bullets and
+ * comments.
  *
- * `docs/reference/configuration.md` has the format for operators, under "Keep lists".
+ * A line is unparsable if no valid name remains, or if it contains an image's name plus other text. While any line is
+ * unparsable the server removes nothing, because it cannot know which image that line protects.
+ *
+ * `docs/reference/configuration.md` describes the format for operators, under "Keep lists".
  */
 import { type VPath, parentOf, parseVPath } from "./ids.ts";
 import { linesOf } from "./text.ts";
 
-/** The directory whose images a list names. */
+/** The configured directory that a keep list applies to. */
 export type ListPlace = {
   readonly key: string;
   readonly numLevels: number;
-  /** Absolute paths of the directory on the disk: as it is configured, and without links. */
+  /** The directory's absolute paths on disk: as configured, and with symbolic links resolved. */
   readonly roots: readonly string[];
 };
 
-/** The file as it is now, or why it cannot be read. */
+/** The current contents of a keep list file, or the reason why it cannot be read. */
 export type KeepFile =
   | {
       readonly kind: "text";
       readonly text: string;
-      /** The same with accents apart from their letters, and in one with them: the kernel does not normalise. */
+      /**
+       * The text in decomposed and composed Unicode form, supplied by the adapter because the kernel does not
+       * normalise.
+       */
       readonly forms?: readonly string[];
     }
   | { readonly kind: "unread"; readonly why: string };
 
 export type KeepLine = {
-  /** From 1. */
+  /** The line number, starting at 1. */
   readonly line: number;
   readonly text: string;
-  /** What it may mean, the most literal first. */
+  /** The paths that the line may refer to, starting with the most literal interpretation. */
   readonly readings: readonly VPath[];
-  /** One of them is a name as most are: then it stops nothing while no such image is here. */
+  /**
+   * True if some interpretation is an ordinary name, so the line does not block removal even if no such image exists.
+   */
   readonly isSound: boolean;
-  /** What it has in it, and does not mean: `v1=old`. */
+  /** Paths that only match a fragment of the line, such as `v1` in `v1=old`. */
   readonly parts: readonly VPath[];
 };
 
 export type KeepList = {
-  /** Of lines that can mean one thing only. */
+  /** The paths named by unambiguous lines. */
   readonly plain: ReadonlySet<VPath>;
   readonly others: readonly KeepLine[];
-  /** The last line, when nothing ends it: its writer may have stopped in the middle of a name. */
+  /** The last line if it has no trailing newline, in which case the writer may have stopped in the middle of a name. */
   readonly unended: KeepLine | null;
 };
 
 export type Images = {
-  /** It is here, or on its way here. */
+  /** Returns true if an image is stored or being downloaded at `path`. */
   has(path: VPath): boolean;
-  /** All of a base directory. */
+  /** Returns the paths of all images in a base directory. */
   in(base: VPath): readonly VPath[];
 };
 
+/** The paths that a keep list protects, and the lines that could not be interpreted. */
 export type Meaning = { readonly paths: ReadonlySet<VPath>; readonly unread: readonly KeepLine[] };
 
-/** Longer than any path: such a line is unread. */
+/** Maximum line length. A longer line cannot be a path and is treated as unparsable. */
 const LINE_LENGTH_MAX = 4_096;
 const READINGS_MAX = 64;
 const PLAIN = /^[A-Za-z0-9._][A-Za-z0-9._+~@%-]*(?:\/[A-Za-z0-9._][A-Za-z0-9._+~@%-]*)*\/?$/;
-/** No image needs them in its name; a list that has them may have several names in a line. */
+/** Characters that are unusual in image names, and suggest that a line contains several names. */
 const UNUSUAL = /[\s\p{Cc}\p{Cf}"'`“”„‘’‚«»,;|<>*?()[\]{}\\]/u;
 const BRACKETS = /^[[\](){},;]+$/;
-/** Colours of `ls`, its links, and what other programs end them with; and invisible letters. */
+/** Matches terminal escape sequences, such as the colours and hyperlinks of `ls`, and invisible format characters. */
 const ESCAPES = /\p{Cc}(?:\[[0-9;:?]*[ -/]*[@-~]|\][^\p{Cc}]*\p{Cc}\\?|[()][A-Z0-9])|\p{Cf}/gu;
 
-/** What programs and people put around a name, each taken away by itself; what is left is looked at again. */
+/** Functions that each strip one kind of decoration, such as quotes or a comment. They are applied repeatedly. */
 const PEELS: readonly ((text: string) => string)[] = [
   (text) => text.replace(ESCAPES, ""),
   (text) => text.replace(/\s#.*$/u, ""),
@@ -106,7 +114,7 @@ export function parseKeepList(
   return { plain, others, unended: last };
 }
 
-/** Without a line there is nothing to keep, or nothing yet. */
+/** Returns true if the list names nothing, which may also mean that it has not been written yet. */
 export function isEmptyList({ plain, others }: KeepList): boolean {
   return plain.size === 0 && others.length === 0;
 }
@@ -118,15 +126,17 @@ export function meaningOf({ plain, others }: KeepList, images: Images): Meaning 
     const here = each.readings.find((path) => images.has(path));
     if (here !== undefined) paths.add(here);
     else if (!each.isSound || each.parts.some((path) => images.has(path))) unread.push(each);
-    else for (const path of each.readings) paths.add(path); // whichever of them comes
+    // Protect every candidate, as any of them may be uploaded later.
+    else for (const path of each.readings) paths.add(path);
   }
   return { paths, unread };
 }
 
 /**
- * The image that the last line seems to name incompletely: no newline ends that line, and no other line names the image.
+ * Detects a truncated last line: returns an image whose name starts with that line, if the line has no trailing newline
+ * and no other line names the image.
  *
- * @param named  what the list named before
+ * @param named  the paths that the previous version of the list named
  */
 export function cutName(
   { unended }: KeepList,
@@ -144,12 +154,12 @@ export function cutName(
   return null;
 }
 
-/** How a line has to look, for messages. */
+/** Describes the expected format of a line, for use in error messages. */
 export function formOf(numLevels: number): string {
   return numLevels === 1 ? "one name" : `${numLevels} names separated by /`;
 }
 
-/** @param written  the line, and its other forms */
+/** Finds all interpretations of a line. `written` holds the line and its Unicode-normalised variants. */
 function readLine(line: number, written: readonly string[], place: ListPlace): KeepLine {
   const [text = ""] = written;
   const texts = new Set(written.map((each) => each.trim()));
@@ -175,7 +185,10 @@ function readLine(line: number, written: readonly string[], place: ListPlace): K
   return { line, text, readings: [...readings], isSound, parts: [...parts] };
 }
 
-/** The path that a text spells: below the directory, or with its key, or its place on the disk, in front. */
+/**
+ * Converts text to a virtual path. The text may be relative to the directory, or start with its key or its path on
+ * disk.
+ */
 function pathOf(text: string, { key, numLevels, roots }: ListPlace): VPath | null {
   const parts = partsOf(text);
   const front = parts.slice(0, Math.max(parts.length - numLevels, 0)).join("/");
@@ -186,7 +199,9 @@ function pathOf(text: string, { key, numLevels, roots }: ListPlace): VPath | nul
   return parseVPath(`/${[key, ...parts.slice(-numLevels)].join("/")}`);
 }
 
-/** An absolute path that ends too early, on its way to the directory or below it, and would pass for a name. */
+/**
+ * Returns true for an incomplete absolute path, to or inside the directory, that could be mistaken for an image name.
+ */
 function isPlace(text: string, { key, numLevels, roots }: ListPlace): boolean {
   if (!text.startsWith("/") || partsOf(text).length !== numLevels) return false;
   return [`/${key}`, ...roots].some((root) => `${root}/`.startsWith(text) || text.startsWith(`${root}/`));

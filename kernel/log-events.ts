@@ -1,23 +1,27 @@
 /**
- * The events of a server's log, each with its level and members. The types of this table reach every line that a server
- * writes: an event that is missing here does not compile, and `docs/reference/server.md` is generated from it.
+ * The catalog of a server's log events, each with its level and fields.
+ *
+ * Every log line is type-checked against this table, so logging an unknown event does not compile.
+ * `docs/reference/server.md` is generated from it.
  */
+
+/** The structured fields of a log line or trace event. */
 export type TraceFields = Readonly<Record<string, string | number | boolean>>;
 
 type Level = "debug" | "info" | "warn" | "error";
 type Row = {
   readonly level: Level;
   readonly members: readonly string[];
-  /** Members that some lines lack. */
+  /** Fields that only some lines of this event have. */
   readonly optional?: readonly string[];
-  /** Of a line that has the member `peer`: listings offer a refused image again and again. */
+  /** The level to use if the line has a `peer` field, because anti-entropy retries a rejected image repeatedly. */
   readonly levelOfPeers?: Level;
 };
 
 const SIGNER = ["key", "key_comment"] as const;
 
 export const LOG_EVENTS = {
-  // The process
+  // Events about the process lifecycle.
   starting: { level: "info", members: ["version", "machine_id", "pid", "node"] },
   recovered: { level: "info", members: ["images", "downloads"] },
   listening: { level: "info", members: ["address", "machine_id", "hostname", "version", "directories"] },
@@ -30,10 +34,11 @@ export const LOG_EVENTS = {
   crashed: { level: "error", members: ["error", "at"], optional: ["recording"] },
   recorded: { level: "info", members: ["recording"] },
   not_recorded: { level: "warn", members: ["why"] },
-  // Problems
+  // Events about problems reported to the operator.
   problem: { level: "warn", members: ["about", "what"] },
   problem_over: { level: "info", members: ["about", "since", "lasted_s"] },
-  // The configuration
+  // Events about the configuration. A `_kept` suffix means that a file was invalid, so its previous contents stay
+  // active.
   config_warning: { level: "warn", members: ["warning"] },
   configuration_kept: { level: "info", members: ["problem"] },
   keys_kept: { level: "info", members: ["problem"] },
@@ -46,7 +51,7 @@ export const LOG_EVENTS = {
   keep_list_problem: { level: "info", members: ["problem"] },
   config_changed: { level: "info", members: ["directories", "added", "removed"] },
   directory_added: { level: "info", members: ["directory", "images"] },
-  // Uploads
+  // Events about accepting and rejecting uploads.
   upload_accepted: {
     level: "info",
     members: ["path", "image", "timestamp"],
@@ -59,7 +64,7 @@ export const LOG_EVENTS = {
     levelOfPeers: "debug",
   },
   upload_learnt: { level: "info", members: ["path", "image", "timestamp"], optional: ["peer", ...SIGNER] },
-  // Downloads
+  // Events about downloads.
   download_started: { level: "info", members: ["path", "image", "timestamp"] },
   download_done: {
     level: "info",
@@ -75,14 +80,14 @@ export const LOG_EVENTS = {
   index_refused: { level: "warn", members: ["path", "holder", "detail"] },
   canary_failed: { level: "warn", members: ["path", "image", "machine"] },
   hook_failed: { level: "warn", members: ["hook", "path", "image", "how", "output"] },
-  // Images on the disk
+  // Events about stored images.
   image_missing: { level: "info", members: ["path", "image"] },
   image_damaged: { level: "info", members: ["path", "image", "what", "detail"] },
   image_removed: { level: "info", members: ["path", "image", "timestamp"] },
   version_evicted: { level: "warn", members: ["path", "image", "timestamp"] },
   index_dropped: { level: "info", members: ["image"] },
   disk_failed: { level: "warn", members: ["what", "code", "detail"], optional: ["path"] },
-  // Peers and clients
+  // Events about peers and clients.
   peer_address_confirmed: { level: "info", members: ["address", "from"] },
   peer_id_changed: { level: "info", members: ["address", "before", "machine"] },
   own_machine_id_heard: { level: "debug", members: ["from"] },
@@ -90,7 +95,7 @@ export const LOG_EVENTS = {
   packet_too_large: { level: "debug", members: ["bytes", "type"] },
   frame_refused: { level: "warn", members: ["code", "detail"] },
   page_failed: { level: "warn", members: ["path", "error"] },
-  // The log itself
+  // Events about the log itself, such as rate limiting.
   lines_held_back: { level: "warn", members: ["of", "held", "window_ms"] },
 } as const satisfies Readonly<Record<string, Row>>;
 
@@ -112,7 +117,7 @@ export function logLine<Event extends LogEvent>(mark: Event, fields: FieldsOf<Ev
   return { kind: "trace", mark, fields };
 }
 
-/** Null for a mark that no server logs. */
+/** Returns the definition of a log event, or null if `mark` is a trace event that servers do not log. */
 export function rowOf(mark: string): Row | null {
   return Object.hasOwn(LOG_EVENTS, mark) ? LOG_EVENTS[mark as LogEvent] : null;
 }

@@ -1,6 +1,8 @@
 /**
- * Figures of a server for monitoring, with the names, types and units that Prometheus asks for. Labels have few values, which
- * no peer or client chooses: kinds of problems, and directories of the configuration.
+ * Prometheus metrics for a server, following the Prometheus conventions for names, types and units.
+ *
+ * Labels must have low cardinality, so their values never come from peers or clients. They are problem kinds and
+ * configured directories.
  *
  * Sources: https://prometheus.io/docs/practices/naming/ and
  * https://prometheus.io/docs/instrumenting/exposition_formats/ (text format 0.0.4).
@@ -32,7 +34,10 @@ export function metricsOf(node: NodeState): readonly Metric[] {
     (sum, { slots }) => sum + (slots === null ? 0 : slots.count - countOf(slots, "stored")),
     0,
   );
-  /** Since the start: after a crash the total of all runs may be less than it was, which would count as a great deal. */
+  /**
+   * Counts from process start. The persisted total can drop after a crash, which Prometheus would misread as a huge
+   * increase.
+   */
   const moved = (kind: keyof typeof transfer): number => transfer[kind].bytes - before[kind].bytes;
   return [
     gauge("ciruela_images", "Complete versions on this server, one per path.", catalog.committed),
@@ -99,7 +104,9 @@ function counter(name: string, help: string, value: number): Metric {
   return { ...gauge(name, help, value), type: "counter" };
 }
 
-/** The same on all servers that have the same images. */
+/**
+ * Returns each directory's newest signing time in seconds. Servers that have the same images report the same values.
+ */
 function lastChanges({ config, catalog }: NodeState): readonly Sample[] {
   const newest = newestByKey(catalog);
   return config.directories.map(({ key }) => ({
@@ -117,7 +124,7 @@ function behind(node: NodeState): readonly Sample[] {
   }));
 }
 
-/** Milliseconds since 1970. */
+/** Returns the signing time (Unix time in ms) of the newest committed version in each configured directory. */
 function newestByKey({ bases }: Catalog): ReadonlyMap<string, number> {
   const out = new Map<string, number>();
   for (const [base, { entries }] of bases) {
@@ -130,7 +137,7 @@ function newestByKey({ bases }: Catalog): ReadonlyMap<string, number> {
   return out;
 }
 
-/** The page as a monitoring program reads it. */
+/** Formats metrics in the Prometheus text exposition format. */
 export function printMetrics(metrics: readonly Metric[]): string {
   return metrics
     .flatMap(({ name, type, help, samples }) => [

@@ -1,6 +1,8 @@
 /**
- * What the page for people shows of a server. These answers are short, since they are asked for every few seconds; the members
- * have the names that `/status/` and `/downloading/` give them.
+ * Builds the summary of a server that the dashboard displays.
+ *
+ * The dashboard polls every few seconds, so responses are kept small. Field names match those of `/status/` and
+ * `/downloading/`.
  */
 import { refusedAt } from "./behind.ts";
 import { basesOf, entriesOf, getEntry } from "./catalog/catalog.ts";
@@ -20,10 +22,10 @@ const PROBLEMS_MAX = 50;
 const DIRECTORIES_MAX = 200;
 const ADDRESSES_MAX = 8;
 const FREE_BYTES_DIGITS = 3;
-/** Paths of one answer: a page of a megabyte or two. */
+/** Maximum number of paths in one response, which limits it to a megabyte or two. */
 export const PATHS_MAX = 10_000;
 
-/** @param paths  virtual paths; the answer has the version at each, and null for any other text */
+/** Returns this server's summary, including the version at each of `paths` (null for unknown or invalid paths). */
 export function overviewOf(node: NodeState, paths: readonly string[]): { readonly [key: string]: Json } {
   const { config, catalog, gossip, life, peers } = node;
   const downloads = node.downloads.running;
@@ -69,7 +71,9 @@ function leastFreeBytes({ chores }: NodeState): number | null {
   return Number(Math.min(...disks.map(({ freeBytes }) => freeBytes)).toPrecision(FREE_BYTES_DIGITS));
 }
 
-/** When the last packet of the server at a listed address came, in milliseconds since 1970; null: none since the start. */
+/**
+ * Returns when the server at a listed address last sent us a packet (Unix time in ms), or null if not since start-up.
+ */
 export function lastHeard({ gossip: { view }, life: { clock } }: NodeState, address: Address): number | null {
   const place = view.listed.get(address);
   const at = place === undefined ? null : heardThere(view, place);
@@ -82,13 +86,13 @@ function refusalsAt(node: NodeState, text: string): readonly (readonly [string, 
   return refused === null ? [] : [[text, { image: refused.image, timestamp: rfc3339(refused.timestamp) }]];
 }
 
-/** Listed addresses at which this server has found itself. */
+/** Returns the addresses in the peer list that belong to this server itself. */
 function ownAddresses(node: NodeState): readonly Address[] {
   const own = [...node.gossip.view.listed.values()].filter((place) => isOwnPlace(node, place));
   return own.map(({ address }) => address).toSorted(compareText);
 }
 
-/** By address what is wrong with the way to a listed server. */
+/** Returns the reported connectivity error of each listed server that has one, sorted by address. */
 function contactsOf({ gossip: { view } }: NodeState): readonly (readonly [Address, Contact])[] {
   return [...view.listed.values()]
     .flatMap(({ address, silence }) => (silence?.told == null ? [] : [[address, silence.told] as const]))
@@ -102,7 +106,7 @@ function versionAt(node: NodeState, text: string): Json {
   return committed === null ? null : { image: committed.image, timestamp: rfc3339(committed.timestamp) };
 }
 
-/** Complete images by path, from the first path behind `after` on. Base directories come one after the other. */
+/** Returns one page of committed images, ordered by base directory and name, starting after the path `after`. */
 export function pathsAfter(node: NodeState, after: string): { readonly [path: string]: Json } {
   const page: [string, Json][] = [];
   const last = parseVPath(after);

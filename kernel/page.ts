@@ -1,12 +1,15 @@
-/** Status pages as a client reads them: objects of JSON, of which nothing is believed but what has the right type. */
+/**
+ * Client-side helpers for a server's JSON status pages: building their URLs and parsing the responses. Pages are
+ * untrusted, so every field is type-checked before use.
+ */
 import { BASES_MAX } from "./catalog/catalog.ts";
 import { type MachineId, parseMachineId, parseVPath, type VPath } from "./ids.ts";
 import { utf8Decode, utf8Encode } from "./text.ts";
 import { LISTING_BYTES_MAX } from "./wire/limits.ts";
 
-/** The page of all base directories: a hundred thousand, with paths of 250 characters. */
+/** Size limit for the page that lists all base directories: 100,000 of them, with paths of 250 characters. */
 export const BASES_PAGE_BYTES_MAX = BASES_MAX * 400;
-/** The page of one base directory: its listing as JSON takes less than twice the bytes. */
+/** Size limit for the page of one base directory. A listing in JSON is less than twice its size on the wire. */
 export const LIST_PAGE_BYTES_MAX = 2 * LISTING_BYTES_MAX;
 
 export type Page = Readonly<Record<string, unknown>>;
@@ -22,8 +25,8 @@ export function pageOf(body: Uint8Array | null): Page | null {
 }
 
 /**
- * Members of a page, of which each is an object of plain values, up to the first that is none. One after the other: at once,
- * a long page, which any server can make, would take many times its size.
+ * Streams the fields of a page whose values are flat objects, stopping at the first value that is not. Parsing a large
+ * untrusted page in one go would take many times its size in memory.
  */
 export function* membersOf(body: Uint8Array): Generator<readonly [name: string, member: Page]> {
   const text = utf8Decode(body) ?? "";
@@ -35,14 +38,14 @@ export function* membersOf(body: Uint8Array): Generator<readonly [name: string, 
   }
 }
 
-/** Behind `{` or a comma: a name, which is a path, and an object. All parts have bounds, so that no text takes long. */
+/** Matches one `"path": {...}` field after `{` or a comma. Every repetition is bounded, so no input makes it slow. */
 const MEMBER = /\s{0,9}[{,]\s{0,9}("(?:[^"\\]|\\.){0,6144}"\s{0,9}:\s{0,9}\{[^{}]{0,999}\})/;
 
 export function isPage(value: unknown): value is Page {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-/** The machine id on a status page, which all releases have. */
+/** Returns the machine ID from a status page. Every release includes this field. */
 export function machineIn(page: Page): MachineId | null {
   return parseMachineId((textIn(page, "machine_id") ?? "").toLowerCase());
 }
@@ -52,26 +55,35 @@ export function textIn(page: Page, name: string): string | null {
   return typeof value === "string" ? value : null;
 }
 
-/** Whether a page `/status/` is of our program: each start has a name there. One of 0.6.12 has a machine id and a version, too. */
+/**
+ * Returns true if a `/status/` page is from this implementation. Ciruela 0.6.12 has no `run` field (the incarnation
+ * ID).
+ */
 export function isOfOurs(status: Page): boolean {
   return textIn(status, "run") !== null;
 }
 
-/** Of what a path of HTTP has no room for; the rest goes as it is, since 0.6.12 decodes nothing. */
+/**
+ * Characters that cannot appear in an HTTP path. Other paths are sent unescaped, because ciruela 0.6.12 does not decode
+ * them.
+ */
 const ODD = /[^!-~]|[#?]/u;
 
-/** The page with the images of a base directory. */
+/** Returns the URL path of the page that lists the images in a base directory. */
 export function listPagePath(base: VPath): string {
   return `/list-dir${written(base)}`;
 }
 
-/** The page with the versions of a path, which releases before it answer with 404. */
+/** Returns the URL path of a path's version history. Older releases respond to it with 404. */
 export function historyPagePath(path: VPath): string {
   return `${HISTORY}${written(path).slice(1)}/`;
 }
 export const HISTORY = "/history/";
 
-/** Pages with the newest versions of these paths, each with as many as fit. Releases before it answer with 404, or with 403. */
+/**
+ * Returns URLs that query the newest versions of `paths`, in as few batches as fit. Older releases respond with 404 or
+ * 403.
+ */
 export function newestPagePaths(paths: readonly VPath[]): readonly string[] {
   const queries: string[] = [];
   for (const path of paths) {
@@ -83,10 +95,10 @@ export function newestPagePaths(paths: readonly VPath[]): readonly string[] {
   return queries.map((query) => `${NEWEST}?${query}`);
 }
 export const NEWEST = "/newest/";
-/** A server takes 8 KiB of a request, and the proof of a user's keys needs some of that. */
+/** A server accepts 8 KiB of request headers, which must also hold the proof of the user's keys. */
 const QUERY_LENGTH_MAX = 4_000;
 
-/** The paths that the query of a target names. */
+/** Returns the valid virtual paths in the `path` query parameters of a request URL. */
 export function pathsAsked(target: string): readonly VPath[] {
   const words = target.slice(target.indexOf("?") + 1).split("&");
   return words.flatMap((word) =>
@@ -98,7 +110,7 @@ function written(path: VPath): string {
   return ODD.test(path) ? path.replace(/[^!-~]|[#?%]/gu, encodeURIComponent) : path;
 }
 
-/** RFC 3986; as it is when it is not well formed. */
+/** Decodes percent-encoding (RFC 3986). Returns malformed input unchanged. */
 export function percentDecode(text: string): string {
   try {
     return decodeURIComponent(text);

@@ -1,22 +1,27 @@
 /**
- * Random numbers that repeat: xoshiro128** over 32-bit integers. A stream is keyed by what it decides (seed, node,
- * kind, n-th time), so that leaving one decision out changes no other. Not for secrets.
+ * Deterministic pseudo-random numbers (xoshiro128**). Not suitable for secrets.
  *
- * Source: Blackman and Vigna, "Scrambled linear pseudorandom number generators", 2021; the finalizer of MurmurHash3.
+ * Each stream is keyed by the decision that it drives (for example seed, node, kind and occurrence), so that removing
+ * one random decision from a simulation does not change any other.
+ *
+ * Sources: Blackman and Vigna, "Scrambled linear pseudorandom number generators", 2021; the finaliser of MurmurHash3.
  */
 import { assert } from "./assert.ts";
 
-/** Four 32-bit words as signed integers, not all zero; advanced in place. */
+/** The generator state: four signed 32-bit words that are not all zero. Drawing a number modifies it in place. */
 export type Prng = { a: number; b: number; c: number; d: number };
 
 const TWO_32 = 2 ** 32;
-const FEW = 16; // of so many items for each that is taken, a copy costs more than what is remembered instead
+const FEW = 16; // Sample without copying the list if it has more than this many items per sampled item.
 const LANES = [0x9e3779b9, 0x243f6a88, 0xb7e15162, 0x6a09e667] as const;
 
-/** A seed and the beginning of an identity, absorbed once for the many streams that begin with them. */
+/** A seed and an identity prefix, hashed once so that many streams can be derived from them cheaply. */
 export type Key = Readonly<Prng>;
 
-/** The stream of a seed and an identity: equal arguments give equal streams; `("ab", "c")` is not `("a", "bc")`. */
+/**
+ * Creates the stream for a seed and an identity. Equal arguments give equal streams, and `("ab", "c")` differs from
+ * `("a", "bc")`.
+ */
 export function keyed(seed: number | string, ...identity: readonly string[]): Prng {
   return awake(absorbed(seed, identity));
 }
@@ -25,7 +30,7 @@ export function keyOf(seed: number | string, ...identity: readonly string[]): Ke
   return absorbed(seed, identity);
 }
 
-/** `streamOf(keyOf(seed, ...some), last)` is `keyed(seed, ...some, last)`. */
+/** Derives a stream from a key. Equivalent to calling `keyed` with the key's seed and identity, followed by `last`. */
 export function streamOf(key: Key, last: string): Prng {
   const words = { a: key.a, b: key.b, c: key.c, d: key.d };
   absorb(words, last);
@@ -40,13 +45,13 @@ function absorbed(seed: number | string, identity: readonly string[]): Prng {
   return words;
 }
 
-/** All zero is the one state that never leaves itself. */
+/** Avoids the all-zero state, from which xoshiro would only ever produce zeros. */
 function awake(words: Prng): Prng {
   if ((words.a | words.b | words.c | words.d) === 0) words.a = 1;
   return words;
 }
 
-/** 32 bits, 0 to 2^32 - 1. */
+/** Returns a uniformly distributed integer from 0 to 2^32 - 1. */
 export function next(prng: Prng): number {
   const result = Math.imul(rotate(Math.imul(prng.b, 5), 7), 9) >>> 0;
   const shifted = prng.b << 9;
@@ -59,11 +64,11 @@ export function next(prng: Prng): number {
   return result;
 }
 
-/** A whole number from 0 to `bound - 1`, each as likely: the uneven rest of 2^32 is drawn again. */
+/** Returns a uniformly distributed integer in `[0, bound)`. Uses rejection sampling to avoid modulo bias. */
 export function below(prng: Prng, bound: number): number {
   assert(
     Number.isInteger(bound) && bound >= 1 && bound <= TWO_32,
-    "a bound is a whole number from 1 to 2^32",
+    "the bound is an integer from 1 to 2^32",
   );
   const even = TWO_32 - (TWO_32 % bound);
   for (;;) {
@@ -72,17 +77,17 @@ export function below(prng: Prng, bound: number): number {
   }
 }
 
-/** True `hits` times in `outOf`. */
+/** Returns true with probability `hits / outOf`. */
 export function chance(prng: Prng, hits: number, outOf: number): boolean {
   return below(prng, outOf) < hits;
 }
 
-/** A new list of the same items, every order as likely. */
+/** Returns a uniformly shuffled copy of `items`. */
 export function shuffle<T>(prng: Prng, items: readonly T[]): T[] {
   return sample(prng, items, items.length);
 }
 
-/** `count` different places of a list (all of it when it is shorter), every choice and order as likely. */
+/** Samples `count` items without replacement, in random order. Returns all items if there are fewer. */
 export function sample<T>(prng: Prng, items: readonly T[], count: number): T[] {
   const taken = Math.min(count, items.length);
   if (items.length > taken * FEW) return fewOf(prng, items, taken);
@@ -96,7 +101,7 @@ export function sample<T>(prng: Prng, items: readonly T[], count: number): T[] {
   return out.slice(0, taken);
 }
 
-/** The same choice without a copy of all: only the places that have another item are kept. */
+/** Same result as `sample`, but tracks the swapped positions in a map instead of copying the whole list. */
 function fewOf<T>(prng: Prng, items: readonly T[], taken: number): T[] {
   const moved = new Map<number, T>();
   const itemAt = (at: number): T => (moved.has(at) ? moved.get(at) : items[at]) as T;
@@ -109,7 +114,8 @@ function fewOf<T>(prng: Prng, items: readonly T[], taken: number): T[] {
 }
 
 /**
- * The same of those alone that fit, every choice of them as likely. Of a long list, of which most fit, few are looked at.
+ * Samples up to `count` of the items that satisfy `fits`. Examines only a few items of a long list if most of them
+ * match.
  */
 export function sampleOf<T>(prng: Prng, items: readonly T[], count: number, fits: (item: T) => boolean): T[] {
   if (items.length <= count * FEW) return sample(prng, items.filter(fits), count);
@@ -129,7 +135,7 @@ function rotate(word: number, by: number): number {
   return (word << by) | (word >>> (32 - by));
 }
 
-/** Every unit changes all four words; the length at the end keeps neighbouring parts apart. */
+/** Mixes `text` into all four state words. Its length is mixed in last, to separate it from the next part. */
 function absorb(words: Prng, text: string): void {
   for (let at = 0; at < text.length; at++) round(words, text.charCodeAt(at));
   round(words, text.length + 256);

@@ -1,10 +1,10 @@
 /**
- * What a server did, item after item: what it knew at one moment, then every event with what the server wanted after it. A
- * step that failed is an event without an outcome.
+ * The format of a server's flight recording: a snapshot of its state, followed by every event and a checksum of the
+ * effects that the event produced. An event without an outcome is a step that threw.
  *
- *   snapshot, (event, outcome)*, [event], [ended]          an index comes before the first item that has it
+ *   snapshot, (event, outcome)*, [event], [ended]          an index precedes the first item that refers to it
  *
- * Public keys have other names in it, each always the same one; their comments are left out.
+ * Public keys are replaced with stable pseudonyms, and their comments are omitted.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import type { KeyRing } from "./config.ts";
@@ -28,17 +28,17 @@ export { Damaged } from "./recording/reader.ts";
 export { sumOfEffects } from "./recording/outcome.ts";
 export { TooLarge } from "./recording/writer.ts";
 
-/** Another number is a format that this code does not read. */
+/** Version of the recording format. Recordings with any other version cannot be read. */
 export const FORMAT = 4;
 
 const ITEM = { index: 1, snapshot: 2, event: 3, outcome: 4, ended: 5 } as const;
 const KEY_TEXT_LENGTH = 64;
-/** Of both clocks, before a state. */
+/** The initial value of both clocks, from which a snapshot's times are delta-encoded. */
 const BEGIN = { mono: 0, wall: 0 } as Now;
 const CONSTANTS: readonly object[] = Object.values(NOTHING_SAID);
 
 export type Ended = {
-  /** What was thrown, in words, and the place in the code. */
+  /** The message of the exception, and (in `at`) where in the code it was thrown. */
   readonly error: string;
   readonly at: string;
 };
@@ -50,11 +50,14 @@ export type Item =
   | ({ readonly kind: "ended" } & Ended);
 
 export type ItemWriter = {
-  /** What the server knows. The clock of the events after it begins here. @throws TooLarge */
+  /**
+   * Writes the server's complete state. The times of later events are relative to `now`. Throws `TooLarge` above
+   * `bytesMax`.
+   */
   snapshot(node: NodeState, now: Now, bytesMax: number): void;
-  /** Before the step. @throws TooLarge */
+  /** Writes an event, before the kernel processes it. Throws `TooLarge` above `bytesMax`. */
   event(event: Event, now: Now, bytesMax: number): void;
-  /** After the step. */
+  /** Writes the checksum of the effects, after the kernel has processed an event. */
   outcome(effects: readonly Effect[]): void;
   ended(ended: Ended): void;
   index(index: PackedIndex): void;
@@ -62,7 +65,7 @@ export type ItemWriter = {
   take(): Uint8Array<ArrayBuffer>;
 };
 
-/** @param seen  told of each index in an item, before `take` */
+/** Creates a writer. It calls `seen` for each index that an item refers to, before `take` returns that item. */
 export function createItemWriter(seen: (index: PackedIndex) => void): ItemWriter {
   const names = new Map<string, string>();
   let last = BEGIN;
@@ -74,14 +77,14 @@ export function createItemWriter(seen: (index: PackedIndex) => void): ItemWriter
     index: seen,
   });
 
-  /** From now on these keys have their other names. */
+  /** Strips the comments from a key ring, and registers a pseudonym for each of its keys. */
   function withoutComments({ master, named, ending }: KeyRing): KeyRing {
     const all = [master, ...named.values(), ending.map(({ key }) => key)].flat();
     for (const key of all) if (!names.has(key)) names.set(key, nameOf(key));
     return { master, named, ending };
   }
 
-  /** By how much they have moved. The monotonic clock never goes back, the other one may. */
+  /** Writes both clocks as deltas. The wall clock can go backwards, so its offset is zigzag-encoded. */
   function clocks(now: Now): void {
     const moved = now.mono - last.mono;
     const jump = now.wall - last.wall - moved;
@@ -130,7 +133,7 @@ export function createItemWriter(seen: (index: PackedIndex) => void): ItemWriter
     take: () => writer.take(),
   };
 
-  /** Nothing is left of an item that is too large. */
+  /** Writes one item atomically: if `write` throws because the item is too large, its partial output is discarded. */
   function entire(write: () => void): void {
     const begin = writer.size();
     try {
@@ -142,7 +145,7 @@ export function createItemWriter(seen: (index: PackedIndex) => void): ItemWriter
   }
 }
 
-/** Memory of those indexes that the server itself does not hold any more. */
+/** Returns the memory used by those `indexes` that only the recording still keeps alive. */
 export function spareIndexBytes(node: NodeState, indexes: Iterable<PackedIndex>): number {
   const held = new Set<PackedIndex | null | undefined>(node.serving.indexes.held.values());
   for (const { index } of node.downloads.running.values()) held.add(index);
@@ -154,14 +157,14 @@ export function spareIndexBytes(node: NodeState, indexes: Iterable<PackedIndex>)
   return sum;
 }
 
-/** What the items of earlier bytes have left for the later ones. */
+/** Reader state carried from one chunk of a recording to the next: the indexes seen so far and the current time. */
 export type Before = { readonly indexes: Map<string, PackedIndex>; now: Now };
 
 export function nothingBefore(): Before {
   return { indexes: new Map(), now: BEGIN };
 }
 
-/** All items of some bytes, in order. */
+/** Decodes all items in a chunk of a recording, in order. */
 export function* readItems(bytes: Uint8Array, before: Before): Generator<Item, void> {
   const { indexes } = before;
   const reader = createReader(bytes, {
@@ -208,7 +211,7 @@ export function* readItems(bytes: Uint8Array, before: Before): Generator<Item, v
   }
 }
 
-/** Of the same form as a key, and always the same one for it. */
+/** Returns a stable pseudonym for a public key, in the same format as a key. */
 function nameOf(key: PublicKey): string {
   return toHex(blake2b(utf8Encode(`recorded key ${key}`), { dkLen: KEY_TEXT_LENGTH / 2 }));
 }

@@ -12,18 +12,21 @@ import { type Address, type MachineId, parseMachineId, parseVPath, type UnixMs, 
 import { HISTORY, isPage, type Page, percentDecode, textIn } from "./page.ts";
 import type { PublicKey } from "./signature/public-key.ts";
 
-/** Response header with the machine id of the responder. Every server that sends it also relays. */
+/** Response header that carries the responder's machine ID. Every server that sends it also supports relaying. */
 export const MACHINE_HEADER = "ciruela-machine";
 
 const RELAY = "/relay/?";
 const AS_USER = "/as-user/?";
-/** The page on which a server names the image that it would confirm at a path. */
+/** Route of the page on which a server reports which image it would confirm for a path. */
 export const CONFIRMATION = "/confirmation/";
 
 const PAGES_PER_REQUEST_MAX = 16;
 /** A server accepts 8 KiB of request headers, including the proof of the user's keys. */
 const QUERY_LENGTH_MAX = 4_000;
-/** How long a relay waits for the target. Both are shorter than the client's extended timeout. */
+/**
+ * How long a relay waits for the target, on first and on repeated attempts. Both are below the client's extended
+ * timeout.
+ */
 const RELAY_TIMEOUT_MS = 1_500;
 const RELAY_RETRY_TIMEOUT_MS = 2_500;
 
@@ -42,14 +45,14 @@ export type RelayTarget = { readonly address: Address | null; readonly machine: 
 
 export type RelayRequest = RelayTarget & {
   readonly pages: readonly string[];
-  /** The client has asked before without success, so the relay waits longer. */
+  /** True if an earlier attempt failed, which makes the relay use a longer timeout. */
   readonly isRetry: boolean;
 };
 
 /** Metadata of an HTTP exchange. Without `status`, no response arrived. */
 export type ResponseInfo = {
   readonly status?: number;
-  /** From `MACHINE_HEADER`; older servers do not send it. */
+  /** The responder's machine ID, from `MACHINE_HEADER`. Older servers do not send it. */
   readonly machine?: MachineId;
   readonly timedOut?: true;
 };
@@ -69,7 +72,7 @@ export function confirmationPagePath(path: VPath): string {
   return `${CONFIRMATION}${encodeValue(path).slice(1)}/`;
 }
 
-/** The leading pages that fit into one request; at least one. */
+/** Returns as many leading pages as fit into one relay request, and always at least one. */
 export function firstBatch(pages: readonly string[]): readonly string[] {
   let length = 0;
   return pages.slice(0, PAGES_PER_REQUEST_MAX).filter((page, at) => {
@@ -92,7 +95,7 @@ export function isRelayRequest(url: string): boolean {
   return url.startsWith(RELAY);
 }
 
-/** Null unless the request names between one and `PAGES_PER_REQUEST_MAX` pages, all of them relayable. */
+/** Parses a relay URL. Returns null unless it names from 1 to `PAGES_PER_REQUEST_MAX` pages that may all be relayed. */
 export function parseRelayRequest(url: string): RelayRequest | null {
   const pages = isRelayRequest(url) ? valuesOf(url, "page") : [];
   if (pages.length === 0 || pages.length > PAGES_PER_REQUEST_MAX || !pages.every(isRelayable)) return null;
@@ -108,7 +111,7 @@ export function relayTimeoutMs({ isRetry }: RelayRequest): number {
   return isRetry ? RELAY_RETRY_TIMEOUT_MS : RELAY_TIMEOUT_MS;
 }
 
-/** A page that a server of the cluster requests on behalf of a user. */
+/** A request for a status page that a server makes on behalf of a user, with the keys that the user has proved. */
 export type DelegatedRequest = { readonly keys: readonly PublicKey[]; readonly page: string };
 
 export function printDelegatedRequest({ keys, page }: DelegatedRequest): string {
@@ -122,7 +125,7 @@ export function parseDelegatedRequest(url: string): DelegatedRequest | null {
   return { keys: keys as PublicKey[], page };
 }
 
-/** The body of the relay's response: one entry for each requested page, in order. */
+/** Builds the body of the relay's response, with one entry for each requested page, in order. */
 export function printRelayResponse(responses: readonly PageResponse[]): Page {
   return {
     responses: responses.map(({ status, machine, date, timedOut, page }) => ({
@@ -135,7 +138,7 @@ export function printRelayResponse(responses: readonly PageResponse[]): Page {
   };
 }
 
-/** Null unless the body has exactly `count` entries. */
+/** Parses the body of a relay's response. Returns null unless it has exactly `count` entries. */
 export function parseRelayResponse(body: Page | null, count: number): readonly PageResponse[] | null {
   const entries: unknown = body?.["responses"];
   if (!Array.isArray(entries) || entries.length !== count || !entries.every(isPage)) return null;

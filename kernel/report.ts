@@ -1,9 +1,12 @@
-/** Reports of an uploader to its user; the adapter that prints them chooses the words. */
+/**
+ * The progress and result events that the uploader reports to its user. The adapter that prints them chooses the
+ * wording.
+ */
 import type { Address, ImageId, MachineId, UnixMs, VPath } from "./ids.ts";
 import type { HookReport } from "./hook-report.ts";
 import type { Problem, Silence } from "./client/server-page.ts";
 
-/** One upload is one source at one virtual path of one cluster. */
+/** An event reported by the uploader. An upload is one source directory sent to one virtual path in one cluster. */
 export type Report =
   | {
       readonly type: "scan";
@@ -21,15 +24,18 @@ export type Report =
       readonly files: number;
       readonly directories: number;
       readonly links: number;
-      /** Names of what cannot be synchronised: sockets, devices, pipes. */
+      /** Names of special files that cannot be uploaded: sockets, devices and pipes. */
       readonly skipped: readonly string[];
-      /** Some of the names that other users may not read here, and on servers may, and how many there are. */
+      /**
+       * A sample of the files that are private locally but will be world-readable on servers. `closedCount` is their
+       * total.
+       */
       readonly closed: readonly string[];
       readonly closedCount: number;
-      /** Some of the programs that lose their setuid or setgid bit; absent where none does. */
+      /** A sample of the executables that will lose their setuid or setgid bit. Absent if there are none. */
       readonly privileged?: readonly string[];
     }
-  /** `file` changed while the source was read. Scan number `attempt` of at most `attempts` follows. */
+  /** `file` changed during the scan, so the scan restarts. This is attempt number `attempt` of at most `attempts`. */
   | {
       readonly type: "rescan";
       readonly source: string;
@@ -37,10 +43,10 @@ export type Report =
       readonly attempt: number;
       readonly attempts: number;
     }
-  /** Of a reader: how much of a directory it has. */
+  /** Download progress of a client that is reading a directory. */
   | { readonly type: "fetching"; readonly path: VPath; readonly bytes: number; readonly bytesTotal: number }
   | ({ readonly type: "progress" } & Subject & Progress)
-  /** The cause of a wait has appeared or changed. */
+  /** The reason why the upload is waiting for some servers has become known or has changed. */
   | ({
       readonly type: "waiting";
       readonly servers: readonly Missing[];
@@ -71,7 +77,7 @@ export type Report =
       readonly hostname?: string | null;
       readonly forwarded: boolean;
       readonly waitingFor: readonly string[];
-      /** Null: the server has checked nothing. */
+      /** The results of the server's hooks, or null if it ran none. */
       readonly hooks?: HookReport | null;
     } & Subject)
   | ({
@@ -82,38 +88,44 @@ export type Report =
       readonly hostname?: string | null;
       readonly reason: string;
       readonly hooks?: HookReport | null;
-      /** The file of the source that it is about, as an index spells it. */
+      /** The source file that caused the abort, with its path as written in the index. */
       readonly file?: string;
       /** The server's own explanation. */
       readonly detail?: string;
     } & Subject)
-  /** A server that is known to have it also says what its hooks have said: another one has told of it first, without that. */
+  /** A server's hook results arrived after its receipt, which another server had forwarded without them. */
   | ({ readonly type: "hooks"; readonly machine: MachineId; readonly hooks: HookReport } & Subject)
-  /** At least one server has all of it: the uploader may go. Once for each upload, then again when there are more. */
+  /** At least one server has the whole image, so the uploader may safely exit. Repeated as more servers get it. */
   | ({ readonly type: "safe"; readonly servers: number } & Subject)
-  /** A server has all blocks, and does not show them yet: it waits for others, or a command of its operator runs. */
+  /**
+   * A server has all blocks but has not committed the version yet, because it is waiting for other servers or for a
+   * hook.
+   */
   | ({ readonly type: "whole"; readonly address: Address } & Subject)
-  /** A server says itself that it holds the image; how many do by now. */
+  /** A server has directly confirmed that it has the image. `servers` is the number of confirmations so far. */
   | ({
       readonly type: "confirmed";
       readonly host: Address;
       readonly relayedBy?: Address;
       readonly servers: number;
     } & Subject)
-  /** A server whose clock differs from ours has refused a signature as one of the future. */
+  /** A server rejected our signature as being in the future, because its clock differs from ours. */
   | ({
       readonly type: "clocks";
       readonly host: Address;
       readonly hostname: string | null;
-      /** How far its clock is ahead of ours, and what ours shows. */
+      /** How far the server's clock is ahead of ours. `wall` is our own current time. */
       readonly aheadMs: number;
       readonly wall: UnixMs;
-      /** By what the other servers show; null when they do not decide it. */
+      /** Whose clock is wrong according to the other servers, or null if they are inconclusive. */
       readonly wrong: "server" | "client" | null;
-      /** Of the others those that agree with the right one. */
+      /** Number of other servers whose clocks agree with the correct side. */
       readonly agreeing: number;
     } & Subject)
-  /** A version is signed later than this clock shows, and so is this upload; `isDoubted`: it is not, since no trusted key has signed that. */
+  /**
+   * An existing version is dated after our clock, so we post-date this upload. `isDoubted`: we did not, as no trusted
+   * key signed it.
+   */
   | { readonly type: "slow_clock"; readonly behindMs: number; readonly isDoubted?: true }
   | { readonly type: "unreachable"; readonly cluster: string; readonly host: string; readonly reason: string }
   | ({
@@ -131,76 +143,77 @@ export type Subject = { readonly cluster: string; readonly path: VPath; readonly
 
 export type ServerName = {
   readonly machine: string | null;
-  /** Null: its name leads nowhere. */
+  /** The server's address, or null if its name does not resolve. */
   readonly address: Address | null;
   readonly hostname: string | null;
 };
 
 /** Why an upload is still waiting for a server. The names are frozen: `--json` prints them as `cause`. */
 export const WAIT_CAUSES = [
-  "unreachable", // it does not respond to status requests
-  "no_response", // the upload request has had no response
+  "unreachable", // the server does not respond to status requests
+  "no_response", // the server has not responded to the upload request
   "fetching",
-  "no_source", // it is missing blocks, and knows no client or server that has them
-  "check", // its `check` hook is running
-  "canary", // it waits for the servers of an earlier canary step
-  "after", // its `after` hook is running or queued
-  "unconfirmed", // there is a receipt, but `--confirm` has had no confirmation
-  "pending", // there is no receipt, and no cause is known
+  "no_source", // the server is missing blocks and knows no source for them
+  "check", // the server's `check` hook is running
+  "canary", // the server is waiting for an earlier canary step
+  "after", // the server's `after` hook is running or queued
+  "unconfirmed", // we have a receipt, but not the confirmation that `--confirm` requires
+  "pending", // we have no receipt and do not know why
 ] as const;
 
 export type WaitCause = (typeof WAIT_CAUSES)[number];
 
+/** A server that does not have the image yet, with everything we know about the reason. */
 export type Missing = ServerName & {
-  /** Why it has refused the upload or given it up. */
+  /** The reason why the server rejected or abandoned the upload, if it did. */
   readonly refusal: string | null;
-  /** What its own page says that may keep the image away. */
+  /** Problems on the server's status page that may prevent it from getting the image. */
   readonly problems: readonly Problem[];
-  /** Its page was not read, so nothing is known of its problems. */
+  /** Set if we could not read the server's status page, so its problems are unknown. */
   readonly isUnread?: true;
-  /** Of one that does not answer: since when, by the others. */
+  /** For an unresponsive server, how long it has been silent according to the other servers. */
   readonly silence: Silence | null;
-  /** Of what is new to it, the part that it has, from 0 to 1; absent if that is not known. */
+  /** The fraction of the new data that the server has, from 0 to 1. Absent if unknown. */
   readonly share?: number;
-  /** Absent if it has refused the upload. */
+  /** Why we are still waiting for the server. Absent if it has rejected the upload. */
   readonly cause?: WaitCause;
-  /** With the cause `canary`: the servers that must accept the version first. */
+  /** If the cause is `canary`, the servers that must accept the version first. */
   readonly waitsFor?: readonly string[];
 };
 
-/** Of the options `--early-*`. */
+/** The conditions, set by the `--early-*` options, for succeeding before all servers have the image. */
 export type EarlyRule = "hosts" | "fraction" | "timeout";
 
 export type Progress = {
-  /** Block payload that servers have fetched from us. */
+  /** Bytes of block data that servers have fetched from us. */
   readonly bytes: number;
   readonly bytesTotal: number;
   readonly accepted: readonly Address[];
   readonly received: readonly string[];
   readonly waitingFor: readonly string[];
-  /** Servers that hold the image, and those that lack it, each by one name in all of a run. */
+  /** The servers that have the image, and those that do not. Each server keeps the same name throughout a command. */
   readonly holders?: readonly ServerName[];
   readonly missing?: readonly Missing[];
-  /** The holders that `--confirm` is still waiting for. */
+  /** The servers that have the image but have not yet confirmed it for `--confirm`. */
   readonly unconfirmed?: readonly Missing[];
-  /** Rules that keep the upload from succeeding with the servers that have the image now. */
+  /** The `--early-*` conditions that the servers that currently have the image do not yet satisfy. */
   readonly unmet?: readonly EarlyRule[];
-  /** Percent of what is new that the servers have together; null before that is known. */
+  /** Percentage of the new data that the servers collectively have, or null while that is unknown. */
   readonly held?: number | null;
-  /** Over the last seconds. */
+  /** Upload rate, averaged over the last few seconds. */
   readonly bytesPerSecond: number;
-  /** Until all bytes have gone once; null when that is not known. */
+  /** Estimated time until every byte has been sent once, or null if unknown. */
   readonly remainingMs: number | null;
 };
 
 export type Why =
-  | "received" // every server that is known, or enough of them after the early time
+  | "received" // all known servers have the image, or enough after the early timeout
   | "rejected"
   | "deadline"
   | "unreachable"
-  | "hook" // every server has it, and a command of some operator has failed after it
-  | "may_not_read" // servers have it, and do not confirm that to this user
-  | "canary_left" // the release waits for a canary server that has left the cluster
-  | "source"; // it does not have all blocks any more, and no server had them
+  | "hook" // every server has the image, but an `after` hook failed
+  | "may_not_read" // servers have the image, but this user may not read their confirmation
+  | "canary_left" // the release is waiting for a canary server that has left the cluster
+  | "source"; // the source no longer has all blocks, and no server has the missing ones
 
 export type Verdict = "ok" | "failed";

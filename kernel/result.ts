@@ -1,7 +1,9 @@
-/** An answer that the caller has to look at: a value, or a stable code with a detail for the log. */
+/** The `Result` type, for operations that can fail on invalid input without throwing. */
+
+/** Either a value, or a failure with a stable error code and a detail message for the log. */
 export type Result<T, Code extends string> = Accepted<T> | Refused<Code>;
 export type Accepted<T> = { readonly ok: true; readonly value: T };
-/** The code is the contract; the detail is for people and may change. */
+/** A failure. Callers may depend on `code`, whereas `detail` is human-readable text that may change. */
 export type Refused<Code extends string> = {
   readonly ok: false;
   readonly code: Code;

@@ -1,8 +1,8 @@
-/** Times of day as status pages have them. */
+/** Formats and parses the RFC 3339 timestamps used on status pages. */
 
 const DAY_MS = 86_400_000;
 
-/** UTC, with milliseconds; civil dates by the algorithm of Howard Hinnant, exact for any year. */
+/** Formats Unix milliseconds as UTC. Uses Howard Hinnant's civil date algorithm, which is exact for any year. */
 export function rfc3339(ms: number): string {
   const days = Math.floor(ms / DAY_MS);
   const rest = ms - days * DAY_MS;
@@ -32,7 +32,7 @@ const TWO: readonly string[] = Array.from({ length: 60 }, (_, value) => String(v
 
 const WRITTEN = /^(\d{4})-(\d\d)-(\d\d)T(\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?(?:Z|\+00:00)$/;
 
-/** Milliseconds since 1970 of a time in UTC from 1970 on; null for anything else. */
+/** Parses a UTC timestamp into Unix milliseconds. Returns null if it is malformed or before 1970. */
 export function parseRfc3339(text: string): number | null {
   const parts = WRITTEN.exec(text);
   if (parts === null) return null;
@@ -41,9 +41,9 @@ export function parseRfc3339(text: string): number | null {
   const shiftedYear = month > 2 ? year : year - 1;
   const dayOfYear = Math.floor((153 * shiftedMonth + 2) / 5) + day - 1;
   const leaps = Math.floor(shiftedYear / 4) - Math.floor(shiftedYear / 100) + Math.floor(shiftedYear / 400);
-  const days = shiftedYear * 365 + leaps + dayOfYear - 719_468; // which 0000-03-01 is before 1970
+  const days = shiftedYear * 365 + leaps + dayOfYear - 719_468; // days from 0000-03-01 to 1970-01-01
   const fraction = Number((parts[7] ?? "").padEnd(3, "0").slice(0, 3));
   const ms = days * DAY_MS + ((hours * 60 + minutes) * 60 + seconds) * 1000 + fraction;
-  // A day that there is not comes out as another one.
+  // Reject impossible dates such as 30 February, which would format back as a different day.
   return ms >= 0 && rfc3339(ms).slice(0, 19) === text.slice(0, 19) ? ms : null;
 }

@@ -1,51 +1,57 @@
 /**
- * Whether servers of a cluster speak in plain or prove that they belong to it. The keys themselves stay in the adapters; here
- * they have names.
+ * Security modes, which determine whether servers talk in plaintext or authenticate with a cluster key. The keys
+ * themselves stay in the adapters, and the kernel only sees their fingerprints.
  */
 import type { Brand } from "./brand.ts";
 import type { PublicKey } from "./signature/public-key.ts";
 
 /**
- * `open`: all in plain, as 0.6.12 speaks. `mixed`: both, for the change-over; a peer that has proved a key is believed only with
- * proof from then on. `closed`: nothing without proof.
+ * The security modes:
+ *
+ * - `open`: all traffic is in plaintext, as with ciruela 0.6.12.
+ * - `mixed`: both kinds of traffic are accepted, for migration. Once a peer has authenticated, it must always do so.
+ * - `closed`: all traffic must be authenticated.
  */
 export const SECURITY_MODES = ["open", "mixed", "closed"] as const;
 export type SecurityMode = (typeof SECURITY_MODES)[number];
 
-/** Fingerprint of a cluster key, as its operator sees it: `SHA256:` and 43 characters of Base64. */
+/** The fingerprint of a cluster key as shown to operators: `SHA256:` followed by 43 Base64 characters. */
 export type KeyId = Brand<string, "KeyId">;
 
 export type Security = {
   readonly mode: SecurityMode;
-  /** All are accepted; the first one is used for sending. Empty only in mode `open`. */
+  /** The accepted cluster keys. The first is used for sending. The list is only empty in `open` mode. */
   readonly keys: readonly KeyId[];
-  /** Of a new server in mode `mixed`: its operator has named no mode, so it becomes closed if another server is. */
+  /**
+   * Set on a new server without a configured mode. It starts in `mixed` mode and switches to `closed` if a peer is
+   * closed.
+   */
   readonly follows?: true;
 };
 
-/** The modes of a server that has a key. */
+/** The modes that require a cluster key. */
 export type KeyedMode = Exclude<SecurityMode, "open">;
 
 export const OPEN: Security = { mode: "open", keys: [] };
 
-/** How a datagram was sealed: with which key, by which run of a program, and as which of its datagrams. */
+/** Metadata of an encrypted (sealed) datagram: the key, the sender's incarnation and a sequence number. */
 export type Seal = {
   readonly key: KeyId;
-  /** The salt that the sender has drawn at its start, 32 hex digits. */
+  /** The sender's incarnation: a random salt of 32 hex digits that it chose at start-up. */
   readonly run: string;
-  /** From 1, greater with each datagram of a run. */
+  /** The sequence number within the incarnation. It starts at 1 and increases with each datagram. */
   readonly count: number;
 };
 
-/** What the other side of a connection has proved within its TLS session; absent where it has proved nothing. */
+/** The identity that the remote side of a connection has proved within its TLS session. */
 export type Proof =
-  /** It has this key of the cluster: it is a server. */
+  /** The remote side has this cluster key, so it is a server of the cluster. */
   | { readonly by: "cluster"; readonly key: KeyId }
-  /** Its user has the private parts of these keys. */
+  /** The remote side is a user who holds the private keys for these public keys. */
   | { readonly by: "user"; readonly keys: readonly PublicKey[] };
 
-/** The text of an error to a client of a closed cluster: none of its keys may read the directory. */
+/** The error that a closed cluster returns when none of the client's keys may read the directory. */
 export const MAY_NOT_READ = "may_not_read";
 
-/** What sealing adds to a datagram: format, salt, count and tag. */
+/** Encryption overhead per datagram: format byte, salt, sequence number and authentication tag. */
 export const SEAL_BYTES = 1 + 16 + 6 + 16;

@@ -1,20 +1,25 @@
 /**
- * Servers behind the addresses of one name. A name with an IPv4 and an IPv6 address is one server, and a name with several addresses
- * of one kind is several.
+ * Works out how many distinct servers are behind a host name that resolves to several addresses.
+ *
+ * A name with one IPv4 and one IPv6 address is one dual-stack server. A name with several addresses of the same family
+ * is several servers.
  */
+
+/** An address, the host name that resolved to it, and the server seen there. */
 export type Named = {
-  /** `HOST:PORT`, with brackets around an address of IPv6. */
+  /** The address as `HOST:PORT`, with IPv6 addresses in brackets. */
   readonly address: string;
-  /** As the operator has written it. */
+  /** The host name as the operator wrote it. */
   readonly name: string;
-  /** What tells the server there from others; null: no server was ever met there. */
+  /** A unique identifier of the server at this address, or null if no server has been seen there. */
   readonly server: string | null;
 };
 
 /**
- * Addresses at which no server was met, and which lead to none of the servers that were met at others of their names.
+ * Returns one address for each server that has never been seen. Omits addresses that probably belong to a server that
+ * was seen at another address of the same name.
  *
- * @param all  in the order in which they are preferred
+ * @param all  the addresses, in order of preference
  */
 export function unmetServers<Each extends Named>(all: readonly Each[]): ReadonlySet<Each> {
   const names = new Map<string, Each[]>();
@@ -30,7 +35,7 @@ function unmetOf<Each extends Named>(all: readonly Each[]): readonly Each[] {
   const [some, others] =
     ofVersion4.length >= ofVersion6.length ? [ofVersion4, ofVersion6] : [ofVersion6, ofVersion4];
   const met = new Set(some.map(({ server }) => server));
-  // Each server that was met at an address of the other kind alone has one of these, too.
+  // A server seen only in the other address family accounts for one of the unseen addresses in this family.
   const elsewhere = new Set(others.flatMap(({ server }) => (met.has(server) ? [] : [server])));
   elsewhere.delete(null);
   return some.filter(({ server }) => server === null).slice(elsewhere.size);

@@ -1,8 +1,9 @@
 /**
- * Status pages as pure functions of a node. Values are JSON; what only the process knows (memory, threads) is added by
- * the program that serves them.
+ * The JSON status pages of a server, as pure functions of its state. The daemon that serves them adds process details
+ * such as memory and threads.
  *
- * Pages that 0.6.12 has keep its paths and members, because scripts read them; `docs/compatibility.md` lists the differences.
+ * Pages that ciruela 0.6.12 also has keep its paths and field names, because scripts depend on them.
+ * `docs/compatibility.md` lists the differences.
  */
 import { rfc3339 } from "./rfc3339.ts";
 import { entriesOf, getEntry, headOf } from "./catalog/catalog.ts";
@@ -37,7 +38,7 @@ export { questionFor } from "./trust/elsewhere.ts";
 export { narrowedPage };
 export type Json = string | number | boolean | null | readonly Json[] | { readonly [key: string]: Json };
 
-/** The page of an exact path, or null when there is none. */
+/** Returns the status page for a request target, or null if there is no such page. */
 export function statusPage(node: NodeState, target: string): Json | null {
   return narrowedPage(target, (path) => wholePage(node, path)) as Json | null;
 }
@@ -50,7 +51,7 @@ function wholePage(node: NodeState, path: string): Json | null {
   return PAGES.get(path)?.(node) ?? MONITORING.get(path)?.(node) ?? readablePage(node, path);
 }
 
-/** What a probe at this path is told, or null when the path is not for probes. */
+/** Returns the result of the health probe at this URL path, or null if the path is not a probe. */
 export function healthOf(node: NodeState, path: string): Health | null {
   return PROBES.get(path)?.(node) ?? null;
 }
@@ -77,7 +78,7 @@ const PROBES: ReadonlyMap<string, (node: NodeState) => Health> = new Map([
   ["/livez", liveness],
   ["/readyz", readiness],
 ]);
-/** For programs that watch servers, which get these as text. */
+/** Endpoints for monitoring systems, which are served as plain text. */
 const MONITORING: ReadonlyMap<string, (node: NodeState) => Json> = new Map<string, (node: NodeState) => Json>(
   [["/metrics", metricsOf], ...PROBES],
 );
@@ -125,7 +126,9 @@ function status(node: NodeState): Json {
   };
 }
 
-/** Visible versions whose `after` hook is running or queued. Their receipts are delayed until it ends. */
+/**
+ * Lists the committed versions whose `after` hook is running or queued. Their receipts are delayed until it finishes.
+ */
 function afterPending({ hooks }: NodeState): Json {
   return [...hooks.marks]
     .flatMap(([path, { owed }]) => owed.map(({ image }) => ({ path, image })))
@@ -136,14 +139,14 @@ const AFTER_PENDING_MAX = 1_000;
 
 type ProblemRow = { readonly about: string; readonly what: string; readonly since: string };
 
-/** `since`: when the log told of it first; a start finds each problem anew. */
+/** Lists the current problems. `since` is when a problem was first logged, and is reset by a restart. */
 export function problemRows({ problems: { list, telling }, life }: NodeState): readonly ProblemRow[] {
   return Array.from(list, ([about, what]) => {
     return { about, what, since: rfc3339((telling.told.get(about)?.since ?? life.clock).wall) };
   });
 }
 
-/** Silent addresses of the peer list: a program that counts servers has to count these. */
+/** Lists the peer addresses that are not responding, so that a client that counts servers can include them. */
 function silent(node: NodeState): Json {
   return silentPlaces(node)
     .slice(0, SILENT_MAX)
@@ -158,7 +161,7 @@ function silent(node: NodeState): Json {
 }
 const SILENT_MAX = 1_000;
 
-/** Listed servers that share their machine id with another one: `/peers/` has a line for one of them. */
+/** Lists the peers that have a duplicate machine ID, because `/peers/` shows only one server per ID. */
 function copies({ gossip: { view }, life }: NodeState): Json {
   return [...view.twins.keys()]
     .toSorted(compareText)
@@ -171,9 +174,9 @@ function copies({ gossip: { view }, life }: NodeState): Json {
       return [{ addr: address, name, machine_id: lastMachine, last_heard }];
     });
 }
-const COPIES_MAX = 1_000; // as many as silent ones
+const COPIES_MAX = 1_000; // the same limit as for silent peers
 
-/** Peers that speak other features than this server, by what they have told: none in a cluster of one version. */
+/** Lists the peers that advertise different features from ours. Empty if the whole cluster runs the same release. */
 function otherFeatures({ config, gossip: { view } }: NodeState): Json {
   const own = config.features.join();
   return peersOf(view)
@@ -181,7 +184,7 @@ function otherFeatures({ config, gossip: { view } }: NodeState): Json {
     .slice(0, OTHERS_MAX)
     .map(({ address, name, features }) => ({ addr: address, name, features }));
 }
-const OTHERS_MAX = 1_000; // as many as silent ones
+const OTHERS_MAX = 1_000; // the same limit as for silent peers
 
 export function progressOf(node: NodeState, download: Download): { readonly [key: string]: Json } {
   const { promised, slots } = download;
@@ -194,7 +197,10 @@ export function progressOf(node: NodeState, download: Download): { readonly [key
   return { image_id: promised.image, mask: progressMask(download), stalled, source, ...blocks };
 }
 
-/** Each with what can be read at its path meanwhile: listings name what is on its way. */
+/**
+ * Lists the running downloads. Each includes the committed version at its path, because listings only show the pending
+ * one.
+ */
 function downloading(node: NodeState): Json {
   const all = [...node.downloads.running.values()].toSorted((a, b) => compareVPath(a.path, b.path));
   return Object.fromEntries(
@@ -209,8 +215,8 @@ function downloading(node: NodeState): Json {
 }
 
 /**
- * Of a version that some servers try first: the names of those that have to be content before this one takes it, and the step of the
- * release. `is_checked`: the check of this server looks at it.
+ * Describes what delays a download's commit: the canary servers that it waits for, the current canary step, and whether
+ * our `check` hook is running (`is_checked`).
  */
 export function holdOf(node: NodeState, { path, promised }: Download): { readonly [key: string]: Json } {
   const canary = canaryOf(node, path, promised);
@@ -263,7 +269,7 @@ function watching(node: NodeState): Json {
   return [...node.watch.paths.keys()].toSorted(compareVPath);
 }
 
-/** Paths that other servers wait for: the image that is here, or that there is none. */
+/** Lists the paths that other servers are watching, each with our committed image or "absent". */
 function watched(node: NodeState): Json {
   const paths = new Set(peersOf(node.gossip.view).flatMap((peer) => [...peer.watching]));
   return Object.fromEntries(
@@ -294,7 +300,7 @@ function peers(node: NodeState): Json {
   );
 }
 
-/** Heads of a base directory with their signatures. Reads what is in memory and touches nothing. */
+/** Lists the newest version and signatures of each path in a base directory. Reads only from memory. */
 function listDir(node: NodeState, text: string): Json | null {
   const named = text.endsWith("/") && text.length > 1 ? text.slice(0, -1) : text;
   const path = [named, percentDecode(named)]
@@ -309,7 +315,7 @@ function listDir(node: NodeState, text: string): Json | null {
   return Object.fromEntries(page);
 }
 
-/** What `/list-dir/` has of these paths, by path. */
+/** Returns the same data as `/list-dir/`, but only for the given paths. */
 function newest({ catalog }: NodeState, paths: readonly VPath[]): Json {
   return Object.fromEntries(
     paths.flatMap((path) => {

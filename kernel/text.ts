@@ -1,9 +1,11 @@
 /**
- * Text and bytes. The kernel is compiled against the ES library alone, so the two host classes that it may use
- * are declared here and nowhere else.
+ * Conversions between text and bytes: UTF-8, hex and Base64.
  *
- * File names and paths inside an image are byte strings: a `ByteString` holds one byte a character (0 to 255), so
- * that `<` compares bytes, a `Map` finds them, and names that are not UTF-8 survive.
+ * The kernel is compiled against the ES library only, so the two host classes that it needs are declared here and
+ * nowhere else.
+ *
+ * File names inside an image are arbitrary bytes. A `ByteString` stores one byte per character, so that `<` compares in
+ * byte order, names can be `Map` keys, and names that are not UTF-8 are preserved.
  */
 import type { Brand } from "./brand.ts";
 
@@ -15,7 +17,7 @@ declare class TextDecoder {
   decode(bytes: Uint8Array): string;
 }
 
-/** One byte a character, 0 to 255. */
+/** A string in which each character represents one byte (0 to 255). */
 export type ByteString = Brand<string, "ByteString">;
 
 const encoder = new TextEncoder();
@@ -26,15 +28,15 @@ export function utf8Encode(text: string): Uint8Array<ArrayBuffer> {
   return bytesOf(text as ByteString);
 }
 
-const SHORT = 64; // up to here a loop is faster than the call of an encoder
+const SHORT = 64; // up to this length, a loop is faster than calling `TextEncoder`
 
-/** Text and its UTF-8 bytes, one a character, are the same. */
+/** Returns true for ASCII text, which is identical to its UTF-8 byte string. */
 function isAscii(text: string): boolean {
   for (let at = 0; at < text.length; at++) if (text.charCodeAt(at) > 0x7f) return false;
   return true;
 }
 
-/** Text of well-formed UTF-8, or null: lone surrogates, overlong forms and truncation are not text. */
+/** Decodes UTF-8 strictly. Returns null for surrogates, overlong encodings and truncated sequences. */
 export function utf8Decode(bytes: Uint8Array): string | null {
   try {
     return decoder.decode(bytes);
@@ -43,18 +45,19 @@ export function utf8Decode(bytes: Uint8Array): string | null {
   }
 }
 
-/** Lines of a text from any system: old Macs, and some programs still, end them with CR alone. */
+/** Splits text into lines ending in CRLF, LF or a lone CR, which classic Mac OS and some programs use. */
 export function linesOf(text: string): readonly string[] {
   return text.split(/\r\n|\r|\n/);
 }
 
-const CHARACTERS_AT_ONCE = 8192; // fromCharCode takes its input as arguments, and their number is bounded
+const CHARACTERS_AT_ONCE = 8192; // `fromCharCode` takes one argument per character, and arguments are limited
 
 export function byteString(bytes: Uint8Array): ByteString {
   let text = "";
   for (let at = 0; at < bytes.length; at += CHARACTERS_AT_ONCE) {
     const some: ArrayLike<number> = bytes.subarray(at, at + CHARACTERS_AT_ONCE);
-    text += String.fromCharCode.apply(null, some as number[]); // spread, it would be iterated item by item
+    // `apply` is faster than spreading, which would use an iterator.
+    text += String.fromCharCode.apply(null, some as number[]);
   }
   return text as ByteString;
 }
@@ -65,22 +68,22 @@ export function bytesOf(text: ByteString): Uint8Array<ArrayBuffer> {
   return bytes;
 }
 
-/** The UTF-8 bytes of a text, one a character. */
+/** Encodes text as UTF-8 and returns the result as a byte string. */
 export function byteStringOfText(text: string): ByteString {
   return isAscii(text) ? (text as ByteString) : byteString(utf8Encode(text));
 }
 
-/** How many bytes a text has in UTF-8. */
+/** Returns the length of `text` in UTF-8 bytes. */
 export function utf8Length(text: string): number {
   return isAscii(text) ? text.length : utf8Encode(text).length;
 }
 
-/** The text that a byte string spells in UTF-8, or null when it spells none. */
+/** Decodes a byte string as UTF-8, or returns null if it is not valid UTF-8. */
 export function textOfByteString(bytes: ByteString): string | null {
   return isAscii(bytes) ? bytes : utf8Decode(bytesOf(bytes));
 }
 
-/** Made at once of all its digits: a text that grows by two at a time takes four times as long. */
+/** Encodes bytes as lowercase hex. Builds the string in one call, which is four times faster than appending to it. */
 export function toHex(bytes: Uint8Array): string {
   if (bytes.length > HEX_AT_ONCE) {
     const half = bytes.length >> 1;
@@ -95,11 +98,11 @@ export function toHex(bytes: Uint8Array): string {
   return String.fromCharCode.apply(null, digits);
 }
 
-const HEX_AT_ONCE = 64; // bytes
+const HEX_AT_ONCE = 64; // input bytes encoded per `fromCharCode` call
 const ZEROS: readonly number[] = Array.from({ length: 2 * HEX_AT_ONCE }, () => 0);
 const DIGITS = Uint8Array.from("0123456789abcdef", (digit) => digit.charCodeAt(0));
 
-/** RFC 4648, section 4. Made at once of all its digits, as hex is. */
+/** Encodes bytes as Base64 (RFC 4648, section 4). Like `toHex`, it builds the string in one call. */
 export function toBase64(bytes: Uint8Array): string {
   if (bytes.length > BASE64_AT_ONCE)
     return toBase64(bytes.subarray(0, BASE64_AT_ONCE)) + toBase64(bytes.subarray(BASE64_AT_ONCE));
@@ -117,7 +120,7 @@ export function toBase64(bytes: Uint8Array): string {
   return String.fromCharCode.apply(null, digits);
 }
 
-/** The bytes that well-formed base64 spells, padded as `toBase64` does; null for any other text. */
+/** Decodes padded Base64, or returns null if the text is malformed. */
 export function fromBase64(text: string): Uint8Array | null {
   const digits = text.endsWith("==") ? text.slice(0, -2) : text.endsWith("=") ? text.slice(0, -1) : text;
   if (text.length % 4 !== 0) return null;
@@ -132,13 +135,14 @@ export function fromBase64(text: string): Uint8Array | null {
   return bytes;
 }
 
-const BASE64_AT_ONCE = 66; // bytes: a signature, in whole threes
-const PADDING: readonly number[] = Array.from({ length: (BASE64_AT_ONCE / 3) * 4 }, () => 0x3d); // "="
+const BASE64_AT_ONCE = 66; // input bytes per call: a 64-byte signature, rounded up to a multiple of three
+/** 0x3d is the padding character "=" */
+const PADDING: readonly number[] = Array.from({ length: (BASE64_AT_ONCE / 3) * 4 }, () => 0x3d);
 const BASE64 = Uint8Array.from("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/", (digit) =>
   digit.charCodeAt(0),
 );
 
-/** Bytes of lowercase hex digits of even number; the caller has checked the form. */
+/** Decodes lowercase hex. The caller must have checked that the text is an even number of hex digits. */
 export function fromHex(hex: string): Uint8Array<ArrayBuffer> {
   const bytes = new Uint8Array(hex.length / 2);
   for (let at = 0; at < bytes.length; at++) {
@@ -151,7 +155,9 @@ function nibble(digit: number): number {
   return digit < 0x3a ? digit - 0x30 : digit - 0x57;
 }
 
-/** A copy that does not keep the message that it came in: `slice` of a Node buffer would be a view of it. */
+/**
+ * Copies bytes so that they do not keep a large message alive. `slice` on a Node.js `Buffer` would only return a view.
+ */
 export function ownBytes(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes);
 }
@@ -163,7 +169,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
-/** Unsigned byte order, the shorter first when one is the beginning of the other. */
+/** Compares byte arrays lexicographically. A prefix sorts before the longer array. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const length = Math.min(a.length, b.length);
   for (let at = 0; at < length; at++) {
@@ -173,7 +179,7 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
-/** Order of two texts by code point, which is the order of their UTF-8 bytes. */
+/** Compares strings by code point, which is the same order as their UTF-8 bytes. */
 export function compareText(a: string, b: string): number {
   const length = Math.min(a.length, b.length);
   for (let at = 0; at < length; at++) {
@@ -184,12 +190,12 @@ export function compareText(a: string, b: string): number {
   return a.length - b.length;
 }
 
-/** Halves of pairs, which spell the highest code points, go behind all other units. */
+/** Sorts UTF-16 surrogates after all other code units, so that strings compare in code point order. */
 function rank(unit: number): number {
   return unit >= 0xd800 && unit <= 0xdfff ? unit + 0x1_0000 : unit;
 }
 
-/** A line that opens or closes a code block in Markdown. It ends up in a file when an example is pasted whole. */
+/** Returns true if `line` is a Markdown code fence, which users sometimes paste into a file along with an example. */
 export function isMarkdownFence(line: string): boolean {
   return /^(?:`{3,}|~{3,})[ \t]*[\w.+-]*$/.test(line.trim());
 }

@@ -1,9 +1,12 @@
 /**
- * Canary releases. Every server fetches the version, and holds the complete tree beside the present one until all servers of the steps
- * before its own have taken it and their hooks are content. No server leads: each tells a few others how far it knows the
- * steps to be, so that a step goes on without the client, and after any restart.
+ * Canary releases: rolls a version out in steps, and rolls it back if a server in one of the steps fails.
  *
- *   held -> (steps before are done) -> taken -> done      one of them fails -> the version before comes back, signed by the same user
+ *   held -> (earlier steps succeed) -> committed -> done
+ *   a server in the plan fails -> all servers restore the previous version, using the pre-signed rollback
+ *
+ * Every server downloads the version, and holds the complete tree until all servers in the earlier steps have committed
+ * it and passed their hooks. There is no leader. Each server gossips the progress that it knows of, so a release
+ * continues without the client and across restarts.
  */
 import { getEntry } from "../catalog/catalog.ts";
 import { directoryAt } from "../config.ts";
@@ -23,12 +26,12 @@ import type { GossipMessage } from "../wire/packet.ts";
 import { CANARY_FAILED, canaryDone, canaryEnded, canaryFailed, canaryOf, endedBy } from "./plans.ts";
 import type { Canary } from "./state.ts";
 
-/** The version before is asked back again after this time, if something was in its way. */
+/** Interval between attempts to submit the pre-signed rollback, in case an attempt is rejected. */
 const RETREAT_MS = 5_000;
 
 type Told = Extract<GossipMessage, { type: "Canary" }>;
 
-/** After each event: what has happened to versions here. Then others hear of it. */
+/** Advances all running canary releases and gossips any progress. Called after every event. */
 export function lookAtCanaries(node: NodeState): void {
   const { running } = node.canary;
   if (running.size === 0) return;
@@ -50,8 +53,8 @@ export function lookAtCanaries(node: NodeState): void {
 }
 
 /**
- * The version is where it belongs: its state loses the plan, so that no server waits for those of the plan again. False while
- * something else is written at the path.
+ * Rewrites the state file without the canary plan once the release is complete, so that no server waits for the plan's
+ * steps again. Returns false while other work is in progress at the path.
  */
 function forgetPlan(node: NodeState, path: VPath): boolean {
   const { committed, promised, work } = getEntry(node.catalog, path);
@@ -64,7 +67,7 @@ function forgetPlan(node: NodeState, path: VPath): boolean {
   return true;
 }
 
-/** Its hooks have ended here, well or not. */
+/** Records this server's own success or failure in the release, once its hooks have finished. */
 function judgeOwn(node: NodeState, canary: Canary): void {
   const { path, version, plan, done } = canary;
   const { machine } = node.config;
@@ -74,7 +77,9 @@ function judgeOwn(node: NodeState, canary: Canary): void {
   canaryDone(canary, machine);
 }
 
-/** The version before is signed already, for a moment later: it wins everywhere like any upload. */
+/**
+ * Submits the pre-signed rollback. It has a slightly later timestamp, so it wins on every server like any newer upload.
+ */
 function takeBack(node: NodeState, canary: Canary): void {
   const { path, plan, retreatAt } = canary;
   if (plan.retreat === null || (retreatAt !== null && node.now.mono - retreatAt < RETREAT_MS)) return;
@@ -85,7 +90,7 @@ function takeBack(node: NodeState, canary: Canary): void {
   receive(node, { origin, path, mode: "replace", version: plan.retreat });
 }
 
-/** There is no version before: the directory stays as it is, without the image. */
+/** Aborts a failed release that has no previous version to roll back to. The path stays empty. */
 function leave(node: NodeState, canary: Canary, machine: MachineId): void {
   const { path, version } = canary;
   if (endedBy(node, path, version) === null) tell(node, canary);
@@ -95,7 +100,10 @@ function leave(node: NodeState, canary: Canary, machine: MachineId): void {
   happened(node, { kind: "given_up", download, reason: CANARY_FAILED });
 }
 
-/** Once a round, since a packet may be lost. What is over is told to servers that ask. */
+/**
+ * Gossips the progress of running releases once per round, since packets may be lost. Finished releases are reported
+ * only in replies.
+ */
 export function tellCanaries(node: NodeState): void {
   for (const canary of node.canary.running.values())
     if (canary.failed === null || canary.plan.retreat !== null) tell(node, canary);
@@ -116,7 +124,9 @@ function messageOf({ path, version, plan, done, failed }: Canary): Told {
   return { type: "Canary", path, image, timestamp, done: bits, over: false, failed };
 }
 
-/** Another server says how far a version is. */
+/**
+ * Merges a peer's report of a canary release's progress, and replies if the peer has missed its failure or completion.
+ */
 export function canaryHeard(node: NodeState, peer: Peer, message: Told): void {
   const { path, image, timestamp, done, over, failed } = message;
   const canary = canaryOf(node, path, { image, timestamp });
@@ -126,7 +136,7 @@ export function canaryHeard(node: NodeState, peer: Peer, message: Told): void {
     sendTo(node.gossip.view, peer, { ...message, done, failed: trouble }, node.out);
   }
   if (canary === null) {
-    // It was everywhere before this server forgot its plan; the other one may have been off since.
+    // This server drops a plan only after the release has completed. The peer may have been offline since then.
     const { committed } = getEntry(node.catalog, path);
     const isHere = committed?.image === image && committed.timestamp === timestamp;
     if (!over && isHere)

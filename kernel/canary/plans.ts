@@ -1,4 +1,4 @@
-/** Which plan a version has, and whether this server may take it yet. */
+/** Tracks the canary plan of each version and its progress, and decides when this server may commit the version. */
 import { dropOldest, setNewest } from "../bounded.ts";
 import { type Rank, versionOf } from "../catalog/version.ts";
 import { joinVPath, type MachineId, nameOf, parentOf, type VPath } from "../ids.ts";
@@ -8,22 +8,25 @@ import type { Canaries } from "../wire/message.ts";
 import type { Listing } from "../wire/signed-state.ts";
 import type { Canary } from "./state.ts";
 
-/** Why a version is given up that another server has had trouble with. */
+/** Reason code for a version that is aborted because it failed on another server of its canary release. */
 export const CANARY_FAILED = "canary_failed";
-/** Of versions that are not taken, or not taken yet: far more than a cluster tries at once. */
+/**
+ * Limit on remembered plans of offered or failed versions. It far exceeds the number of concurrent releases in a
+ * cluster.
+ */
 const OFFERED_MAX = 1_000;
 
 function keyOfVersion(path: VPath, { image, timestamp }: Rank): string {
   return `${path} ${image} ${timestamp}`;
 }
 
-/** Another server names a version with its plan. */
+/** Remembers the canary plan that a peer sent with a version, for use if the version is admitted. */
 export function planOffered({ canary }: NodeState, path: VPath, version: Rank, plan: CanaryPlan): void {
   const { offered } = canary;
   setNewest(offered, keyOfVersion(path, version), plan, OFFERED_MAX);
 }
 
-/** Another server lists versions with their plans. */
+/** Records the canary plans in a peer's listing. A version listed without a plan has completed its release. */
 export function plansListed(node: NodeState, base: VPath, listing: Listing, canaries: Canaries): void {
   for (const [name, state] of listing) {
     const plan = canaries.get(name);
@@ -34,24 +37,24 @@ export function plansListed(node: NodeState, base: VPath, listing: Listing, cana
   }
 }
 
-/** A server has had trouble with a version, and none was before. */
+/** Records that a version failed on `machine` and has no previous version to roll back to. */
 export function canaryEnded({ canary }: NodeState, path: VPath, version: Rank, machine: MachineId): void {
   const { ended } = canary;
   ended.set(keyOfVersion(path, version), machine);
   dropOldest(ended, OFFERED_MAX);
 }
 
-/** The server that has had trouble with it; null while it may be taken. */
+/** Returns the server on which the version's canary release failed, or null if the version may still be accepted. */
 export function endedBy({ canary }: NodeState, path: VPath, version: Rank): MachineId | null {
   return canary.ended.get(keyOfVersion(path, version)) ?? null;
 }
 
-/** What came with a version of another server. */
+/** Returns the canary plan that a peer sent with this version, if any. */
 export function offeredPlan({ canary }: NodeState, path: VPath, version: Rank): CanaryPlan | undefined {
   return canary.offered.get(keyOfVersion(path, version)) ?? canaryOf({ canary }, path, version)?.plan;
 }
 
-/** From here on the version waits for its turn. */
+/** Starts tracking a canary release. From now on the version is held until the earlier steps have succeeded. */
 export function beginCanary({ canary, life }: NodeState, path: VPath, version: Rank, plan: CanaryPlan): void {
   const key = keyOfVersion(path, version);
   canary.offered.delete(key);
@@ -62,12 +65,18 @@ export function beginCanary({ canary, life }: NodeState, path: VPath, version: R
   canary.running.set(key, { path, version: { image, timestamp }, plan, since, ...none });
 }
 
-/** Null for a version without a plan. Signed again without one, it is another version. */
+/**
+ * Returns the version's running canary release, or null. An image that is re-signed without a plan is a different
+ * version.
+ */
 export function canaryOf({ canary }: Pick<NodeState, "canary">, path: VPath, version: Rank): Canary | null {
   return canary.running.get(keyOfVersion(path, version)) ?? null;
 }
 
-/** What a record of a version says of its plan: signed once more at the same time, or fetched again, it is still the same version. */
+/**
+ * Returns the `canary` field for the version's upload record. The plan still applies after another signature with the
+ * same timestamp, or a second download.
+ */
 export function planOf(
   node: Pick<NodeState, "canary">,
   path: VPath,
@@ -77,38 +86,47 @@ export function planOf(
   return canary === undefined ? {} : { canary };
 }
 
-/** Another server has the version, and no plan for it any more. */
+/**
+ * Marks all steps as done. Called when a peer lists the version without its plan, which means that the release is
+ * complete.
+ */
 export function canaryOver(canary: Canary | null): void {
   for (const machine of canary?.plan.steps.flat() ?? []) if (canary !== null) canaryDone(canary, machine);
 }
 
-/** A server has the version, and is content. */
+/** Records that `machine` has committed the version and passed its hooks. */
 export function canaryDone(canary: Canary, machine: MachineId): void {
   if (canary.done.has(machine)) return;
   canary.done.add(machine);
   canary.isNews = true;
 }
 
-/** Whether a version may take its name here: all servers of the steps before have it, and are content. */
+/**
+ * Returns true if this server may commit: every server in the earlier canary steps has the version and passed its
+ * hooks.
+ */
 export function mayTake(node: NodeState, path: VPath, version: Rank): boolean {
   const canary = canaryOf(node, path, version);
   return canary === null || (canary.failed === null && awaited(node, canary).length === 0);
 }
 
-/** Servers of the steps before that are not content yet. */
+/** Returns the servers in earlier canary steps that have not yet reported success. */
 export function awaited({ config }: NodeState, { plan: { steps }, done }: Canary): readonly MachineId[] {
   const own = steps.findIndex((machines) => machines.includes(config.machine));
   const before = own < 0 ? steps : steps.slice(0, own);
   return before.flat().filter((machine) => !done.has(machine));
 }
 
-/** The step that goes on now, and how many there are: the last one is of all other servers. */
+/**
+ * Returns the current step (from 1) and the number of steps. The implicit last step consists of all servers outside the
+ * plan.
+ */
 export function stepOf({ plan: { steps }, done }: Canary): { readonly step: number; readonly steps: number } {
   const open = steps.findIndex((machines) => machines.some((machine) => !done.has(machine)));
   return { step: (open < 0 ? steps.length : open) + 1, steps: steps.length + 1 };
 }
 
-/** Plans of a base directory's versions, for its listing. */
+/** Returns the canary plans to include in the listing of a base directory. */
 export function canariesIn({ canary, catalog }: NodeState, base: VPath): Canaries {
   const entries = catalog.bases.get(base)?.entries;
   const found = new Map<string, CanaryPlan>();
@@ -122,7 +140,7 @@ export function canariesIn({ canary, catalog }: NodeState, base: VPath): Canarie
   return found;
 }
 
-/** A server of the plan has had trouble: no further step begins. */
+/** Records that the release failed on `machine`, which prevents all later steps. */
 export function canaryFailed(node: NodeState, canary: Canary, machine: MachineId): void {
   if (canary.failed !== null || canary.done.has(machine)) return;
   canary.failed = machine;
@@ -130,7 +148,10 @@ export function canaryFailed(node: NodeState, canary: Canary, machine: MachineId
   trace(node, "canary_failed", { path: canary.path, image: canary.version.image, machine });
 }
 
-/** Another server offers a version that the check of this one has refused: the others may not have heard of that, or of its end. */
+/**
+ * Reports a canary failure again when a peer offers a version that our `check` hook rejected. The peer may have missed
+ * the first report.
+ */
 export function refusedOffered(node: NodeState, path: VPath, version: Rank): void {
   const plan = offeredPlan(node, path, version);
   if (plan === undefined || !plan.steps.flat().includes(node.config.machine)) return;
@@ -138,14 +159,20 @@ export function refusedOffered(node: NodeState, path: VPath, version: Rank): voi
   canaryGivenUp(node, path, version);
 }
 
-/** This server has given a version up. Of the last step that stops nothing. */
+/**
+ * Fails the canary release because this server aborted the version. An abort on a server outside the plan has no
+ * effect.
+ */
 export function canaryGivenUp(node: NodeState, path: VPath, version: Rank): void {
   const canary = canaryOf(node, path, version);
   const { machine } = node.config;
   if (canary !== null && canary.plan.steps.flat().includes(machine)) canaryFailed(node, canary, machine);
 }
 
-/** Whether a version has waited there for so long that this server may not hear of the others: no peer may list it. */
+/**
+ * Returns true if a release in `base` has run so long that we may be missing gossip about it, because no peer may list
+ * this server.
+ */
 export function hasWaited({ canary, now }: NodeState, base: VPath): boolean {
   for (const { path, since } of canary.running.values())
     if (now.mono - since > WAITED_MS && parentOf(path) === base) return true;

@@ -1,16 +1,16 @@
-/** Versions that some servers try first, as far as this server knows. */
+/** State of the canary releases that this server knows about. */
 import type { Rank } from "../catalog/version.ts";
 import type { MachineId, MonoMs, VPath } from "../ids.ts";
 import type { CanaryPlan } from "../canary-plan.ts";
 
 export type CanaryState = {
-  /** By path and version. */
+  /** Canary releases in progress, keyed by path and version. */
   readonly running: Map<string, Canary>;
-  /** Plans that came with versions of other servers, before these are taken; the oldest goes first. */
+  /** Plans that peers sent with versions that are not yet admitted. The oldest entry is evicted first. */
   readonly offered: Map<string, CanaryPlan>;
   /**
-   * Versions that a server has had trouble with where none was before, and that server: there is nothing to go back to, so no
-   * other one takes them. The oldest goes first.
+   * Failed versions that have no previous version to roll back to, each with the server on which it failed. These
+   * versions are rejected. The oldest entry is evicted first.
    */
   readonly ended: Map<string, MachineId>;
 };
@@ -19,15 +19,15 @@ export type Canary = {
   readonly path: VPath;
   readonly version: Rank;
   readonly plan: CanaryPlan;
-  /** When this server heard of it, to a round. */
+  /** When this server learned of the release, accurate to one gossip round. */
   readonly since: MonoMs;
-  /** Servers of the plan that have the version, and whose hooks are content. */
+  /** Servers in the plan that have committed the version and passed their hooks. */
   readonly done: Set<MachineId>;
-  /** The first that has had trouble. */
+  /** The first server on which the release failed, or null. */
   failed: MachineId | null;
-  /** When the version before was last asked to come back. */
+  /** When the pre-signed rollback was last submitted. */
   retreatAt: MonoMs | null;
-  /** Others have not heard yet how far it is. */
+  /** True if the progress has changed since it was last gossiped. */
   isNews: boolean;
 };
 

@@ -1,11 +1,18 @@
 /**
- * What this server has and what it is fetching, by base directory. `committed` is on disk and visible; `promised` is a
- * download whose state is written; the head of a path is its promise, else what is committed.
+ * The catalog: the in-memory record of the versions that this server stores or is downloading, grouped by base
+ * directory.
  *
- * An entry: nothing -> promise -> committed (commit) or back (abort); committed -> gone (remove). Each change makes its
- * base directory dirty and gives it a new revision, so that a digest computed meanwhile is known to be old.
+ * Each path has a committed version (on disk and visible), a pending upload (accepted and recorded on disk, but not
+ * complete), or both. The head of a path is its pending upload if there is one, and otherwise its committed version.
  *
- * The promise is the head because 0.6.12 lists a running download in place of the committed version, and digests have to agree.
+ *   empty -> pending -> committed -> empty (removal)
+ *               `-> previous state (abort)
+ *
+ * Listings advertise the head, because ciruela 0.6.12 lists a running download in place of the committed version and
+ * the digests of both implementations must agree.
+ *
+ * Every change marks its base directory dirty and gives it a new revision, so that a digest computed concurrently is
+ * recognised as stale.
  */
 import { assert } from "../assert.ts";
 import { compareVPath, type ImageId, joinVPath, keyOf, nameOf, parentOf, type VPath } from "../ids.ts";
@@ -23,50 +30,50 @@ import type { KeptListing } from "../wire/kept-listing.ts";
 import { LISTING_BYTES_MAX, LISTING_ENTRIES_MAX } from "../wire/limits.ts";
 import { type Listing, listedBytes } from "../wire/signed-state.ts";
 
-/** A running download: where it is written aside, and how it becomes visible. */
+/** An accepted upload that is not committed yet, with the tag of its staging directory and its upload mode. */
 export type Promised = Version & { readonly stage: string; readonly mode: UploadMode };
-/** All that is known of a path, but for what few paths have: `rare.ts`. */
+/** The catalog's record of one path. Rarely used fields are stored separately (`rare.ts`). */
 export type Entry = {
   readonly committed: Version | null;
   readonly promised: Promised | null;
   readonly work: Work;
 };
-/** The one work that runs at a path. `unsure`: a commit has failed, so either of two images may stand at the name. */
+/** The single operation in progress at a path. `unsure` means that a commit failed, so either image may be on disk. */
 export type Work = "none" | "fetching" | "committing" | "unsure" | "removing";
 
-/** Base directories: what one round of packets can name in an hour. */
+/** Maximum number of base directories: about as many as gossip can cycle through in an hour. */
 export const BASES_MAX = 100_000;
-/** Images of one base directory: as many as its listing can tell. */
+/** Maximum number of images in one base directory, which is the most that a listing can hold. */
 export const BASE_ENTRIES_MAX = LISTING_ENTRIES_MAX;
-/** Images of one server: the design target, about 400 bytes each. */
+/** Maximum number of images on one server (the design target). Each takes about 400 bytes of memory. */
 export const IMAGES_MAX = 1_000_000;
 
 export type BaseDir = {
   readonly entries: Map<string, Entry>;
   revision: number;
-  /** What its listing takes at most, whatever becomes of its downloads. */
+  /** Upper bound on the encoded size of this directory's listing, whether its downloads commit or abort. */
   listedBytes: number;
-  /** Of a long listing: its bytes as they were at a revision, and the names that have changed since. */
+  /** Cache for long listings: the encoded bytes as of `revision`, and the names that have changed since. */
   encoded: { readonly kept: KeptListing; revision: number; readonly changed: Set<string> } | null;
 };
 export type Catalog = {
   readonly bases: Map<VPath, BaseDir>;
   readonly dirty: Set<VPath>;
-  /** Base directories that offer less than they did, since `takeReceded`. */
+  /** Base directories that have lost a version since `takeReceded` was last called for them. */
   readonly receded: Set<VPath>;
-  /** Of the last change anywhere, so that no base directory has the same one twice. */
+  /** Revision of the latest change. The counter is global, so a base directory never reuses a revision. */
   revision: number;
-  /** Entries: what is here, and what is on its way to a new path. */
+  /** Number of entries, including new paths whose first version is still downloading. */
   images: number;
-  /** Those of which something is here. */
+  /** Number of entries that have a committed version. */
   committed: number;
   promises: number;
   readonly rare: RareFacts;
-  /** How many entries an image is committed or promised in. */
+  /** Reference count of each image: the number of committed versions and pending uploads that use it. */
   readonly uses: Map<ImageId, number>;
 };
 
-/** Of a path that is not known. */
+/** The entry that lookups return for an unknown path. */
 export const NOTHING: Entry = { committed: null, promised: null, work: "none" };
 
 export function createCatalog(): Catalog {
@@ -83,37 +90,41 @@ export function createCatalog(): Catalog {
   };
 }
 
+/** Returns the pending upload if there is one, and otherwise the committed version. */
 export function headOf(entry: Pick<Entry, "committed" | "promised">): Version | null {
   return entry.promised ?? entry.committed;
 }
 
-/** The image that stands at its name, whatever is on its way there; null where that is not certain. */
+/** Returns the image that is on disk at the path, or null if there is none or a commit may be replacing it. */
 export function readable({ committed, work }: Entry): ImageId | null {
   return work === "committing" || work === "unsure" ? null : (committed?.image ?? null);
 }
 
-/** The image that others may count on: nothing is about to take its place, and it is not on its way out. */
+/** Returns the committed image if peers can rely on it, that is, if it is not being replaced or removed. */
 export function offered({ committed, promised, work }: Entry): ImageId | null {
   return promised !== null || work === "removing" ? null : (committed?.image ?? null);
 }
 
-/** The image that is here, and with which nothing happens. */
+/** Returns the committed image if it is on disk and no upload or other operation is in progress at its path. */
 export function resting(catalog: Catalog, path: VPath): ImageId | null {
   const { committed, promised, work } = getEntry(catalog, path);
   const isFree = promised === null && work === "none" && !rareAt(catalog.rare, path).isMissing;
   return isFree ? (committed?.image ?? null) : null;
 }
 
-/** The entry of a path; of an unknown path, one with nothing in it. Others may name a path that can have no image. */
+/**
+ * Returns the entry for `path`, or an empty entry if it is unknown. Accepts any path, because peers may send invalid
+ * ones.
+ */
 export function getEntry(catalog: Catalog, path: VPath): Entry {
   const base = parentOf(path);
   return (base === null ? undefined : catalog.bases.get(base)?.entries.get(nameOf(path))) ?? NOTHING;
 }
 
 /**
- * Sets what is on disk: found at the start, or with a better list of signatures.
+ * Sets the committed version of a path, when it is found at start-up or when its signatures are updated.
  *
- * Refuses: `catalog_full`. The catalog is then as it was.
+ * Fails with `catalog_full` and leaves the catalog unchanged if a size limit would be exceeded.
  */
 export function putCommitted(
   catalog: Catalog,
@@ -124,28 +135,30 @@ export function putCommitted(
 }
 
 /**
- * Sets the running download of a path, in place of one that it supersedes.
+ * Sets the pending upload of a path, replacing any that it supersedes.
  *
- * Refuses: `catalog_full`. The catalog is then as it was.
+ * Fails with `catalog_full` and leaves the catalog unchanged if a size limit would be exceeded.
  */
 export function putPromise(catalog: Catalog, path: VPath, promised: Promised): Result<Entry, "catalog_full"> {
   return put(catalog, path, { ...getEntry(catalog, path), promised });
 }
 
-/** The download of this stage is visible now. False, and no change, when another one has taken its place. */
+/**
+ * Marks the pending upload with this stage tag as committed. Returns false and does nothing if it has been superseded.
+ */
 export function commitPromise(catalog: Catalog, path: VPath, stage: string): boolean {
   const { promised } = getEntry(catalog, path);
   if (promised === null || promised.stage !== stage) return false;
   const { stage: _, mode: __, ...committed } = promised;
   const { published } = rareAt(catalog.rare, path);
-  // From here on what is committed says as much.
+  // Drop the separate high-water mark, because the newly committed version is at least as new and now serves as one.
   if (published !== null && compareVersions(promised, published) >= 0)
     putRare(catalog.rare, path, { published: null });
   store(catalog, path, { committed, promised: null, work: "none" });
   return true;
 }
 
-/** The download of this stage is given up. False, and no change, when another one has taken its place. */
+/** Discards the pending upload with this stage tag. Returns false and does nothing if it has been superseded. */
 export function abortPromise(catalog: Catalog, path: VPath, stage: string): boolean {
   const entry = getEntry(catalog, path);
   if (entry.promised === null || entry.promised.stage !== stage) return false;
@@ -153,7 +166,9 @@ export function abortPromise(catalog: Catalog, path: VPath, stage: string): bool
   return true;
 }
 
-/** The committed version is deleted. False, and no change, when it is not this one any more. */
+/**
+ * Removes the committed version of a path. Returns false and does nothing if `version` is no longer the committed one.
+ */
 export function removeCommitted(catalog: Catalog, path: VPath, version: Version): boolean {
   const entry = getEntry(catalog, path);
   if (entry.committed === null || compareVersions(entry.committed, version) !== 0) return false;
@@ -161,7 +176,7 @@ export function removeCommitted(catalog: Catalog, path: VPath, version: Version)
   return true;
 }
 
-/** Forgets everything of a directory: what is on the disk stays there. True when there was something. */
+/** Drops all entries of a configured directory without touching the disk. Returns true if there were any. */
 export function forgetKey(catalog: Catalog, key: string): boolean {
   let some = false;
   for (const base of basesOf(catalog)) {
@@ -169,49 +184,49 @@ export function forgetKey(catalog: Catalog, key: string): boolean {
     some = true;
     for (const [name] of entriesOf(catalog, base)) {
       const path = joinVPath(base, name);
-      assert(path !== null, "an entry has a name");
+      assert(path !== null, "an entry's name is a valid path component");
       store(catalog, path, NOTHING);
     }
   }
   for (const path of catalog.rare.keys()) if (keyOf(path) === key) catalog.rare.delete(path);
-  // Digests of a directory that is not served are not compared.
+  // We no longer compare digests for this directory, so nothing would ever clear these flags.
   for (const base of catalog.receded) if (keyOf(base) === key) catalog.receded.delete(base);
   return some;
 }
 
-/** Another work runs at a path now. Nothing is known of a path without an image or a promise. */
+/** Records which operation is in progress at `path`. Does nothing if the path has no entry. */
 export function setWork(catalog: Catalog, path: VPath, work: Work): void {
   const entries = catalog.bases.get(baseOf(path))?.entries;
   const entry = entries?.get(nameOf(path));
   if (entry !== undefined && entry.work !== work) entries?.set(nameOf(path), { ...entry, work });
 }
 
-/** The committed image was signed before its version was, at `since`: milliseconds since 1970. */
+/** Records that the committed image was first signed at `since` (Unix time in ms), unless an earlier time is known. */
 export function putSince(catalog: Catalog, path: VPath, since: number): void {
   if (since < sinceOf(catalog, path)) putRare(catalog.rare, path, { firstSigned: since });
 }
 
-/** When the committed image was signed first, as far as is known here; infinite when there is none. */
+/** Returns the earliest known signing time of the committed image, or `Infinity` if nothing is committed. */
 export function sinceOf(catalog: Catalog, path: VPath): number {
   const { committed } = getEntry(catalog, path);
   return rareAt(catalog.rare, path).firstSigned ?? committed?.timestamp ?? Infinity;
 }
 
-/** From now on a committed image is part of its base directory's listing, or is not. */
+/** Hides a committed image from the listing of its base directory, or lists it again. */
 export function setHidden(catalog: Catalog, path: VPath, isHidden: boolean): void {
   if (rareAt(catalog.rare, path).isHidden === isHidden || getEntry(catalog, path).committed === null) return;
   putRare(catalog.rare, path, { isHidden });
   touch(catalog, baseOf(path), nameOf(path));
 }
 
-/** A missing image is here again, or given up. False when there was none. */
+/** Clears the missing flag after an image has been restored or abandoned. Returns false if the flag was not set. */
 export function endMissing(catalog: Catalog, path: VPath): boolean {
   if (!rareAt(catalog.rare, path).isMissing) return false;
   putRare(catalog.rare, path, { isMissing: false });
   return true;
 }
 
-/** Heads of a base directory, sorted by name: what its digest is computed of. */
+/** Returns the listing of a base directory, sorted by name. The directory's digest is the hash of this listing. */
 export function listingOf(catalog: Catalog, base: VPath): Listing {
   const out: (readonly [name: string, state: ReturnType<typeof stateOf>])[] = [];
   for (const [name, entry] of catalog.bases.get(base)?.entries ?? []) {
@@ -221,15 +236,16 @@ export function listingOf(catalog: Catalog, base: VPath): Listing {
   return out.toSorted((a, b) => compareText(a[0], b[0]));
 }
 
-/** The version that the listing has of an entry. */
+/** Returns the version that the listing advertises for an entry, or null if the entry is hidden. */
 export function listedHead(catalog: Catalog, base: VPath, name: string, entry: Entry): Version | null {
   return entry.promised === null && isHidden(catalog, base, name) ? null : headOf(entry);
 }
 
 /**
- * So many entries of a base directory that were signed last, the newest first, then by name. It sorts only these.
+ * Returns the `count` most recently signed entries of a base directory, newest first and then by name. Avoids sorting
+ * the whole directory.
  *
- * @param versionOf  null: the entry does not count
+ * @param versionOf  selects an entry's version, or returns null to skip the entry
  */
 export function newestIn(
   catalog: Catalog,
@@ -260,22 +276,22 @@ function isHidden(catalog: Catalog, base: VPath, name: string): boolean {
   return path !== null && rareAt(catalog.rare, path).isHidden;
 }
 
-/** Paths and entries of a base directory, sorted by name. */
+/** Returns the names and entries of a base directory, sorted by name. */
 export function entriesOf(catalog: Catalog, base: VPath): readonly (readonly [name: string, entry: Entry])[] {
   return [...(catalog.bases.get(base)?.entries ?? [])].toSorted((a, b) => compareText(a[0], b[0]));
 }
 
-/** Base directories with at least one entry, sorted. */
+/** Returns all base directories that have at least one entry, sorted. */
 export function basesOf(catalog: Catalog): readonly VPath[] {
   return [...catalog.bases.keys()].toSorted(compareVPath);
 }
 
-/** Changes with every change in the base directory; 0 when nothing is there. */
+/** Returns a number that changes whenever the base directory changes, or 0 if the directory is empty. */
 export function revisionOf(catalog: Catalog, base: VPath): number {
   return catalog.bases.get(base)?.revision ?? 0;
 }
 
-/** Base directories changed since the last call, sorted; also those that are empty now. */
+/** Returns the base directories that have changed since the last call, sorted, including any that are now empty. */
 export function takeDirty(catalog: Catalog): readonly VPath[] {
   if (catalog.dirty.size === 0) return [];
   const out = [...catalog.dirty].toSorted(compareVPath);
@@ -283,14 +299,17 @@ export function takeDirty(catalog: Catalog): readonly VPath[] {
   return out;
 }
 
-/** Whether something was given up, lost or removed in this base directory since the last call: its older digests say more. */
+/**
+ * Returns true if the base directory has lost a version since the last call, so that its older digests advertise data
+ * it no longer has.
+ */
 export function takeReceded(catalog: Catalog, base: VPath): boolean {
   return catalog.receded.delete(base);
 }
 
 /**
- * Whether a path could be put here with so many signatures, and `more` other new ones before it, which are on their way to
- * the disk. A replacement always has room, unless it has more signatures than what is there.
+ * Checks that the catalog has capacity for a version at `path` with this many signatures, after `more` other new
+ * entries that are still being written. Replacing an entry always succeeds unless the new version has more signatures.
  */
 export function roomFor(
   catalog: Catalog,
@@ -313,10 +332,10 @@ export function roomFor(
   return accepted(true);
 }
 
-/** Of an image that is still arriving: its real size is not counted yet. */
+/** Worst-case size of a listing entry. Reserved for each new image whose real size is not counted yet. */
 const ENTRY_BYTES_MAX = listedBytes("n".repeat(255), VERSION_SIGNATURES_MAX);
 
-/** Of an entry in the listing, whichever of its two versions is there. */
+/** Returns the encoded size of an entry in the listing, using the larger of its committed and pending versions. */
 function bytesOf(name: string, entry: Entry = NOTHING): number {
   const count = signaturesOf(entry);
   return count === null ? 0 : listedBytes(name, count);
@@ -327,7 +346,7 @@ function signaturesOf({ committed, promised }: Entry): number | null {
   return Math.max(committed?.signatures.length ?? 0, promised?.signatures.length ?? 0);
 }
 
-/** What is on the disk already has its place, as long as its path is known. */
+/** Stores an entry. Capacity is only checked for new paths, so updating a known path never fails. */
 function put(catalog: Catalog, path: VPath, entry: Entry): Result<Entry, "catalog_full"> {
   const isNew = catalog.bases.get(baseOf(path))?.entries.has(nameOf(path)) !== true;
   const room = isNew ? roomFor(catalog, path, signaturesOf(entry) ?? 0, 0) : accepted(true);
@@ -339,7 +358,7 @@ function put(catalog: Catalog, path: VPath, entry: Entry): Result<Entry, "catalo
 function store(catalog: Catalog, path: VPath, entry: Entry): void {
   const base = baseOf(path);
   const name = nameOf(path);
-  assert(joinVPath(base, name) === path, "an image's path is its base directory and its name");
+  assert(joinVPath(base, name) === path, "an image's path consists of its base directory and its name");
   const found = catalog.bases.get(base) ?? {
     entries: new Map<string, Entry>(),
     revision: 0,
@@ -368,7 +387,7 @@ function isLess(after: Version | null, before: Version | null): boolean {
   return before !== null && (after === null || compareVersions(after, before) < 0);
 }
 
-/** Signing an image again makes it no younger; another image at the same path has an age of its own. */
+/** Preserves the first-signed time when the same image is re-signed, and resets it when the image changes. */
 function keepSince(catalog: Catalog, path: VPath, before: Version | null, after: Version | null): void {
   if (before !== null && before.image === after?.image) {
     const since = Math.min(rareAt(catalog.rare, path).firstSigned ?? before.timestamp, before.timestamp);

@@ -1,21 +1,27 @@
-/** Which names an image may have: on disk, beside its own temporaries, and under the eyes of 0.6.12. */
+/**
+ * Validates image names, which must fit the file system and must not collide with temporary files or with the state
+ * files of ciruela 0.6.12.
+ */
 import { type VPath, nameOf, suffixOf } from "../ids.ts";
 import { type Result, accepted, refused } from "../result.ts";
 import { byteStringOfText } from "../text.ts";
 
 /** NAME_MAX of Linux file systems. */
 const COMPONENT_BYTES_MAX = 255;
-/** Longest image name that 0.6.12 has room for, which writes its progress as `.tmp.NAME.new.state`. */
+/** Longest image name that ciruela 0.6.12 supports, because it writes upload records as `.tmp.NAME.new.state`. */
 export const IMAGE_NAME_BYTES_MAX = COMPONENT_BYTES_MAX - ".tmp..new.state".length;
 
 export type NameRefusal =
-  | "reserved_name" // 0.6.12 would take it for a temporary or for another image's progress
+  | "reserved_name" // 0.6.12 would mistake it for a temporary file or a state file
   | "name_too_long";
 
 /**
- * Says whether an image may have this path: the one rule, for clients and servers. Below a key, 0.6.12 lists no folder
- * and no image with a leading dot, and the progress file of `X.new` is deleted by its scans as a stale one of `X`. A folder
- * called like a state file would be taken for one, and put aside, by a start with fewer levels.
+ * Checks that an image may be stored at `path`. Clients and servers share this rule.
+ *
+ * - Ciruela 0.6.12 does not list directories or images whose names start with a dot.
+ * - Its scans would delete the state file of `X.new`, mistaking it for a stale upload record of `X`.
+ * - A directory named like a state file would be mistaken for one, and moved aside, after a restart with a lower
+ *   `num-levels`.
  */
 export function checkImageName(path: VPath): Result<true, NameRefusal> {
   const parts = suffixOf(path);

@@ -1,7 +1,9 @@
 /**
- * Listings at a cost that follows their changes: the bytes for a digest, a part for a question, and the whole ones that peers requested
- * last. Making a long listing takes a thousand times longer than requesting it, so a repeated request gets the same one while nothing
- * changes; the least recently used is dropped first.
+ * Caches listings, so that their cost depends on how much has changed rather than on their size.
+ *
+ * Building a long listing takes about a thousand times longer than requesting it. This module therefore updates the
+ * encoded bytes for digests incrementally, builds partial listings without sorting the whole directory, and keeps
+ * recently requested listings in an LRU cache.
  */
 import {
   BASE_ENTRIES_MAX,
@@ -20,21 +22,24 @@ import type { Listing, SignedState } from "../wire/signed-state.ts";
 import { encodeListing } from "../wire/state-file.ts";
 import { stateOf } from "./version.ts";
 
-/** Of all cached listings: one of the longest. */
+/** Maximum total number of entries in all cached listings: enough for one listing of maximum size. */
 const CACHED_ENTRIES_MAX = BASE_ENTRIES_MAX;
 
-/** Of an answer with the newest entries. */
+/** Maximum number of entries in a response to a request for the newest entries. */
 const NEWEST_MAX = 256;
-/** Each change moves half of the bytes: for more of them at once the listing is encoded anew. */
+/**
+ * Re-encode the listing after more changes than this, because each in-place update moves half of its bytes on average.
+ */
 const CHANGES_MAX = 256;
 
-/** `sameSince`: they were the same at this revision; null: they were others, or that is not known. */
+/** An encoded listing. `sameSince` is an earlier revision known to have had identical bytes, or null. */
 export type ListingBytes = { readonly bytes: Uint8Array; readonly sameSince: number | null };
 
 /**
- * What `encodeListing` makes of `listingOf`. The bytes of a long one are kept, and the next call changes them.
+ * Returns the same bytes as `encodeListing(listingOf(...))`. Long listings are cached and updated in place, so the
+ * result is only valid until the next call.
  *
- * @param longMin  entries of a long listing
+ * @param longMin  minimum number of entries for a listing to be cached
  */
 export function listingBytes(catalog: Catalog, base: VPath, longMin: number): ListingBytes {
   const found = catalog.bases.get(base);
@@ -53,7 +58,7 @@ export function listingBytes(catalog: Catalog, base: VPath, longMin: number): Li
   return { bytes: bytesOfKept(encoded.kept), sameSince };
 }
 
-/** Sorted by name. */
+/** Returns a partial listing, sorted by name: either one named entry or the newest entries. */
 export function partOfListing(catalog: Catalog, base: VPath, part: ListingPart): Listing {
   if ("name" in part) {
     const state = listedState(catalog, base, part.name);
@@ -80,7 +85,7 @@ export function createListingCache(entriesMax = CACHED_ENTRIES_MAX): ListingCach
   return { held: new Map(), entries: 0, entriesMax };
 }
 
-/** What `listingOf` says now. */
+/** Returns the current listing of `base`, from the cache if the directory has not changed. */
 export function cachedListing(cache: ListingCache, catalog: Catalog, base: VPath): Listing {
   const revision = revisionOf(catalog, base);
   const known = cache.held.get(base);

@@ -1,10 +1,9 @@
 /**
- * The one rule for a version that is offered at a path, whether a client uploads it, a peer lists it, or a start finds it. The
- * greater version wins: servers with the same rules agree, whatever the order in which they hear of it.
+ * Conflict resolution: decides whether a candidate version replaces the one at its path.
  *
- *   same | newer | older | conflict | future | unwelcome
- *
- * `version.ts` says which of two versions is the greater one.
+ * The same rule applies whether a client uploads the version, a peer lists it, or start-up finds it on disk. The
+ * greater version wins (`version.ts` defines the order), so servers with the same configuration converge regardless of
+ * the order in which versions arrive.
  */
 import { type Entry, headOf } from "./catalog.ts";
 import type { Rare } from "./rare.ts";
@@ -12,28 +11,29 @@ import { compareVersions, type Rank, type Version } from "./version.ts";
 
 export type OfferRules = {
   readonly appendOnly: boolean;
-  /** Milliseconds since 1970: what is signed for later is not believed yet. */
+  /** Latest acceptable signing time (Unix time in ms). Later timestamps are rejected as being in the future. */
   readonly latest: number;
   readonly rare: Rare;
-  /** Whether the keep list names the path: what was removed there may come back. */
+  /** Returns true if the keep list names the path, which allows a removed version to be restored. */
   readonly isListed: () => boolean;
-  /** Whether what is promised at the path is on its way from no client and no server. */
+  /** Returns true if the pending upload at the path has no client or server left to download from. */
   readonly isAlone: () => boolean;
 };
 
 export type Weighed =
-  /** The image that is here, signed at the same time or later. */
+  /** We already have this image, and the candidate's timestamp is equal or later. */
   | { readonly kind: "same"; readonly ours: Version }
-  /** `isCommitted`: it is here, and only a running download of another image has to go. */
+  /** The candidate wins. If `isCommitted`, it is already on disk and only a competing download must be cancelled. */
   | { readonly kind: "newer"; readonly ours: Version | null; readonly isCommitted: boolean }
   | { readonly kind: "older"; readonly ours: Version }
-  /** Another image in an append-only directory. */
+  /** The directory is append-only and already has a different image at this path. */
   | { readonly kind: "conflict"; readonly ours: Version }
-  /** Signed too far ahead: not believed yet. */
+  /** The candidate's timestamp is too far in the future. */
   | { readonly kind: "future" }
-  /** Removed here, or something greater was published here before. */
+  /** The path's tombstone (`removed`) or high-water mark (`past`) rejects the candidate as a replay. */
   | { readonly kind: "unwelcome"; readonly why: "removed" | "past" };
 
+/** Compares a candidate version with the catalog entry at its path. */
 export function weigh(entry: Entry, offered: Version, rules: OfferRules): Weighed {
   const ours = headOf(entry);
   const order = ours === null ? 1 : compareVersions(offered, ours);
@@ -51,8 +51,9 @@ export function weigh(entry: Entry, offered: Version, rules: OfferRules): Weighe
 }
 
 /**
- * An old signature brings nothing back that was removed, and nothing older than that: also not where something older than what
- * was removed is here again, because another program or a backup has put it there. That stays.
+ * Replay protection: returns why an old signature must not be accepted again, or null. The tombstone applies if the
+ * path is empty, and also if a backup or another program has restored a version that the tombstone covers. That
+ * restored version is left in place.
  */
 function unwelcome(ours: Version | null, offered: Rank, rules: OfferRules): "removed" | "past" | null {
   const isBack = ours === null || isRemoved(rules.rare, ours, rules.isListed);
@@ -60,14 +61,17 @@ function unwelcome(ours: Version | null, offered: Rank, rules: OfferRules): "rem
   return isPast(rules.rare, offered) ? "past" : null;
 }
 
-/** Whether this version was removed here, so that it does not come back. */
+/**
+ * Returns true if the tombstone covers `version`. The removed version itself is allowed if the keep list names its
+ * path.
+ */
 export function isRemoved({ floor }: Rare, version: Rank, isListed: () => boolean): boolean {
   if (floor === null) return false;
   const order = compareVersions(version, floor);
   return order < 0 || (order === 0 && !isListed());
 }
 
-/** Whether something greater was published here, so that this version would turn its path back. */
+/** Returns true if `version` would be a downgrade: a different, newer image was already published at this path. */
 export function isPast({ published }: Rare, version: Rank): boolean {
   return published !== null && published.image !== version.image && compareVersions(version, published) < 0;
 }

@@ -1,17 +1,23 @@
-/** Facts that few paths have: apart from their entries, so that a million images take little room. */
+/** Metadata that only a few paths have. It is stored outside the catalog entries to keep a million of them small. */
 import type { VPath } from "../ids.ts";
 import type { Rank } from "./version.ts";
 
 export type Rare = {
-  /** When the committed image was signed first, in milliseconds since 1970; null where its version is that signing. */
+  /** When the committed image was first signed (Unix time in ms), or null if it has not been re-signed since. */
   readonly firstSigned: number | null;
-  /** The committed image is about to be removed: others do not hear of it any more. */
+  /** True if the committed image is about to be removed and is therefore left out of listings. */
   readonly isHidden: boolean;
-  /** The committed image was not on the disk at the start: it counts as here only while it is being fetched. */
+  /**
+   * True if the committed image was missing from the disk at start-up. It stays listed only while it is being
+   * downloaded again.
+   */
   readonly isMissing: boolean;
-  /** The image that was removed here: it and smaller versions do not come back. */
+  /** The tombstone: this removed version and all older ones are rejected. */
   readonly floor: Rank | null;
-  /** The newest version that was published, as a start knows it, if the state here is lost or older. */
+  /**
+   * The high-water mark read at start-up: the newest version ever published. Set only if the state file is lost or
+   * older.
+   */
   readonly published: Rank | null;
 };
 
@@ -29,6 +35,7 @@ export function rareAt(facts: ReadonlyMap<VPath, Rare>, path: VPath): Rare {
   return facts.get(path) ?? ORDINARY;
 }
 
+/** Updates the metadata of `path`, and deletes the record if all its fields return to their defaults. */
 export function putRare(facts: RareFacts, path: VPath, more: Partial<Rare>): void {
   const { firstSigned, isHidden, isMissing, floor, published } = { ...rareAt(facts, path), ...more };
   const isOrdinary = firstSigned === null && !isHidden && !isMissing && floor === null && published === null;

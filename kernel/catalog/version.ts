@@ -1,34 +1,37 @@
 /**
- * The winner rule. A version of a path is (timestamp, image, the signatures made at exactly that timestamp); the
- * winner is the maximum of (timestamp, image id as bytes). Merging is then associative, commutative and idempotent:
- * servers with equal keys that have heard the same uploads agree, whatever the order of arrival.
+ * Versions and their ordering (last writer wins).
  *
- * Signatures of older timestamps are not kept: with them, merging would depend on the order.
+ * A version consists of a timestamp, an image and the signatures made at exactly that timestamp. Versions are ordered
+ * by timestamp and then by image ID. Merging takes the maximum, so it is associative, commutative and idempotent:
+ * servers that trust the same keys and have received the same uploads agree, whatever the order of arrival.
+ *
+ * Signatures with older timestamps are discarded, because keeping them would make merging depend on the order.
  */
 import type { ImageId } from "../ids.ts";
 import { compareBytes, compareText } from "../text.ts";
 import type { SignedState, Signing } from "../wire/signed-state.ts";
 
 export type Version = {
-  /** Milliseconds since 1970. */
+  /** Signing time, in milliseconds since the Unix epoch. */
   readonly timestamp: number;
   readonly image: ImageId;
-  /** 64 bytes each, sorted by bytes, without equals, 1 to `VERSION_SIGNATURES_MAX`. */
+  /** Between 1 and `VERSION_SIGNATURES_MAX` distinct signatures of 64 bytes each, in byte order. */
   readonly signatures: readonly Uint8Array[];
-  /** Of an image that was signed before: how it came first, as far as this server knows. Never part of a listing. */
+  /** For a re-signed image, the earliest timestamp and signatures that this server knows. Never sent in listings. */
   readonly first?: Signing;
 };
 
-/** What decides between two versions. */
+/** The fields that determine the order of two versions. */
 export type Rank = Pick<Version, "timestamp" | "image">;
 
-/** As many as an upload may be signed with. */
+/** Maximum number of signatures per version, which is the same as the limit for an upload. */
 export const VERSION_SIGNATURES_MAX = 16;
 
 /**
- * The version that a state claims: its largest timestamp and the signatures made then, at most
- * `VERSION_SIGNATURES_MAX`; null without a signature. A claim until each signature was verified: only verified ones
- * may be merged, so that made-up signatures never push out real ones.
+ * Returns the version that a signed state claims: its latest timestamp and up to `VERSION_SIGNATURES_MAX` signatures
+ * made at that time. Returns null if the state has no signatures.
+ *
+ * The result is unverified. Verify each signature before merging, or forged signatures could displace genuine ones.
  */
 export function versionOf(state: SignedState): Version | null {
   if (state.signatures.length === 0) return null;
@@ -38,13 +41,13 @@ export function versionOf(state: SignedState): Version | null {
   return state.first === undefined ? version : { ...version, first: state.first };
 }
 
-/** What a version looks like in a state file and in a listing. */
+/** Converts a version to the form used in state files and listings. */
 export function stateOf({ image, timestamp, signatures, first }: Version): SignedState {
   const state = { image, signatures: signatures.map((bytes) => ({ timestamp, bytes })) };
   return first === undefined ? state : { ...state, first };
 }
 
-/** An image that is signed again still knows how it came first. */
+/** Returns `after`, carrying over the original signing from `before` if both are versions of the same image. */
 export function signedAgain(before: Version | null, after: Version): Version {
   if (before?.image !== after.image) return after;
   const { timestamp, signatures } = before.first ?? before;
@@ -54,8 +57,9 @@ export function signedAgain(before: Version | null, after: Version): Version {
 }
 
 /**
- * Whether a version is the way back from another one: it is signed for the very next moment. Canary releases and `ciruela release
- * stop` do that, and all other uploads leave that moment free, so each server knows a version that was taken back.
+ * Returns true if `version` is a rollback of `before`: a different image, signed exactly one millisecond later. Canary
+ * releases and `ciruela release stop` sign rollbacks that way, and other uploads avoid that timestamp, so every server
+ * can recognise a rollback.
  */
 export function takesBack(version: Rank, before: Rank): boolean {
   return version.timestamp === before.timestamp + WAY_BACK_MS && version.image !== before.image;
@@ -63,27 +67,35 @@ export function takesBack(version: Rank, before: Rank): boolean {
 export const WAY_BACK_MS = 1;
 
 /**
- * When an upload is signed: now, but later than the newest version and the way back from it. The millisecond is even, so that of two
- * uploads that do not know of each other neither looks like the way back from the other.
+ * Chooses the timestamp for an upload: the current time, but later than the `newest` version and its possible rollback.
+ * The result is even, so that two concurrent uploads are never one millisecond apart and mistaken for a rollback.
  */
 export function freeMoment(now: number, newest: number): number {
   const least = newest + WAY_BACK_MS + 1;
   return Math.max(now - (now % 2), least + (least % 2));
 }
 
-/** Negative when `b` wins, 0 when both are the same version. Lowercase hex orders as its bytes do. */
+/**
+ * Returns a negative number if `b` wins, and 0 if the versions are equal. Image IDs are lowercase hex, which sorts like
+ * bytes.
+ */
 export function compareVersions(a: Rank, b: Rank): number {
   return a.timestamp - b.timestamp || compareText(a.image, b.image);
 }
 
-/** The greater version; of one version, its signatures from both sides. All given signatures were verified. */
+/**
+ * Returns the greater version, or the union of the signatures if the versions are equal. All signatures must be
+ * verified.
+ */
 export function mergeVersions(a: Version, b: Version): Version {
   const order = compareVersions(a, b);
   if (order !== 0) return order > 0 ? a : b;
   return { ...a, signatures: smallest([...a.signatures, ...b.signatures]) };
 }
 
-/** Sorted, without equals. Of too many the smallest are kept, so that the order of arrival does not matter. */
+/**
+ * Sorts and deduplicates signatures. Keeps the smallest if there are too many, so that arrival order does not matter.
+ */
 function smallest(signatures: readonly Uint8Array[]): readonly Uint8Array[] {
   const sorted = signatures.toSorted(compareBytes);
   const distinct = sorted.filter((each, at) => at === 0 || compareBytes(each, sorted[at - 1] ?? each) !== 0);

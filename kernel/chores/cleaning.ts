@@ -1,4 +1,7 @@
-/** What is left on a disk and not wanted any more is deleted; when the disk says no, again and again, each time later. */
+/**
+ * Deletes unwanted trees from the disk. A failed deletion is reported as a problem and retried with exponential
+ * backoff.
+ */
 import type { About } from "../about.ts";
 import { type MonoMs, type Now, type VPath, keyOf } from "../ids.ts";
 import type { DiskResult } from "../storage/request.ts";
@@ -9,17 +12,17 @@ import { refreshMounts } from "../problems/mounts.ts";
 import { problem } from "../problems/state.ts";
 
 const AGAIN_MS = 1_000;
-const AGAIN_MS_MAX = 60_000; // a disk that was mended is used again within a minute
+const AGAIN_MS_MAX = 60_000; // so a repaired disk is used again within a minute
 
-/** When the disk is asked once more, after so many times. */
+/** Returns the time of the next retry after `tries` failures, with exponential backoff. */
 export function againAt(tries: number, now: Now): MonoMs {
   return (now.mono + Math.min(AGAIN_MS * 2 ** Math.min(tries, 10), AGAIN_MS_MAX)) as MonoMs;
 }
 
-/** Beyond that the next start finds it. */
+/** Maximum number of failed deletions queued for retry. The next startup scan finds any others. */
 const UNCLEANED_MAX = 10_000;
 
-/** `what`: for the log. */
+/** Requests the deletion of a tree. `what` labels the operation in the log. */
 export function cleanUp(node: NodeState, what: string, request: Cleanup, tries = 0): void {
   disk(node, { kind: "cleanup", what, path: request.place.path, request, tries }, request);
 }
@@ -34,8 +37,8 @@ export function cleaned(
   refreshMounts(node, path);
   const before = uncleaned.findIndex((each) => isSameCleanup(each.request, request));
   if (!result.ok && tries === 0)
-    trace(node, "disk_failed", { what, path, code: result.code, detail: result.detail }); // once: it is tried for as long as it takes
-  // With `stage_incomplete` the tree belongs to an upload record, and stays.
+    trace(node, "disk_failed", { what, path, code: result.code, detail: result.detail }); // log only the first failure
+  // `stage_incomplete` means that an upload record still refers to the tree, so the tree must stay.
   if (result.ok || result.code === "stage_incomplete" || !isServed(node, request)) {
     if (before < 0) return;
     uncleaned.splice(before, 1);
@@ -54,7 +57,9 @@ function isSameCleanup(a: Cleanup, b: Cleanup): boolean {
   );
 }
 
-/** One problem covers all trees of a path that cannot be deleted. It names the oldest ones, so that its text is stable. */
+/**
+ * Reports a single problem for all undeletable trees of a path. It names the oldest trees, so that its text is stable.
+ */
 function reportCleanups(node: NodeState, path: VPath): void {
   const failures = node.chores.uncleaned
     .filter(({ request }) => request.place.path === path)
@@ -69,7 +74,7 @@ function reportCleanups(node: NodeState, path: VPath): void {
 }
 const NAMED_TREES_MAX = 3;
 
-/** Once a round. */
+/** Retries the failed deletions whose backoff has expired. Called once per gossip round. */
 export function cleanAgain(node: NodeState): void {
   const { uncleaned } = node.chores;
   for (const [at, each] of uncleaned.entries()) {
@@ -79,7 +84,10 @@ export function cleanAgain(node: NodeState): void {
   }
 }
 
-/** Drops the cleanups of directories that are not served any more: the next server of a directory may resume its stages. */
+/**
+ * Cancels deletion retries in directories that are no longer served. A server that serves them later may resume their
+ * stages.
+ */
 export function leaveCleanups(node: NodeState): void {
   for (const each of node.chores.uncleaned.splice(0)) {
     if (isServed(node, each.request)) node.chores.uncleaned.push(each);

@@ -1,14 +1,16 @@
 /**
- * Space accounting: a download writes file data only into space that is reserved for it, and reservations leave the disk's reserve free.
+ * Space reservations: a download writes file data only into space reserved for it, and reservations leave the disk's
+ * reserve free.
  *
- *   prepare with an advance -> the rest fits: reserved -> fetch and commit
- *      ^                   `-> does not fit: free space (`eviction.ts`), wait for the next measurement -> still does not: `no_space`
+ *   prepare with an advance -> the remainder fits: reserved -> fetch and commit
+ *      ^                   `-> does not fit: free space (`eviction.ts`), measure again -> still does not fit: `no_space`
  *
- * The need of a stage is known only after its files are linked. To spare the common case a second pass, a preparation gets an
- * advance, and copies blocks at once if its whole need fits into that. Otherwise it is repeated after the reservation.
+ * The space that a stage needs is known only after its files are linked. To avoid a second pass in the common case, the
+ * preparation gets a provisional reservation (the advance), and copies blocks immediately if all of them fit. Otherwise
+ * it is repeated after the reservation is made.
  *
- * A repair, and a version that is smaller than the one that it replaces, may use half of the free space, even of the reserve. That
- * is how a full disk is freed.
+ * A repair, or a version smaller than the one it replaces, may use half of all free space, including the reserve. This
+ * lets a deployment free up a full disk.
  */
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
@@ -27,12 +29,12 @@ import type { Reservation } from "./state.ts";
 
 type Stage = Extract<DiskValue, { kind: "stage" }>;
 
-/** A look says nothing of what was deleted just before it. */
+/** Delay before measuring free space, because a measurement does not reflect very recent deletions. */
 const DELETING_MS = 1_000;
-/** By then the image is taken from other servers again anyway. */
+/** How long we remember a version that did not fit. After that its retry backoff has expired anyway. */
 const UNFIT_MS = 120_000;
 
-/** A look at the disks has all that was written so far. Images that fit now are taken again. */
+/** Recomputes reservations from a new free-space measurement, and ends the backoff of aborted versions that now fit. */
 export function grantsAnew(node: NodeState, places: readonly Space[]): void {
   const { room } = node.chores;
   const running = new Map(Array.from(node.downloads.running.values(), (each) => [each.promised.stage, each]));
@@ -59,7 +61,10 @@ export function grantsAnew(node: NodeState, places: readonly Space[]): void {
   }
 }
 
-/** Runs at each sweep. Requests the measurement that stages wait for, once the deletions that free space have ended. */
+/**
+ * Requests a free-space measurement for waiting stages once the running deletions have finished. Called on each
+ * periodic sweep.
+ */
 export function requestMeasurement(node: NodeState): void {
   const { awaited, lookedAt } = node.chores.room;
   const due = [...awaited].filter(([, after]) => lookedAt < after && after <= node.now.mono);
@@ -71,12 +76,12 @@ export function requestMeasurement(node: NodeState): void {
   else node.out.push({ kind: "measure_space" });
 }
 
-/** Whether a stage that did not fit has the measurement that it was waiting for. */
+/** Returns true if free space has been measured again since this download's stage failed to fit. */
 export function isMeasured({ chores: { room } }: NodeState, { promised }: Download): boolean {
   return room.lookedAt >= (room.awaited.get(promised.stage) ?? Infinity);
 }
 
-/** Adds to a disk request the space that it may use for copies. */
+/** Returns the disk request with a limit on the bytes that it may use for copying files. */
 export function withRoom(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
   const { reservations } = node.chores.room;
   const { index, promised, directory } = download;
@@ -89,14 +94,14 @@ export function withRoom(node: NodeState, download: Download, request: DiskReque
   if (spare === Infinity) return request;
   const reservation = reservations.get(promised.stage) ?? { blockBytes: 0, copyBytes: 0, advanceBytes: 0 };
   reservations.set(promised.stage, reservation);
-  // The other half remains for uploads that arrive during the preparation.
+  // Advance at most half of the available space. The other half is left for uploads that arrive in the meantime.
   const advance = Math.max(0, Math.min(stageBytesMax(index) - bytesOf(reservation), Math.floor(spare / 2)));
   reservation.advanceBytes += advance;
   take(node, directory.root, advance);
   return { ...request, copyBytesMax: bytesOf(reservation) };
 }
 
-/** Accounts for any disk result of a download other than a prepared stage. */
+/** Updates a download's space reservation after any disk result other than a successfully prepared stage. */
 export function updateReservation(
   node: NodeState,
   download: Download,
@@ -104,12 +109,12 @@ export function updateReservation(
   result: DiskResult,
 ): void {
   const { reservations, awaited } = node.chores.room;
-  if (!result.ok) awaited.delete(download.promised.stage); // the backoff of this failure applies
+  if (!result.ok) awaited.delete(download.promised.stage); // use the failure's normal backoff
   const reservation = reservations.get(download.promised.stage);
   if (reservation === undefined) return;
-  // After a failure the download forgets which blocks it has stored.
+  // Deduct the written bytes now, because after a failure the download forgets which blocks it has stored.
   if (!result.ok) deductWritten(reservation, download);
-  // A failed preparation may have used its advance, so that stays in `granted` until the next measurement.
+  // A failed preparation may have used its advance, so those bytes stay in `granted` until the next measurement.
   if (purpose.kind === "prepare") reservation.advanceBytes = 0;
   if (purpose.kind === "ready" && result.ok) reservation.copyBytes = 0;
 }
@@ -123,21 +128,23 @@ function bytesOf({ blockBytes, copyBytes, advanceBytes }: Reservation): number {
   return blockBytes + copyBytes + advanceBytes;
 }
 
-/** Reserves the space that a prepared stage still needs. `never`: a problem states the reason. */
+/**
+ * Reserves the space that a prepared stage still needs. Before returning "never", it reports a problem with the reason.
+ */
 export function grant(node: NodeState, download: Download, stage: Stage): "now" | "later" | "never" {
   const { index, path, promised, directory } = download;
   const { root } = directory;
   const { room, fullRoots } = node.chores;
   const before = room.reservations.get(promised.stage);
   const held = before === undefined ? 0 : bytesOf(before);
-  if (index === null) return "now"; // it is prepared again when its index is back in memory
+  if (index === null) return "now"; // it is prepared again once its index is reloaded
   room.reservations.delete(promised.stage);
   take(node, root, -held);
   const remaining = remainingBytes(index, stage);
   const bytes = remaining + stage.reusedBytes;
   const { spare, utmost, most } = roomIn(node, root);
   const isUrgent = isRepair(node, download) || index.totalBytes < (stage.replacedBytes ?? 0);
-  // Directories alone do not keep a version from a full disk.
+  // A version that needs space only for directories may use the reserve, so that a full disk does not block it.
   const mayUseReserve = isUrgent || bytes === (stage.directoryBytes ?? 0);
   take(node, root, stage.reusedBytes);
   if (bytes <= Math.max(held, spare) || (mayUseReserve && bytes <= utmost)) {
@@ -154,7 +161,7 @@ export function grant(node: NodeState, download: Download, stage: Stage): "now" 
   room.awaited.delete(promised.stage);
   const beyondSpare = bytes - spare - advancesOn(node, root);
   if (beyondSpare <= 0) return "later";
-  // Only half of the freed space adds to `utmost`.
+  // A download that uses the reserve gets only half of the free space, so twice the missing amount must be freed.
   const shortfall = mayUseReserve ? Math.min(beyondSpare, 2 * (bytes - utmost)) : beyondSpare;
   if (bytes <= most && (freeSpaceFor(node, promised.stage, root, shortfall) || !isSure)) {
     room.awaited.set(promised.stage, (node.now.mono + DELETING_MS) as MonoMs);
@@ -177,7 +184,7 @@ function isRepair({ catalog }: NodeState, { path, promised }: Download): boolean
   return getEntry(catalog, path).committed?.image === promised.image && !rareAt(catalog.rare, path).isMissing;
 }
 
-/** Space that running preparations hold on this disk, and may return soon. */
+/** Returns the bytes provisionally reserved on this disk for stages being prepared. They may be released soon. */
 function advancesOn({ chores: { room }, downloads }: NodeState, root: RootName): number {
   let bytes = 0;
   for (const { promised, directory } of downloads.running.values())
@@ -186,13 +193,15 @@ function advancesOn({ chores: { room }, downloads }: NodeState, root: RootName):
   return bytes;
 }
 
-/** In bytes; without bounds before the first look, and where a file system says nothing of its size. */
+/**
+ * Available disk space in bytes. Infinite before the first measurement, or if the file system does not report its size.
+ */
 type Room = {
-  /** Free beyond the reserve. */
+  /** Free bytes in excess of the disk's reserve. */
   readonly spare: number;
-  /** Half of all that is free. */
+  /** Half of all free bytes, including the reserve: the limit for urgent downloads. */
   readonly utmost: number;
-  /** Beyond the reserve of the empty disk. */
+  /** Total size of the disk minus its reserve. */
   readonly most: number;
 };
 
@@ -215,7 +224,7 @@ function take({ chores: { room } }: NodeState, root: RootName, bytes: number): v
   room.granted.set(disk, (room.granted.get(disk) ?? 0) + bytes);
 }
 
-/** Directories of one device share its room. */
+/** Returns the device ID for a root directory. Directories on the same device share its free space. */
 function diskOf(places: ReadonlyMap<Space["root"], Space>, root: RootName): string {
   return places.get(root)?.identity?.split(":")[0] ?? root;
 }

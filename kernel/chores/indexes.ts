@@ -1,12 +1,11 @@
 /**
- * Collection of index files that no image needs any more.
+ * Garbage collection of index files that no image refers to.
  *
- *   due -> which folders there are -> one is listed -> what nothing refers to is dropped, a few at a time -> the next -> done
+ *   pass is due -> list the index directories -> list one -> delete its unused indexes in batches -> list the next
  *
- * References to an index are looked up when it is to be dropped. A download that needs it later fetches it again,
- * since drop, store and load of one index exclude each other on the disk.
- *
- * Several paths may have the same image, so an index cannot simply go with its path.
+ * Several paths may share an image, so an index cannot simply be deleted with its path. References are checked again
+ * just before each deletion. Deleting, storing and loading the same index are mutually exclusive on the disk, so a
+ * download that needs it later simply fetches it again.
  */
 import type { ImageId, MonoMs } from "../ids.ts";
 import { dropCached } from "../index/cache.ts";
@@ -15,13 +14,19 @@ import type { DiskResult } from "../storage/request.ts";
 import type { CollectState } from "./state.ts";
 
 const DROPS_AT_ONCE = 16;
-/** 0.6.12's: so many images gone bring the next turn forward, and so many downloads hold it back. */
+/**
+ * As in 0.6.12, more than `GONE_MAX` removed images trigger an early collection, and `DOWNLOADS_MAX` running downloads
+ * postpone it.
+ */
 const GONE_MAX = 100;
 const DOWNLOADS_MAX = 5;
-/** A turn lists all indexes, so each image puts it off by so many bytes: its cost for an upload does not grow with their number. */
+/**
+ * Each stored image raises the collection threshold by this many bytes. A pass lists all indexes, so this keeps the
+ * cost per upload constant.
+ */
 const BYTES_FOR_IMAGE = 1_024;
 
-/** Once a round: begins a turn that is due. */
+/** Starts an index garbage collection pass if one is due. Called once per gossip round. */
 export function collectIndexes(node: NodeState): void {
   const { collect: state, unservedKeys } = node.chores;
   if (state === null || unservedKeys.size > 0 || state.open > 0 || state.folders !== null) return;
@@ -36,7 +41,7 @@ export function collectIndexes(node: NodeState): void {
   disk(node, { kind: "list_index_folders" }, { kind: "list_index_folders" });
 }
 
-/** Nothing is dropped from a folder that could not be read. */
+/** Handles a disk result of index collection. Nothing is deleted from a directory that could not be listed. */
 export function collected(
   node: NodeState,
   waiting: Extract<Waiting, { kind: "list_index_folders" | "list_indexes" | "drop_index" }>,
@@ -54,7 +59,7 @@ export function collected(
   goOn(node, state);
 }
 
-/** Drops the indexes that wait; when none does, lists the next folder. */
+/** Deletes the queued indexes, and lists the next index directory when the queue is empty. */
 function goOn(node: NodeState, state: CollectState): void {
   while (state.open < DROPS_AT_ONCE) {
     const image = state.waiting.pop();
@@ -85,13 +90,13 @@ function isNeeded(node: NodeState, image: ImageId): boolean {
   );
 }
 
-/** A command `after` is told what has changed since this version. */
+/** Returns true if a queued or running `after` hook needs this image's index to compute its list of changed files. */
 function isCompared({ hooks }: NodeState, image: ImageId): boolean {
   const dues = [...hooks.due, ...Array.from(hooks.running.values(), ({ due }) => due)];
   return dues.some((due) => due.kind === "after" && due.old === image);
 }
 
-/** Its upload is judged, or its download has ended its catalog entry and not its work. */
+/** Returns true if an upload of the image is being admitted or downloaded. A download can outlive its catalog entry. */
 function isComing(node: NodeState, image: ImageId): boolean {
   for (const { version } of node.publish.uploads.values()) if (version.image === image) return true;
   for (const { promised } of node.downloads.running.values()) if (promised.image === image) return true;

@@ -1,7 +1,10 @@
 /**
- * Trees that a new version or a removal has taken from their names. Readers that have them open go on with one whole
- * version for as long as is set. Where there are many the oldest go sooner, and all of them when room gets short. A stop
- * leaves them to the next start. Of a large image the next version is made of what is left then (`spares.ts`).
+ * Deferred deletion of trees that were replaced or removed.
+ *
+ * An old tree stays for a grace period, so that applications that have it open keep reading one consistent version. The
+ * oldest trees are deleted early if there are too many, and all of them if disk space runs low. Trees left at shutdown
+ * are deleted after the next start. For a large image, an expired tree may become the spare tree for the next version
+ * (`spares.ts`).
  */
 import type { MonoMs } from "../ids.ts";
 import { cleanUp } from "./cleaning.ts";
@@ -9,9 +12,11 @@ import type { NodeState } from "../node/state.ts";
 import { becomesSpare, expireSpares } from "./spares.ts";
 import type { OldTree } from "./state.ts";
 
-/** Of one path: a version a second leaves a reader eight seconds. */
+/** Maximum number of old trees per path. At one deployment per second, a reader has eight seconds to finish. */
 export const OF_PATH_MAX = 8;
-/** Of all paths: they hold inodes, also where their files are those of the next version. */
+/**
+ * Maximum number of old trees in total. They use inodes even when their files are hard-linked into the next version.
+ */
 const OF_ALL_MAX = 1_000;
 
 export function keepOldTree(node: NodeState, tree: Omit<OldTree, "at">): void {
@@ -23,12 +28,12 @@ export function keepOldTree(node: NodeState, tree: Omit<OldTree, "at">): void {
   if (isTooMany) endGrace(node, (each) => each === oldest);
 }
 
-/** Of a tree that an earlier run has left. */
+/** Schedules a tree left over from a previous process for deletion, without a grace period. */
 export function deleteSoon({ chores, now }: NodeState, tree: Omit<OldTree, "at">): void {
   chores.oldTrees.push({ ...tree, at: now.mono });
 }
 
-/** Whether there are any that need not be kept any longer now. */
+/** Ends the grace period of the matching old trees, so that they are deleted next. Returns true if any tree matches. */
 export function endGrace(node: NodeState, isMeant: (tree: OldTree) => boolean): boolean {
   const before = node.chores.oldTrees.splice(0);
   for (const tree of before)

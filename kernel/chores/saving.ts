@@ -1,4 +1,7 @@
-/** What a server writes down of itself: what it has moved, what its clock shows, and that it has ended in order. */
+/**
+ * Persists the server's own bookkeeping: transfer counters, the last trusted clock reading and the clean-shutdown
+ * marker.
+ */
 import { isTimeToSave, isTrusted } from "../retention/clock.ts";
 import type { DiskRequest } from "../storage/request.ts";
 import { type NodeState, type Waiting, disk } from "../node/state.ts";
@@ -8,7 +11,7 @@ export function saveInRound(node: NodeState): void {
   if (isTimeToSave(node.retention.clock, node.now)) saveTime(node);
 }
 
-/** @param started  its start has looked at everything */
+/** Saves state at shutdown. `started` is true if the startup scan had completed. */
 export function saveAtEnd(node: NodeState, started: boolean): void {
   const isQuiet = started && ![...node.life.operations.waiting.values()].some(isChange);
   saveTransfer(node);
@@ -30,7 +33,10 @@ function save(node: NodeState, request: DiskRequest): void {
   disk(node, { kind: "save" }, request);
 }
 
-/** Changes images or their states, and may be cut in the middle. */
+/**
+ * Returns true if the disk operation modifies images or their state files, so that interrupting it is an unclean
+ * shutdown.
+ */
 function isChange({ kind }: Waiting): boolean {
   switch (kind) {
     case "adopt":

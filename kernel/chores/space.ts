@@ -1,4 +1,4 @@
-/** Room on the disks: a reserve stays free, so that downloads that have begun can end. */
+/** Monitors free disk space. Part of each disk is kept in reserve, so that running downloads can finish. */
 import type { About } from "../about.ts";
 import { basesOf } from "../catalog/catalog.ts";
 import type { Space } from "../event.ts";
@@ -8,12 +8,15 @@ import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { scrubBases } from "../scrub/state.ts";
 
-/** Part of a file system that stays free, or `RESERVE_BYTES_MAX` of a large one. */
+/** Fraction of a file system that is kept free, up to `RESERVE_BYTES_MAX`. */
 const RESERVE_PART = 1 / 32;
-/** Some thousand states and indexes, and what 20 downloads write before they hear of it. */
+/**
+ * Upper limit of the disk reserve: enough for a few thousand state files and indexes, plus the in-flight writes of 20
+ * downloads.
+ */
 export const RESERVE_BYTES_MAX = 256 * 1024 * 1024;
 
-/** A file system that says nothing of its size has no reserve. */
+/** Returns true if free space is below the reserve. A file system that does not report its size has no reserve. */
 export function isShort({ totalBytes, freeBytes }: Space): boolean {
   return freeBytes < reserveOf(totalBytes);
 }
@@ -22,7 +25,10 @@ export function reserveOf(totalBytes: number): number {
   return Math.min(RESERVE_BYTES_MAX, Math.floor(totalBytes * RESERVE_PART));
 }
 
-/** Replaced versions go first: how much is free then, the next look says. */
+/**
+ * Handles a free-space measurement. On a full disk, old versions are deleted first, and a problem is reported only if
+ * none are left.
+ */
 export function spaceFound(node: NodeState, places: readonly Space[]): void {
   const before = node.chores.fullRoots;
   const short = places.filter(isShort).map(({ root }) => root);
@@ -37,7 +43,7 @@ export function spaceFound(node: NodeState, places: readonly Space[]): void {
   }
 }
 
-/** A root that is another directory than before may have any content, so its images are verified. */
+/** Detects root directories that were replaced or remounted. Their content is unknown, so their images are scrubbed. */
 export function directoriesFound(node: NodeState, places: readonly Space[]): void {
   for (const { root, identity } of places) {
     if (root === null || identity === undefined) continue;

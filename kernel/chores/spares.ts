@@ -1,10 +1,12 @@
 /**
- * Which replaced tree the next version of a large image is made of (`storage/spare.ts`).
+ * Tree recycling: chooses which replaced tree of a large image is reused as the next version's stage
+ * (`storage/spare.ts`).
  *
- *   displaced -> old, or kept and then old -> spare, and trimmed -> taken by a stage -> its rest is deleted
+ *   replaced -> (retained) -> grace period -> spare tree, trimmed -> reused by a stage -> remainder deleted
  *
- * All of it rests on the lineage of a path: what this process has learnt at its own commits there. At any doubt the lineage is
- * forgotten. Then its spares are deleted, its other trees are deleted when their time comes, and the next version is linked and read.
+ * Recycling relies on a path's lineage: the in-memory record of which files stayed unchanged across this process's own
+ * commits. Whenever the lineage might be wrong, it must be discarded. Its spare trees are then deleted, its other old
+ * trees expire normally, and the next version is hard-linked and verified in full.
  */
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
@@ -16,12 +18,15 @@ import { AGE_MAX, NOTHING_INHERITED, type Present, type Spare } from "../storage
 import type { DiskRequest, DiskResult } from "../storage/request.ts";
 import type { ChoresWaiting, Lineage, OldTree } from "./state.ts";
 
-/** Paths whose lineage is known; the one that was updated longest ago goes first. Each has a spare, and a byte of memory an entry. */
+/**
+ * Maximum number of paths tracked for tree recycling, evicted in LRU order. Each costs a spare tree and one byte of
+ * memory per index entry.
+ */
 const LINEAGES_MAX = 1_000;
-/** The stage of a superseded download waits so long for the newer download to fetch its index. */
+/** How long a superseded download's stage is kept for reuse while the newer download fetches its index. */
 const SUPERSEDED_MS = 5_000;
 
-/** The request of a download, with what its stage can inherit. */
+/** Adds the reusable spare tree, and the files inherited from it, to a download's disk request. */
 export function withSpare(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
   const { path, promised } = download;
   const { heirs } = node.chores;
@@ -29,7 +34,7 @@ export function withSpare(node: NodeState, download: Download, request: DiskRequ
   if (request.kind === "prepare_stage") {
     if (!isLarge(node, download) || isInDoubt(node, download)) forgetLineage(node, path);
     if (!isLarge(node, download)) return request;
-    // A stage that is prepared again is resumed: what was settled in it is not any more.
+    // Preparing the same stage again resumes it, so files inherited earlier no longer count as verified.
     const lineage = heir?.stage === promised.stage ? undefined : node.chores.lineages.get(path);
     heirs.set(path, {
       stage: promised.stage,
@@ -37,18 +42,20 @@ export function withSpare(node: NodeState, download: Download, request: DiskRequ
       ready: null,
     });
     if (lineage === undefined) return request;
-    // A version that comes back is linked from its own tree.
+    // A restored version is linked from its own retained tree, so it needs no spare tree.
     const spare = request.kept === undefined ? takeSpare(node, path, lineage) : null;
     return { ...request, heritage: { present: presentOf(lineage), spare } };
   }
   if ((request.kind !== "ready_stage" && request.kind !== "commit") || heir?.stage !== promised.stage)
     return request;
   if (request.kind === "commit" && request.isReady === true) return request;
-  // It counts once: after a failure, or a check that may have written, the whole tree is read.
+  // Inherited files skip verification only once. After a failure, or a `check` hook that may have written, the whole
+  // tree is read.
   const inherited = isInDoubt(node, download) || heir.inherited === "awaited" ? null : heir.inherited;
   heirs.set(path, { ...heir, inherited: null, ready: null });
   if (inherited === null) forgetLineage(node, path);
-  // A check would see a file that another program has changed, and be blamed for it: such a tree is read before.
+  // Verify every file before a `check` hook runs. Otherwise the hook would be blamed for another process's
+  // modifications.
   const unsettled = request.kind === "ready_stage" ? { settled: NOTHING_INHERITED.settled } : {};
   return { ...request, inherited: { ...(inherited ?? NOTHING_INHERITED), ...unsettled } };
 }
@@ -57,7 +64,10 @@ function isLarge({ config }: NodeState, { directory, index }: Download): boolean
   return !directory.appendOnly && (index?.entryCount ?? 0) >= config.limits.spareEntriesMin;
 }
 
-/** Something has failed, another tree than the one of the lineage may be at the path, or that one may be damaged. */
+/**
+ * Returns true if recycling is unsafe: an operation failed, or the live tree may be damaged or differ from the recorded
+ * one.
+ */
 function isInDoubt({ catalog, chores, scrub }: NodeState, { path, promised, failures }: Download): boolean {
   const present = getEntry(catalog, path).committed?.image;
   const isSure = !chores.perhapsHere.has(path) && !rareAt(catalog.rare, path).isMissing;
@@ -70,7 +80,10 @@ function presentOf({ image, descent }: Lineage): Present {
   return { image, ages: descent.ages };
 }
 
-/** The one that would go soonest, or an old tree whose time is just over. Its rest is deleted behind the request that takes it. */
+/**
+ * Takes the spare tree that expires first, or else a just-expired old tree. Its remainder is deleted after the request
+ * that reuses it.
+ */
 function takeSpare(node: NodeState, path: VPath, lineage: Lineage): Spare | null {
   const taken = lineage.spares.shift();
   if (taken !== undefined) {
@@ -94,7 +107,7 @@ function release({ replaced }: Lineage, stage: string): Spare | null {
   return spare;
 }
 
-/** The disk has answered a download. */
+/** Records the inherited files and file generations from a disk result of a large image's download. */
 export function heirAnswered({ chores: { heirs } }: NodeState, download: Download, result: DiskResult): void {
   const heir = heirs.get(download.path);
   if (heir?.stage !== download.promised.stage || !result.ok) return;
@@ -105,7 +118,7 @@ export function heirAnswered({ chores: { heirs } }: NodeState, download: Downloa
     heirs.set(download.path, { ...heir, ready: value.descent });
 }
 
-/** The image of a download is visible, and the tree before it has the name of its stage. */
+/** Updates the recycling state after a commit. The replaced tree now has the name of the download's stage. */
 export function heirCommitted(node: NodeState, { path, directory, promised }: Download): void {
   const { heirs, lineages } = node.chores;
   const { stage, image } = promised;
@@ -126,14 +139,16 @@ export function heirCommitted(node: NodeState, { path, directory, promised }: Do
 }
 
 /**
- * A download ends without a commit. True when its stage stays as a spare: it has taken one, and a newer download is about to begin.
- * The folders that it has moved are those of the present version.
+ * Updates the recycling state when a download ends without a commit. Returns true if its stage is kept as a spare tree,
+ * which happens when it reused a spare tree and a newer download is about to start. The directories that it moved match
+ * the live version.
  */
 export function heirEnded(node: NodeState, download: Download, isSuperseded: boolean): boolean {
   const { path, promised, phase } = download;
   const heir = node.chores.heirs.get(path);
   node.chores.heirs.delete(path);
-  if (phase.kind === "held" && phase.isTouched) forgetLineage(node, path); // a check may have written into shared files
+  // A `check` hook may have modified shared files.
+  if (phase.kind === "held" && phase.isTouched) forgetLineage(node, path);
   const lineage = node.chores.lineages.get(path);
   const inherited = heir?.stage === promised.stage && heir.inherited !== "awaited" ? heir.inherited : null;
   if (!isSuperseded || lineage === undefined || inherited === null || inherited.stamps.length === 0)
@@ -144,8 +159,9 @@ export function heirEnded(node: NodeState, download: Download, isSuperseded: boo
 }
 
 /**
- * The time of an old tree is over. True when it stays as a spare. The spare before it stays for one more such time: where versions
- * come about as often as trees end, two trees may end between two versions, and none between the next two.
+ * Turns an old tree whose grace period has expired into a spare tree, and returns true if it was worth keeping. The
+ * previous spare tree stays for one more grace period: when versions arrive about as often as trees expire, two trees
+ * may expire between one pair of versions and none between the next.
  */
 export function becomesSpare(node: NodeState, { path, stage }: OldTree): boolean {
   const lineage = node.chores.lineages.get(path);
@@ -158,7 +174,7 @@ export function becomesSpare(node: NodeState, { path, stage }: OldTree): boolean
     if (last !== undefined) last.until ??= (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs;
     lineage.spares.push({ spare, until: null });
   } else dropSpares(node, path, () => true);
-  // An older spare has files of this tree, too.
+  // Trim all spare trees, because an older spare also shares files with the tree that just expired.
   const place = { path, root: lineage.directory.root };
   for (const { spare: each } of lineage.spares) {
     const request = { kind: "trim_spare", place, spare: each, present: presentOf(lineage) } as const;
@@ -167,14 +183,17 @@ export function becomesSpare(node: NodeState, { path, stage }: OldTree): boolean
   return isUseful;
 }
 
-/** Entries that a tree has of the present version. */
+/** Counts the entries of a spare tree that are unchanged in the live version. */
 function sharedBy({ descent: { ages } }: Lineage, { behind }: Spare): number {
   let count = 0;
   for (let at = 0; at < ages.length; at++) if ((ages[at] ?? 0) >= behind) count += 1;
   return count;
 }
 
-/** A spare that could not be trimmed is deleted; if that fails as well, the operator is told. */
+/**
+ * Handles the result of trimming a spare tree. If trimming failed, the tree is deleted, and a failed deletion is
+ * reported as a problem.
+ */
 export function spareTrimmed(
   node: NodeState,
   { path, stage }: Extract<ChoresWaiting, { kind: "trim_spare" }>,
@@ -187,7 +206,7 @@ export function spareTrimmed(
   else dropSpares(node, path, (each) => each === held);
 }
 
-/** Spares that were to stay for a while only. */
+/** Deletes the spare trees whose expiry time has passed. */
 export function expireSpares(node: NodeState): void {
   for (const [path, { spares }] of node.chores.lineages)
     if (spares.length > 0) dropSpares(node, path, ({ until }) => until !== null && until <= node.now.mono);
@@ -211,7 +230,7 @@ export function forgetLineage(node: NodeState, path: VPath): void {
   node.chores.lineages.delete(path);
 }
 
-/** Whether these directories had any spares. */
+/** Discards the recycling state of the matching directories. Returns true if they had any spare trees. */
 export function forgetLineages(node: NodeState, isMeant: (directory: DirectoryConfig) => boolean): boolean {
   const meant = [...node.chores.lineages].filter(([, { directory }]) => isMeant(directory));
   const hadSpares = meant.some(([, { spares }]) => spares.length > 0);
@@ -219,12 +238,12 @@ export function forgetLineages(node: NodeState, isMeant: (directory: DirectoryCo
   return hadSpares;
 }
 
-/** The stages of the spares of a path. */
+/** Returns the stage names of the spare trees at a path. */
 export function sparesAt({ chores }: NodeState, path: VPath): readonly string[] {
   return chores.lineages.get(path)?.spares.map(({ spare }) => spare.stage) ?? [];
 }
 
-/** Whether a commit at this path may leave files unread. */
+/** Returns true if a commit at this path may reuse files from a spare tree without verifying them. */
 export function isInheriting({ chores }: NodeState, path: VPath): boolean {
   return chores.lineages.has(path) || chores.heirs.has(path);
 }

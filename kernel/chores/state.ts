@@ -1,4 +1,4 @@
-/** What is to go from the disks of a server, the room on them, and what the server writes down of itself. */
+/** State of garbage collection: trees and indexes awaiting deletion, disk space accounting, and transfer counters. */
 import type { Rank } from "../catalog/version.ts";
 import type { DirectoryConfig, Limits } from "../config.ts";
 import type { Space } from "../event.ts";
@@ -11,25 +11,33 @@ import type { DiskRequest, Transfer } from "../storage/request.ts";
 
 export type ChoresState = {
   readonly oldTrees: OldTree[];
-  /** Of large images: `spares.ts`. The path that was updated longest ago comes first. */
+  /** Recycling state of each path with a large image (see `spares.ts`), least recently updated first. */
   readonly lineages: Map<VPath, Lineage>;
   readonly heirs: Map<VPath, Heir>;
   readonly uncleaned: Uncleaned[];
-  /** Removals that are decided and have failed on their way, and when each is tried again. */
+  /** Image removals that failed partway, each with the time of its next retry. */
   readonly unremoved: { readonly waiting: Removing; readonly at: MonoMs }[];
-  /** Directories, and null for the database, whose disks have no room for more. */
+  /** Root directories whose disks are full. Null stands for the database directory. */
   fullRoots: ReadonlySet<RootName | null>;
   readonly room: Grants;
-  /** Of the directories of images, as they were seen last. */
+  /** Last seen file-system identity of each root directory, used to detect that it was replaced. */
   readonly identities: Map<RootName, string>;
-  /** Null when a state could not be read: its image may need any index. */
+  /**
+   * State of index garbage collection. Null (disabled) if a state file was unreadable, since its image may use any
+   * index.
+   */
   collect: CollectState | null;
-  /** Images whose commit has failed and was not tried again: each may stand at its path until another one does. */
+  /**
+   * Images whose commit failed and was not retried. Each may be on disk at its path until another version is committed.
+   */
   readonly perhapsHere: Map<VPath, ImageId>;
-  /** Directories with images that went while it runs, each with its levels: until they come back these may need any index. */
+  /**
+   * Directories removed from the configuration while they held images. Their indexes are unknown, so index collection
+   * pauses until they return.
+   */
   readonly unservedKeys: Set<string>;
   transfer: Transfer;
-  /** What earlier runs have moved. */
+  /** Transfer counters accumulated before this process started. */
   transferBefore: Transfer;
   isTransferDirty: boolean;
 };
@@ -41,29 +49,32 @@ export type OldTree = {
   readonly at: MonoMs;
 };
 
-/** The present version of a path, as this process has committed it, and the trees that it has displaced there. */
+/** Recycling state of a path: the live version that this process committed, and the trees that it replaced. */
 export type Lineage = {
   readonly image: ImageId;
   readonly directory: DirectoryConfig;
   readonly descent: Descent;
-  /** Old trees and kept versions, by their stages. */
+  /** Replaced trees that are in their grace period or retained, keyed by stage name. */
   readonly replaced: Map<string, Spare>;
-  /** The next one to be taken comes first. It is deleted at `until`. */
+  /** Spare trees in the order in which they are reused. An unused tree is deleted at `until`. */
   readonly spares: { spare: Spare; until: MonoMs | null }[];
 };
 
-/** The download of a large image. */
+/** Recycling state of a running download of a large image. */
 export type Heir = {
   readonly stage: string;
-  /** From the answer to its first preparation until the request that completes it. */
+  /**
+   * Files reused from the spare tree. Set by the first `prepare_stage` result, and consumed by the request that
+   * finalises the stage.
+   */
   readonly inherited: Inherited | "awaited" | null;
-  /** Of its complete tree. */
+  /** File generations of the finalised stage: how many versions each file has been unchanged for. */
   readonly ready: Descent | null;
 };
 
-/** What is to go from a disk. */
+/** A disk request that deletes a tree. */
 export type Cleanup = Extract<DiskRequest, { kind: "delete_old" | "abort" }>;
-/** A cleanup that has failed. It is tried again at `at`, which is infinite while the retry is in flight. */
+/** A deletion that failed. It is retried at `at`, which is infinite while the retry is in flight. */
 export type Uncleaned = {
   readonly what: string;
   readonly request: Cleanup;
@@ -72,25 +83,25 @@ export type Uncleaned = {
   readonly failure: { readonly code: string; readonly detail: string };
 };
 
-/** The collection of unused indexes: `indexes.ts`. */
+/** State of the garbage collection of unused indexes (see `indexes.ts`). */
 export type CollectState = {
-  /** Folders that are still to be listed, the next one last, or null: no turn is running. */
+  /** Index directories still to be listed, used as a stack. Null if no collection pass is running. */
   folders: string[] | null;
   readonly waiting: ImageId[];
-  /** Answers of the disk that are still to come. */
+  /** Number of disk requests in flight. */
   open: number;
   nextAt: MonoMs;
-  /** Images that went since the last turn. */
+  /** Number of images removed since the last collection pass. */
   gone: number;
-  /** Of the indexes that downloads have stored since the last turn: about as much may be unused now. */
+  /** Size of the indexes stored since the last pass. It estimates how many bytes of indexes have become unused. */
   storedBytes: number;
 };
 
 export type Removing = Removal & {
   readonly kind: "remove";
-  /** Names the tree until it is deleted. */
+  /** Stage name under which the removed tree is hidden until it is deleted. */
   readonly stage: string;
-  /** How often it has failed. */
+  /** Number of failed attempts so far. */
   readonly tries: number;
 };
 
@@ -102,7 +113,7 @@ export type ChoresWaiting =
       readonly what: string;
       readonly path: VPath;
       readonly request: Cleanup;
-      /** How often it has failed. */
+      /** Number of failed attempts so far. */
       readonly tries: number;
     }
   | { readonly kind: "trim_spare"; readonly path: VPath; readonly stage: string }
@@ -111,28 +122,28 @@ export type ChoresWaiting =
   | { readonly kind: "drop_index"; readonly image: ImageId }
   | { readonly kind: "save" };
 
-/** Space that is set aside for one stage, in bytes. */
+/** Disk space reserved for one stage, in bytes. */
 export type Reservation = {
-  /** For missing blocks and directories. */
+  /** Bytes reserved for missing blocks and for directories. */
   blockBytes: number;
-  /** For links that the commit replaces with copies. */
+  /** Bytes reserved for hard links that the commit replaces with copies. */
   copyBytes: number;
-  /** For the copies of a preparation that is running. Returned when it ends. */
+  /** Bytes provisionally reserved for copies while the stage is being prepared. They are released afterwards. */
   advanceBytes: number;
 };
 
-/** Space accounting for downloads: `grants.ts`. */
+/** Disk space accounting for downloads (see `grants.ts`). */
 type Grants = {
-  /** What the last look at the disks has found. */
+  /** The latest free-space measurement of each root directory. */
   places: ReadonlyMap<Space["root"], Space>;
   lookedAt: MonoMs;
-  /** By disk: bytes that were written since the last measurement, or that are reserved for downloads. */
+  /** Bytes per device that are reserved for downloads or were written since the last measurement. */
   readonly granted: Map<string, number>;
-  /** By stage. */
+  /** Space reservations, keyed by stage name. */
   readonly reservations: Map<string, Reservation>;
-  /** Stages that did not fit, and wait for a measurement after this time. */
+  /** Stages that did not fit on the disk. Each waits for a free-space measurement taken after the given time. */
   readonly awaited: Map<string, MonoMs>;
-  /** Versions that were given up, and the bytes that they need. */
+  /** Versions aborted for lack of space, with the number of bytes that each needs. */
   readonly unfit: Map<
     VPath,
     { readonly version: Rank; readonly root: RootName; readonly bytes: number; readonly at: MonoMs }
@@ -169,7 +180,7 @@ export function createChores(now: Now, { indexCollectMs, indexCollectBytes }: Li
       open: 0,
       nextAt: (now.mono + indexCollectMs) as MonoMs,
       gone: 0,
-      // The last run may have left nearly as many.
+      // Start near the collection threshold, because the previous process may have left almost that much garbage.
       storedBytes: indexCollectBytes - (indexCollectBytes >> 3),
     },
     perhapsHere: new Map(),
@@ -188,18 +199,21 @@ export function takeUnremoved({ unremoved }: ChoresState): ChoresState["unremove
   return unremoved.splice(0);
 }
 
-/** An image was removed: its index may be unused. */
+/** Counts a removed image towards the next index collection, since its index may now be unused. */
 export function indexUnused({ collect }: ChoresState): void {
   if (collect !== null) collect.gone += 1;
 }
 
-/** A download has ended: its own index may be unused, or that of the version before. */
+/**
+ * Counts a finished download towards the next index collection: either its index or the previous version's may now be
+ * unused.
+ */
 export function indexStored({ collect }: ChoresState, { textBytes }: PackedIndex): void {
   if (collect !== null) collect.storedBytes += Math.max(FILE_BYTES_MIN, textBytes);
 }
-const FILE_BYTES_MIN = 4_096; // a file takes at least one block of its disk
+const FILE_BYTES_MIN = 4_096; // a file occupies at least one disk block
 
-/** Images of a directory that is not served keep their indexes: which these are is not known. */
+/** Pauses index collection while a directory is not served, because we cannot tell which indexes its images use. */
 export function leaveIndexes({ unservedKeys }: ChoresState, directory: DirectoryConfig): void {
   unservedKeys.add(levelsOf(directory));
 }
@@ -208,17 +222,20 @@ export function indexesKnown({ unservedKeys }: ChoresState, directory: Directory
   unservedKeys.delete(levelsOf(directory));
 }
 
-/** The states of a directory are found again where its paths have as many levels as before. */
+/** Identifies a directory by key and depth. Its state files are only found again if it returns with the same depth. */
 function levelsOf({ key, numLevels }: DirectoryConfig): string {
   return `${key} ${numLevels}`;
 }
 
-/** A state could not be read: its image may need any index. */
+/** Disables index collection. Called when a state file is unreadable, because its image may use any index. */
 export function keepAllIndexes(chores: ChoresState): void {
   chores.collect = null;
 }
 
-/** @param image  what a failed commit may have left at the path; null: nothing new is known */
+/**
+ * Records the `image` that a failed commit may have left at the path (null for none). A successful commit clears the
+ * record.
+ */
 export function perhapsHere(
   { perhapsHere: images }: ChoresState,
   path: VPath,

@@ -1,4 +1,4 @@
-/** How much a server has moved, in all its runs. */
+/** Counts the bytes and blocks that a server has fetched, reused, linked and served. The totals survive restarts. */
 import type { Transfer } from "../storage/request.ts";
 import type { ChoresState } from "./state.ts";
 
@@ -14,12 +14,14 @@ export function countMoved(chores: ChoresState, amount: Partial<Transfer>): void
   chores.isTransferDirty = true;
 }
 
-/** What was counted before comes from a file, which may say anything: beyond this no number can be written. */
+/**
+ * Adds with saturation. The previous total comes from a file and may be arbitrarily large, but must stay serialisable.
+ */
 function counted(before: number, more: number): number {
   return Math.min(before + more, Number.MAX_SAFE_INTEGER);
 }
 
-/** A start has read the counters of earlier runs. */
+/** Restores the transfer counters that were read from the database at startup. */
 export function transferRead(chores: ChoresState, transfer: Transfer): void {
   chores.transfer = transfer;
   chores.transferBefore = transfer;

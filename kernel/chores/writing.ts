@@ -1,4 +1,4 @@
-/** Places on the disks that cannot be written: told also while nothing is uploaded. */
+/** Reports directories that cannot be written to, even while no upload is running. */
 import type { About } from "../about.ts";
 import type { Space } from "../event.ts";
 import type { NodeState } from "../node/state.ts";
@@ -11,9 +11,10 @@ export function writingTried(node: NodeState, places: readonly Space[]): void {
   const served = new Set(node.config.directories.map(({ root }) => root));
   const barred = new Map<About, string>();
   for (const { root, refusal } of places) {
-    if (refusal === undefined || (root !== null && !served.has(root))) continue; // that is a problem of its own
+    if (refusal === undefined || (root !== null && !served.has(root))) continue; // reported as a separate problem
     barred.set(aboutDisk(root), `cannot write new files there: ${wordsOfDisk(refusal)}`);
-    if (root !== null) directoryMended(node, root); // the start has found the same, and would not notice its end
+    // Replace the equivalent startup problem, which would not be cleared when the directory becomes writable.
+    if (root !== null) directoryMended(node, root);
   }
   for (const about of node.problems.list.keys())
     if (about.startsWith(DISK) && !barred.has(about)) problem(node, about, null);

@@ -1,6 +1,8 @@
 /**
- * What the page `/downloading/` says of a path to which a newer version is on its way: listings name that one, since
- * servers agree on it, and readers go on with the one that is there.
+ * Parses a server's `/downloading/` status page for one path.
+ *
+ * While a newer version is being downloaded, the server's listing already names that version, but applications still
+ * read the committed one. Clients use this page to tell the two apart.
  */
 import { type ImageId, parseImageId, type VPath } from "../ids.ts";
 import { isPage, type Page, textIn } from "../page.ts";
@@ -8,17 +10,24 @@ import { parseRfc3339 } from "../rfc3339.ts";
 import { fromBase64 } from "../text.ts";
 import type { Signature, SignedState } from "../wire/signed-state.ts";
 
+/** A download in progress at a path, as its server reports it. */
 export type Arriving = {
-  /** The one on its way. */
+  /** The image that is being downloaded. */
   readonly image: ImageId;
-  /** What is there meanwhile; null: nothing. Undefined: the server does not say, as one of 0.6.12. */
+  /**
+   * The version served during the download, or null if there is none. Undefined if the server does not report it
+   * (0.6.12).
+   */
   readonly committed: SignedState | null | undefined;
-  /** A client or other servers have the rest of it, as far as the server knows. */
+  /** True unless the server reports that no client or peer can supply the missing blocks. */
   readonly hasSource: boolean;
-  /** Why it does not show although it may be complete; null: it is fetched, or the server does not say. */
+  /** Why the commit is being delayed. Null if the download is still running, or the server gives no reason. */
   readonly hold: Hold | null;
 };
-/** Servers that have to be content first, by name; and the step of the canary release. Or the check of the server itself. */
+/**
+ * The reason for a delayed commit: canary servers that must succeed first (`waitsFor`), or the `check` hook
+ * (`isChecked`).
+ */
 export type Hold = {
   readonly waitsFor: readonly string[];
   readonly step: number | null;
@@ -29,7 +38,7 @@ export type Hold = {
 const ALGORITHM = "ssh-ed25519 ";
 const SIGNATURE_BYTES = 64;
 
-/** Null when nothing is on its way there. */
+/** Returns the download in progress at `path`, or null if the page lists none. */
 export function arrivingIn(page: Page, path: VPath): Arriving | null {
   const entry = Object.hasOwn(page, path) ? page[path] : null;
   if (!isPage(entry)) return null;
@@ -58,7 +67,7 @@ function committedIn({ committed }: Page): Arriving["committed"] {
   return signedStateIn(committed) ?? undefined;
 }
 
-/** An image with its signatures, as pages list it. */
+/** Parses an image ID and its signatures from an entry of a status page. Returns null if the ID is invalid. */
 export function signedStateIn(entry: Page): SignedState | null {
   const image = parseImageId(textIn(entry, "image") ?? "");
   if (image === null) return null;

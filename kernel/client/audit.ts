@@ -1,6 +1,9 @@
 /**
- * Compares the index that a server sends with the expected one. If the last line of an index is not the hash of the rest, its
- * entries are still compared, to tell a changed id from changed entries; they are used for nothing else.
+ * Audit rules: compares the index that each server sends with the expected one, and classifies the difference.
+ *
+ * The last line of an index is the hash of the preceding lines, which is the image ID. If that hash is wrong we still
+ * compare the entries, to distinguish an altered ID from altered entries. Such unverified entries must not be used for
+ * anything else.
  */
 import type { ImageId } from "../ids.ts";
 import { type Difference, differencesBetween } from "../index/difference.ts";
@@ -11,29 +14,33 @@ import { isObstacle } from "./server-page.ts";
 import type { Holding, Surveyed } from "./survey.ts";
 import { byteString, fromHex } from "../text.ts";
 
+/** The image that every server should have, and its index if that is known. */
 export type Expectation = { readonly image: ImageId; readonly index: PackedIndex | null };
 
+/** The way in which a server differs from the expected image. */
 export type Finding =
-  /** A sound index of another image. */
+  /** The server sent a valid index of a different image. */
   | { readonly kind: "wrong_image"; readonly image: ImageId; readonly differences: readonly Difference[] }
-  /** The entries that are expected, under an id that is not theirs. */
+  /** The index has the expected entries, but its image ID does not match them. */
   | { readonly kind: "wrong_id"; readonly detail: string }
-  /** No index, or one that its own last line denies. */
+  /** The response is not an index, or does not match the hash on its last line. */
   | { readonly kind: "corrupt_index"; readonly detail: string; readonly differences: readonly Difference[] }
-  /** The server lists another image than it sends. */
+  /** The server's listing names a different image than the index that it sent. */
   | { readonly kind: "not_as_listed"; readonly detail: string }
   | { readonly kind: "not_signed" }
   | { readonly kind: "absent" }
-  /** It has no directory for the path, and so it lacks nothing. */
+  /** The server is not configured for the path, so it is not expected to have the image. */
   | { readonly kind: "not_configured" }
-  /** It has another image or none, and is downloading the expected one. */
+  /** The server does not have the expected image yet, but a download of it is in progress. */
   | { readonly kind: "arriving"; readonly detail: string }
-  /** No answer, or not in time: nothing is known. */
+  /** The server did not respond in time, so its state is unknown. */
   | { readonly kind: "silent"; readonly detail: string };
 
 /**
- * The reading of a server that responds only through a relay; null for any other. An audit verifies the index that the server itself
- * sends, and a relay could misreport it. Its address is not tried either, because another machine may respond there.
+ * Returns an `unreachable` result for a server that cannot be contacted directly, and null for any other server.
+ *
+ * An audit verifies the index that the server itself sends, because a relay could misreport it. We do not try the
+ * server's address either, because a different machine may respond there.
  */
 export function readingOfRelayed({ address, relayedBy, isMisrouted }: Surveyed): Reading | null {
   if (relayedBy !== undefined) {
@@ -45,7 +52,7 @@ export function readingOfRelayed({ address, relayedBy, isMisrouted }: Surveyed):
     : null;
 }
 
-/** Null when it is what is expected. */
+/** Compares one server's index with the expected image. Returns null if they match. */
 export function findingOf(expected: Expectation, reading: Reading): Finding | null {
   if (reading.ok) {
     const { index } = reading;
@@ -68,10 +75,12 @@ export function findingOf(expected: Expectation, reading: Reading): Finding | nu
 }
 
 /**
- * The finding after a look at what servers report. A server that downloads the missing image, or waits for it while others
- * download it, does not differ. One that reports a problem that keeps the image away does, and so does one with a wrong index.
+ * Adjusts a finding using the downloads and problems that servers report.
  *
- * @param named  the image that the user expects; null: whatever is the newest
+ * A server that is downloading the expected image, or waiting while other servers download it, is classified as
+ * "arriving". The finding stands if the server reports a problem that blocks the download, or if its index is invalid.
+ *
+ * @param named the image that the user expects, or null for the newest one
  */
 export function judged(
   finding: Finding | null,
@@ -93,14 +102,17 @@ export function judged(
   return { kind: "arriving", detail: `other servers are downloading ${elsewhere.image}` };
 }
 
-/** The image that a server downloads although one of its problems keeps it away. */
+/** Returns the image of a download for which the server reports a problem, or null if there is none. */
 export function stalledAt({ holdings, problems }: Surveyed): ImageId | null {
   const stands = ({ path, state }: Holding): boolean =>
     state === "downloading" && problems.some(({ about }) => about === `download ${path}`);
   return holdings.find(stands)?.image ?? null;
 }
 
-/** Why there is nothing to compare: no server that answers has or downloads an image, or serves the directory. */
+/**
+ * Returns why there is nothing to audit: no responding server has an image, or none is configured for the path.
+ * Otherwise null.
+ */
 export function nowhere(
   rows: readonly { readonly server: Surveyed; readonly finding: Finding | null }[],
 ): "absent" | "not_configured" | null {
@@ -113,14 +125,14 @@ export function nowhere(
 
 const MAY_ARRIVE: readonly Finding["kind"][] = ["wrong_image", "not_as_listed", "absent"];
 
-/** It lists nothing, or only what was signed before that. */
+/** Returns true if every version that the server lists was signed before the given one. */
 function isBefore({ holdings }: Surveyed, { since }: Holding): boolean {
   return holdings.every((each) => each.since < since);
 }
 
 /**
- * Whether servers have different images, or one is changing: a moment later they may agree. What all of them have stays as
- * it is.
+ * Returns true if the findings may be transient, because the servers disagree or one is switching versions. If all
+ * servers have the same unexpected image, a retry would not change the result.
  */
 export function mayBeChanging(findings: readonly (Finding | null)[]): boolean {
   const counted = findings.filter((each) => each?.kind !== "not_configured");
@@ -130,8 +142,8 @@ export function mayBeChanging(findings: readonly (Finding | null)[]): boolean {
 }
 
 /**
- * The expected image when the user names none: the version with the newest signature, preferably of a known key; of equal
- * ones that with the smaller id. Null when no server has sent a valid index.
+ * Chooses the expected image when the user names none. Versions signed by a known key come first, then the newest
+ * signature, then the smaller image ID. Returns null if no server sent a valid index.
  */
 export function expectationOf(readings: readonly Reading[]): Expectation | null {
   const sound = readings.filter((each) => each.ok);
@@ -159,7 +171,7 @@ function differencesTo({ index }: Expectation, found: PackedIndex): readonly Dif
 
 const DIGITS = /^[0-9a-f]{64}$/;
 
-/** The entries of an index whose last line is taken for true. */
+/** Parses an index without verifying the hash on its last line. Returns null if the index is malformed. */
 function claimedBy(text: Uint8Array): PackedIndex | null {
   const footer = byteString(text.subarray(-65, -1));
   if (!DIGITS.test(footer)) return null;

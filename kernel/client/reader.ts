@@ -1,14 +1,16 @@
 /**
- * A client that reads the image at a virtual path: its index, and the bytes of one file or of all. Same boundary as a node.
- * It verifies everything that servers send: the index against its id, the id against the server's listing, the signature of
- * the listing against the known keys, and each block against the index.
+ * Reader: the client state machine that reads the image at a virtual path. It fetches the index, and optionally one
+ * file, the whole tree, or blocks on demand. Like a node, it consumes events and returns effects.
  *
- *   resolving -> asking (index, then listing, then times) -> fetching (blocks) -> finishing (of a tree) -> done | failed
+ *   resolving -> requesting (index, listing, mtimes) -> fetching blocks -> finishing (trees only) -> done | failed
  *
- * It asks one server after the other, first those of the user, then some that these name. It leaves a server that fails,
- * sends something wrong, or has no image. `reader/patience.ts` has the rules for silent ones.
+ * Everything that a server sends is verified: the index against its ID, the ID against the server's listing, the
+ * listing's signature against the known keys, and each block against the index.
  *
- * Differs from 0.6.12, which verifies nothing and waits for ever.
+ * Servers are tried one at a time: first the user's entry points, then a few of the peers that they report. The reader
+ * moves on when a server fails, sends invalid data or has no image. `reader/patience.ts` handles unresponsive servers.
+ *
+ * By contrast, the 0.6.12 client verifies nothing and has no timeout.
  */
 import { arrivingIn } from "./arriving.ts";
 import type { Effect } from "../effect.ts";
@@ -77,7 +79,7 @@ export {
   type Wanted,
 } from "./reader/state.ts";
 
-/** After all servers list another image than they send. */
+/** Delay before we retry servers that failed because they may have been switching versions. */
 const AGAIN_MS = 500;
 
 const ENDED_WORDS: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
@@ -87,14 +89,14 @@ const ENDED_WORDS: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
   asked: "the client closed the connection",
 };
 
-/** Null until `stopped`. */
+/** Returns the reader's result, or null until it has stopped. */
 export function readingOf(state: ReaderState): Reading | null {
   return state.reading;
 }
 
 export type Opened = Pick<Found, "index" | "text" | "origin"> & Pick<ReaderState, "times">;
 
-/** What a reader that lives on has found; null before `ready`. */
+/** Returns the version that a long-lived reader has opened, or null until it has emitted the `ready` effect. */
 export function openedBy({ givers, found, times }: ReaderState): Opened | null {
   if (givers === null || found === null) return null;
   const { index, text, origin } = found;
@@ -121,7 +123,7 @@ function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void
       const waiting = takeWaiting(state, event.op);
       if (waiting?.kind !== "resolve") return;
       state.resolving -= 1;
-      if (state.givers !== null) state.tickAt = now.mono; // blocks may wait for a server
+      if (state.givers !== null) state.tickAt = now.mono; // blocks may be waiting for an address
       if (waiting.isTold) return lookedUp(state, event.addresses);
       for (const address of event.addresses) state.initial.add(address);
       state.untried.push(...shuffle(state.prng, event.addresses));
@@ -195,20 +197,22 @@ function wake(state: ReaderState, now: Now, out: Effect[]): void {
   if (!awaitsOnlyServer(state, now)) leaveLate(state, now, out);
 }
 
-/** Whether the present server was left, because an answer is overdue. */
+/** Abandons the current server if one of its responses is overdue. Returns true if it did. */
 function leaveLate(state: ReaderState, now: Now, out: Effect[]): boolean {
   const isLate = expire(state.links, now.mono).some(({ conn }) => conn === state.conn);
   if (isLate) leaveSilent(state, out);
   return isLate;
 }
 
-/** A deadline that ends the wait for silent servers does not change the reason. */
+/**
+ * Ends the read at its deadline. If we were waiting for unresponsive servers, that is reported instead of the deadline.
+ */
 function endLate(state: ReaderState, now: Now, out: Effect[]): void {
   const isSilent = state.patience.isAgain || (awaitsOnlyServer(state, now) && leaveLate(state, now, out));
   end(state, failureOf(state, isSilent ? null : "deadline"), out);
 }
 
-/** Takes the next server when there is none at work; asks for blocks when there is one with the index. */
+/** Requests the blocks that are due, and connects to the next server if there is no current one. */
 function plan(state: ReaderState, now: Now, out: Effect[]): void {
   planBlocks(state, now, out);
   if (state.ending !== null || state.finishing || state.givers !== null) return;
@@ -226,12 +230,12 @@ function plan(state: ReaderState, now: Now, out: Effect[]): void {
       return;
     }
     state.conn = connectionTo(state.links, address, now.mono, out);
-    if (state.conn === null) return; // too many were dialled, or this one only just: in a moment
+    if (state.conn === null) return; // connection limit or backoff: retry later
     state.untried.shift();
   }
 }
 
-/** The index that the user has: then no server is asked for anything but blocks. */
+/** Returns the index text that the caller supplied, if any. Servers are then needed only for blocks. */
 function ownText({ wanted }: ReaderConfig): Uint8Array | null {
   return wanted.kind === "blocks" ? (wanted.text ?? null) : null;
 }
@@ -279,7 +283,7 @@ function indexCame(
   out.push({ kind: "disk", op, request: { kind: "join_index", like, difference: data } });
 }
 
-/** A difference has not fitted. Two sections may have one sum, so the same server is asked again. */
+/** Requests the full index from the same server after a delta failed to apply, which a checksum collision can cause. */
 function askForWhole(state: ReaderState, conn: ConnId, now: Now, out: Effect[]): void {
   state.sums = null;
   request(state, conn, indexRequest(state), "index", now, out);
@@ -308,10 +312,10 @@ function frame(state: ReaderState, conn: ConnId, bytes: Uint8Array, now: Now, ou
   if (about?.kind !== "response") return;
   const tag = answered(state.links, conn, about.id);
   if (tag === null || (conn !== state.conn && state.givers === null)) return;
-  // A server with a bound of bandwidth may take longer for all that is requested at once than for one answer.
+  // Extend the deadlines of the other requests, because a rate-limited server works through its queue slowly.
   prolong(state.links, conn, (now.mono + state.limits.requestMs) as MonoMs);
   answerCame(state, tag, now);
-  // An answer that cannot be read is a refusal: no other one will come.
+  // Treat a malformed response as an error response, because the server will not send another one.
   const refusal: Response = { type: "Error", text: "invalid response" };
   const response = decoded.ok && decoded.message.kind === "response" ? decoded.message.response : refusal;
   if (state.givers === null) return answer(state, tag, response, now, out);
@@ -328,7 +332,7 @@ function answer(
 ): void {
   if (blocks !== undefined) return partAnswered(state, conn, blocks, response, now, out);
   if (what === "listing") {
-    // A server without a listing may send the index all the same.
+    // A server that cannot send a listing may still have sent a usable index.
     if (response.type === "GetBaseDir") return listing(state, conn, response.listing, now, out);
     return listed(state, conn, UNLISTED, [], now, out);
   }
@@ -366,7 +370,9 @@ function answer(
   }
 }
 
-/** Whether another version has come, or a part of this one is lost there, its listing says. */
+/**
+ * Requests the listing after a block was refused, to find out whether the version was replaced or is incomplete there.
+ */
 function blockRefused(state: ReaderState, conn: ConnId, refusal: string, now: Now, out: Effect[]): void {
   const parent = parentOf(state.config.path);
   if (parent === null || !state.current) return;
@@ -407,7 +413,7 @@ function diskDone(state: ReaderState, op: OpId, result: DiskResult, now: Now, ou
   if (version !== null) return listed(state, waiting.conn, UNLISTED, [], now, out);
   const parent = parentOf(state.config.path);
   if (parent === null) return listed(state, waiting.conn, UNLISTED, [], now, out);
-  // The path has an image, so its parent is a base directory: another question would kill a server of 0.6.12.
+  // The path has an image, so its parent is a base directory. Requesting any other listing would crash a 0.6.12 server.
   request(state, waiting.conn, listingRequest(state, waiting.conn, parent), "listing", now, out);
 }
 
@@ -426,7 +432,9 @@ function stateIn(list: Listing, path: VPath): SignedState | undefined {
   return list.find(([name]) => name === nameOf(path))?.[1];
 }
 
-/** The server's listing of the path. If it lists another image than it sent, it may be downloading that one. */
+/**
+ * Handles a listing. If it names a different image than the index, checks whether the server is downloading that image.
+ */
 function listing(state: ReaderState, conn: ConnId, list: Listing, now: Now, out: Effect[]): void {
   const signed = stateIn(list, state.config.path);
   const version = signed === undefined ? null : versionOf(signed);
@@ -438,7 +446,10 @@ function listing(state: ReaderState, conn: ConnId, list: Listing, now: Now, out:
   out.push({ kind: "http_get", op, address, path: "/downloading/" });
 }
 
-/** During the download of a newer version the present one is read: the page of downloads has its signatures. */
+/**
+ * Handles the `/downloading/` page. While a newer version downloads, we read the committed one, whose signatures it
+ * lists.
+ */
 function arriving(
   state: ReaderState,
   conn: ConnId,
@@ -450,7 +461,7 @@ function arriving(
   const found = page === null ? null : arrivingIn(page, state.config.path);
   const isThere =
     found?.image === rank.image &&
-    // Servers of 0.6.12 do not name the present image.
+    // A 0.6.12 server does not report the committed image, so we accept its index only if no signature is required.
     (found.committed === undefined
       ? !state.config.mustBeSigned
       : found.committed?.image === state.candidate?.index.image);
@@ -483,10 +494,14 @@ function verify(
   });
 }
 
-/** Of a server that cannot list what it sends. */
+/** Signature details to use when the server provides no listing entry for the image. */
 const UNLISTED = { timestamp: null, signatures: [], arriving: null } as const;
 
-/** @param holds  of each key as many as there are signatures */
+/**
+ * Checks the signature results against the trusted keys, and accepts the candidate index if they suffice.
+ *
+ * @param holds for each key in turn, one verification result per signature
+ */
 function listed(
   state: ReaderState,
   conn: ConnId,
@@ -512,7 +527,7 @@ function listed(
   begin(state, { ...candidate, origin }, now, out);
 }
 
-/** The failure that says most: a server without the image says less than one that sent something wrong. */
+/** Error codes, most informative first. The reader reports the first one that any server produced. */
 const TELLING = [
   "gone",
   "incomplete",
@@ -526,7 +541,8 @@ const TELLING = [
 function failureOf(state: ReaderState, late: "deadline" | null): Reading {
   const { failures } = state;
   const telling = TELLING.find((code) => failures.some((each) => each.code === code)) ?? "unreachable";
-  // Others are asked only after all that the user has named.
+  // Discovered servers are tried only after all entry points, so `nothing_there` is conclusive once we have reached
+  // them.
   const isKnown =
     telling === "not_as_listed" ||
     telling === "gone" ||

@@ -1,35 +1,47 @@
 /**
- * Which versions a cluster has of a path, by what its servers say: one that was down, refuses a version or waits for others has another
- * history. The newest one counts by its signature, wherever it is.
+ * Merges the version histories that servers report for a path, and chooses the versions to roll back to or release
+ * again.
+ *
+ * Histories differ between servers, because a server may have been down, have refused a version, or be waiting for
+ * canaries. The newest version is the one with the newest signature, whichever server has it.
  */
 import { compareVersions, type Rank, takesBack, WAY_BACK_MS } from "../catalog/version.ts";
 import type { Address, ImageId } from "../ids.ts";
 import { parseRfc3339 } from "../rfc3339.ts";
 import type { ListedVersion, Surveyed } from "./survey.ts";
 
-/** `isPresent`: the newest one that a server shows. `afterFailed`: on each server that has it. */
+/**
+ * A version across the cluster. `isPresent` marks the newest one served anywhere, and `afterFailed` a failure on every
+ * holder.
+ */
 export type ClusterVersion = ListedVersion & {
   readonly holders: readonly Address[];
-  /** On how many servers programs read it. */
+  /** The number of servers that currently serve this version to applications. */
   readonly shownBy: number;
 };
 
 export type Releases = {
-  /** The newest first. */
+  /** All known versions, newest first. */
   readonly versions: readonly ClusterVersion[];
-  /** The newest one that some server does not show although it is on its way there. */
+  /** The newest version that some server is downloading but does not serve yet. */
   readonly arriving: Arriving | null;
-  /** Servers that do not show the present version, and do not fetch it; or whose command `after` has failed for it. */
+  /**
+   * Servers that neither serve the current version nor have a download running, or whose `after` hook failed for it.
+   */
   readonly behind: readonly Surveyed[];
-  /** The newest version that the check of a server keeps out. */
+  /** The newest version that a server's `check` hook has refused. */
   readonly refused: Rank | null;
 };
 export type Arriving = Rank & { readonly servers: readonly Surveyed[] };
 
-/** @param servers  those that have answered */
+/**
+ * Merges the servers' histories into one view of the path's releases.
+ *
+ * @param servers the servers that responded
+ */
 export function releasesAt(servers: readonly Surveyed[]): Releases {
   const all = versionsOf(servers);
-  const present = all.find(({ isPresent }) => isPresent); // a server that is behind has an older one
+  const present = all.find(({ isPresent }) => isPresent); // a lagging server serves an older version
   const versions = all.map((each) => {
     const isBack = isTakenBackAt(servers, each) || all.some((other) => takesBack(other, each));
     const shown = servers.filter((server) => shownBy(server) === each.image).length;
@@ -44,8 +56,8 @@ export function releasesAt(servers: readonly Surveyed[]): Releases {
 }
 
 /**
- * Whether a version that no server has listed may still exist, because the servers that have reported their history are no majority.
- * Silent servers are counted; servers that are too old to keep a history are not.
+ * Returns true if a version that no server listed may still exist, because the servers that reported a history are not
+ * a majority. Unresponsive servers count towards the total; servers too old to keep a history do not.
  */
 export function isHistoryIncomplete(reporting: number, silent: number): boolean {
   return silent > 0 && silent >= reporting;
@@ -56,12 +68,12 @@ type Judged = Pick<
   "image" | "timestamp" | "isPresent" | "isTakenBack" | "afterFailed" | "holders"
 >;
 type Signed = Judged & { readonly first: { readonly timestamp: number } | null };
-/** The same with more about each version. */
+/** Like `Releases`, but generic in the version type, so that callers can attach more details. */
 type Situation<Version extends Judged> = Omit<Releases, "versions"> & {
   readonly versions: readonly Version[];
 };
 
-/** The newest version: the one on its way, or else the present one. */
+/** Returns the newest version, whether it is still being downloaded or already served. */
 export function newestIn({ versions, arriving }: Situation<Judged>): Rank | null {
   const present = versions.find(({ isPresent }) => isPresent) ?? null;
   return arriving !== null && (present === null || compareVersions(arriving, present) >= 0)
@@ -72,8 +84,9 @@ export function newestIn({ versions, arriving }: Situation<Judged>): Rank | null
 type VersionList<Version> = { readonly versions: readonly Version[] };
 
 /**
- * The version that the cluster served before the given one, whatever the result of its hooks. Skips versions that were rolled back, and
- * those that a newer upload superseded while they were on a few canaries: an older version is then on at least twice as many servers.
+ * Returns the version that the cluster served before the given one, regardless of its hook results. Skips versions that
+ * were rolled back, and versions that were superseded while on only a few canaries, which shows in an older version
+ * having at least twice as many holders.
  */
 export function predecessorIn<Version extends Judged>(
   { versions }: VersionList<Version>,
@@ -87,17 +100,20 @@ export function predecessorIn<Version extends Judged>(
   return before.find(wasEverywhere) ?? null;
 }
 
-/** The version that stays when a release is stopped. One whose `after` hook failed on every server is the last resort. */
+/**
+ * Returns the version to fall back on when a release is stopped. One whose `after` hook failed everywhere is the last
+ * resort.
+ */
 export function beforeIn<Version extends Judged>(found: VersionList<Version>, newest: Rank): Version | null {
   const healthy = found.versions.filter(({ afterFailed }) => !afterFailed);
   return predecessorIn({ versions: healthy }, newest) ?? predecessorIn(found, newest);
 }
 
 /**
- * The default target of `rollback`. A version whose `after` hook failed qualifies only if the hook failed for the current version too,
- * which suggests that the hook is broken rather than the version.
+ * Returns the default target of `rollback`. A version whose `after` hook failed qualifies only if the hook also failed
+ * for the current version, which suggests that the hook is broken rather than the version.
  *
- * @param candidates  the versions that may be chosen
+ * @param candidates the versions that may be chosen
  */
 export function rollbackTargetIn<Version extends Judged>(
   { versions }: VersionList<Version>,
@@ -109,7 +125,7 @@ export function rollbackTargetIn<Version extends Judged>(
   return before?.afterFailed === true && !hasCurrentFailed ? null : before;
 }
 
-/** The version that `rollback` would have chosen instead of its default target, had its `after` hook not failed. */
+/** Returns the version that `rollback` skipped because its `after` hook failed, or null if none was skipped. */
 export function skippedForHookIn<Version extends Judged>(
   found: VersionList<Version>,
   newest: Rank,
@@ -120,8 +136,8 @@ export function skippedForHookIn<Version extends Judged>(
 }
 
 /**
- * What can be released again: the present version where some server lacks it, else the one that was refused or taken back last, until a
- * newer upload has come.
+ * Returns the version that can be released again. This is the current version if some server is behind. Otherwise it is
+ * the version that was last refused or rolled back, unless there has been a newer upload since.
  */
 export function againIn<Version extends Signed>({
   versions,
@@ -139,10 +155,11 @@ export function againIn<Version extends Signed>({
 }
 
 /**
- * The version that was brought back a moment ago, and that not all servers show: a rollback that ends in the middle is repeated, and must
- * not take itself back. Where it was the way back from a bad version, a server that is down does not count.
+ * Returns the target of a recent rollback that has not reached all servers. Repeating an interrupted `rollback` must
+ * complete it, not undo it. If that rollback cancelled a bad release, lagging and unresponsive servers do not make it
+ * count as unfinished.
  *
- * @param now  milliseconds since 1970
+ * @param now the current time in Unix milliseconds
  */
 export function comingBackIn<Version extends Signed>(
   found: Situation<Version> & { readonly silent: readonly Surveyed[] },
@@ -153,7 +170,8 @@ export function comingBackIn<Version extends Signed>(
   const back = versions.find(({ image }) => image === newest?.image);
   if (newest === null || back === undefined || now - newest.timestamp >= COMING_BACK_MS) return null;
   const start = { image: back.image, timestamp: back.first?.timestamp ?? back.timestamp };
-  // A version that was taken back and is released again has only its way back in between.
+  // Releasing a rolled-back version again is not a rollback: the only version in between is its own pre-signed
+  // rollback.
   const isBack = versions.some(
     (each) =>
       each !== back &&
@@ -165,9 +183,9 @@ export function comingBackIn<Version extends Signed>(
   if (arriving?.image === newest.image) return back;
   return behind.length + silent.length > 0 && takenBackBy(found, newest) === null ? back : null;
 }
-const COMING_BACK_MS = 1_800_000; // as long as a client waits for servers
+const COMING_BACK_MS = 1_800_000; // the client's default upload deadline
 
-/** The version that another one takes back. */
+/** Returns the version that `newest` rolls back, or null if `newest` is not a rollback. */
 export function takenBackBy<Version extends Judged>(
   { versions }: { readonly versions: readonly Version[] },
   newest: Rank,
@@ -175,15 +193,21 @@ export function takenBackBy<Version extends Judged>(
   return versions.find((each) => takesBack(newest, each)) ?? null;
 }
 
-/** When the way back from a version is signed: servers know by that what was taken back, and a newer upload still wins. */
+/**
+ * Returns the timestamp to sign a rollback of this version with. It identifies that version, and still loses to newer
+ * uploads.
+ */
 export function wayBackFrom({ timestamp }: Rank): number {
   return timestamp + WAY_BACK_MS;
 }
 
-/** So much later a complete canary release is signed once more: after its way back, and the moment that would take that back. */
+/**
+ * Timestamp offset for re-signing a completed canary release, so that it outranks its pre-signed rollback and a
+ * reversal of it.
+ */
 export const RELEASE_END_MS = 2 * WAY_BACK_MS + 1;
 
-/** Each image once, as it was signed last, with all servers that have it; the newest first. */
+/** Merges the histories into one entry per image, with its latest signature and all of its holders, newest first. */
 function versionsOf(servers: readonly Surveyed[]): readonly Omit<ClusterVersion, "shownBy">[] {
   const found = new Map<ImageId, Omit<ClusterVersion, "shownBy">>();
   for (const { address, versions } of servers)
@@ -202,7 +226,10 @@ function versionsOf(servers: readonly Surveyed[]): readonly Omit<ClusterVersion,
   return [...found.values()].toSorted((a, b) => compareVersions(b, a));
 }
 
-/** A server may have heard of the way back too late, and the check of a server may have refused what the others have shown. */
+/**
+ * Returns true if at least half of a version's holders report it as rolled back. They can disagree, because a server
+ * may have received the rollback too late, or its `check` hook may have refused a version that the others served.
+ */
 function isTakenBackAt(servers: readonly Surveyed[], { image, timestamp }: Rank): boolean {
   const said = servers
     .flatMap(({ versions }) => versions ?? [])
@@ -213,7 +240,7 @@ function isTakenBackAt(servers: readonly Surveyed[], { image, timestamp }: Rank)
 function arrivingAt(servers: readonly Surveyed[]): Arriving | null {
   const coming = servers.flatMap((server) => {
     const shown = shownBy(server);
-    // A repair is of the image that is there.
+    // A download of the image that is already being served is a repair, not a new version.
     return server.holdings
       .filter(({ state, image }) => state === "downloading" && image !== shown)
       .map(({ image, since }) => ({ image, timestamp: parseRfc3339(since) ?? 0, server }));
@@ -235,7 +262,10 @@ function isBehind(server: Surveyed, image: ImageId): boolean {
   return server.isConfigured !== false && (lacks || hasFailed);
 }
 
-/** A server that does not tell its versions, as one of 0.6.12, still lists the image that it has. */
+/**
+ * Returns the image that a server currently serves. Uses its listing if it reports no history, which is the case for
+ * 0.6.12.
+ */
 export function shownBy({ versions, holdings }: Surveyed): ImageId | null {
   const present = versions?.find(({ isPresent }) => isPresent)?.image;
   return present ?? holdings.find(({ state }) => state === "complete")?.image ?? null;

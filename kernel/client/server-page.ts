@@ -1,7 +1,7 @@
 /**
- * What a server says of itself and of its peer list on its page `/status/`, as a client reads it. Older servers say less.
+ * Parses a server's `/status/` page, which describes the server and its peer list. Older servers omit some fields.
  *
- * `docs/reference/server.md` describes the members of the page.
+ * `docs/reference/server.md` documents the fields of the page.
  */
 import type { Contact } from "../contact.ts";
 import { keyOf, type MachineId, type VPath } from "../ids.ts";
@@ -9,17 +9,17 @@ import { isOfOurs, isPage, machineIn, type Page, textIn } from "../page.ts";
 
 export type Problem = { readonly about: string; readonly what: string };
 
-/** An address of its peer list at which it hears no server. */
+/** An address in the server's peer list from which it receives no gossip. */
 export type SilentPeer = {
-  /** `IP:PORT`, as the server has written it. */
+  /** The peer's address as `IP:PORT`, in the reporting server's notation. */
   readonly addr: string;
-  /** The text of `peers.txt`. */
+  /** This peer's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
-  /** When it was heard last, as RFC 3339; null: never since this server started. */
+  /** When the peer was last seen, in RFC 3339. Null if it has not been seen since the reporting server started. */
   readonly since: string | null;
 };
 
-/** A server of its peer list with a machine id that another one has, too. */
+/** A listed peer that shares its machine ID with another server. */
 export type CopiedPeer = {
   readonly addr: string;
   readonly name: string;
@@ -27,59 +27,67 @@ export type CopiedPeer = {
   readonly lastHeard: string | null;
 };
 
-/** A server that does not answer, or that others do not hear. */
+/** Describes a server that does not respond to the client, or whose gossip does not reach other servers. */
 export type Silence = {
-  /** The text of `peers.txt`. */
+  /** The server's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
-  /** When a server heard it last, as RFC 3339; null: none has since it started. */
+  /** When any peer last saw the server, in RFC 3339. Null if none has seen it since starting. */
   readonly since: string | null;
   readonly contact: Contact;
-  /** One that does not hear it, while it answers us. */
+  /** The name of a peer that receives no gossip from the server, although the server responds to this client. */
   readonly by: string | null;
-  /** Why that one does not hear it, and what to do, where the port of the silent server is not the cause. */
+  /**
+   * Why that peer receives nothing, and how to fix it. Absent if the likely cause is a closed port on the silent
+   * server.
+   */
   readonly cause?: string;
-  /** No server has heard it for a day. */
+  /** True if no peer has seen the server for a day. */
   readonly isGone: boolean;
-  /** Why its pages could not be relayed although other servers hear it. */
+  /** Why the server's status pages could not be relayed, even though its peers see it. */
   readonly relayObstacle?: RelayObstacle;
 };
 
-/** `target_closed`: it wants a proof of the user's keys, and the relay was contacted without TLS. */
+/**
+ * Why relaying failed. `target_closed` means that the target requires authentication, but the relay was contacted
+ * without TLS.
+ */
 export type RelayObstacle = "relay_too_old" | "target_too_old" | "target_closed";
 
-/** A visible version whose `after` hook has not finished. */
+/** A version that is already being served, but whose `after` hook has not finished. */
 export type PendingHook = { readonly path: string; readonly image: string };
 
 export type ServerPage = {
-  /** False: a server of 0.6.12. */
+  /** True if the server runs this implementation, false if it runs 0.6.12. */
   readonly isOurs: boolean;
   readonly machine: MachineId | null;
   readonly hostname: string | null;
-  /** A random text, new at each start; null of 0.6.12. */
+  /** A random ID that changes at each restart of the server. Null for 0.6.12. */
   readonly run: string | null;
-  /** When it has started by its own clock, and how long ago; null when it does not say. */
+  /** The start time by the server's own clock, followed by its uptime. Both are null if it does not report them. */
   readonly startedAt: number | null;
   readonly upMs: number | null;
   readonly problems: readonly Problem[];
-  /** Null: this server does not say it, as all before 1.0 do not. */
+  /**
+   * The listed peers from which the server receives no gossip. Null for releases before 1.0, which do not report them.
+   */
   readonly silent: readonly SilentPeer[] | null;
-  /** It has heard no other server since its start. */
+  /** True if the server has not seen any peer since it started. */
   readonly knowsNone: boolean;
-  /** The number of peers that it has seen; null if the release does not report it. */
+  /** The number of peers that the server has seen, or null if its release does not report that. */
   readonly knownPeers: number | null;
   readonly copies: readonly CopiedPeer[];
-  /** Whether every name in its peers.txt has an address; null if the release does not report it. */
+  /** Whether every name in the server's `peers.txt` has resolved, or null if its release does not report that. */
   readonly isListResolved: boolean | null;
   readonly afterPending: readonly PendingHook[];
-  /** Names of what it speaks beyond 0.6.12, also those that are not known here. */
+  /** The protocol extensions that the server supports, including any that this client does not recognise. */
   readonly features: readonly string[];
 };
 
-/** Of each list of a page: as many as a server of ours writes of one kind. */
+/** Maximum number of rows read from each list on the page. It matches the most that our own servers write. */
 const ROWS_MAX = 1_000;
-const FEATURES_MAX = 64; // of one server: as many as a handshake offers
+const FEATURES_MAX = 64; // the most that a handshake can offer
 
-/** Null for an address: peer lists have either, and servers tell others by that. */
+/** Returns `text` if it is a host name, or null if it is an IP address. Peer lists may contain either. */
 export function hostnameIn(text: string | null): string | null {
   return text === null || /^[0-9.]+$|:/.test(text) ? null : text;
 }
@@ -141,15 +149,18 @@ function rowsOf(value: unknown): readonly Page[] {
   return (Array.isArray(value) ? value.slice(0, ROWS_MAX) : []).filter(isPage);
 }
 
-/** Kinds of problems by what follows their name, and those that keep no image away. */
+/**
+ * Patterns for problem identifiers: those that name a path, those that name a directory key, and those that block no
+ * image.
+ */
 const OF_PATH = /^(?:download|damage of|hooks of|listing of|mount in|start:) (\/[^:]*)/;
 const OF_KEY = /^(?:upload-keys of|num-levels of|directory|images of) (.*)$/;
 const HARMLESS = /^(?:keep list of|removal of|cleanup of|peer) |^(?:certificate|modes|page tokens)$/;
 
 /**
- * Problems that may be why a server has not got what is wanted, those of the very path first.
+ * Returns the problems that could explain why a server is missing an image, with those about the path itself first.
  *
- * @param path  an image or a base directory; null for any
+ * @param path an image or a base directory, or null for any path
  */
 export function hindrances(problems: readonly Problem[], path: VPath | null): readonly Problem[] {
   const weighed = problems.map((problem) => ({ problem, weight: weightOf(problem.about, path) }));
@@ -159,22 +170,24 @@ export function hindrances(problems: readonly Problem[], path: VPath | null): re
     .map(({ problem }) => problem);
 }
 
-/** Until an operator has seen to it no image comes. */
+/** Returns true if the problem blocks downloads until an operator fixes it. */
 export function isObstacle({ about }: Problem): boolean {
   return /^(?:download|upload-keys of|num-levels of|directory|space in|clocks of) /.test(about);
 }
 
-/** The server will miss the next version, also where it has the newest one. */
+/**
+ * Returns true if the server is isolated from its peers, so it will miss the next version even if it is up to date now.
+ */
 export function isCutOff({ about }: Problem): boolean {
   return about === "network";
 }
 
-/** Whether a problem affects the image at a path even when the server has its newest version. */
+/** Returns true if a problem affects the image at `path` even when the server has the newest version. */
 export function affectsCurrentVersion(problem: Problem, path: VPath): boolean {
   return problem.about === `hooks of ${path}` || problem.about === `mount in ${path}` || isCutOff(problem);
 }
 
-/** 0: it is about something else. */
+/** Scores how relevant a problem is to `path`. Zero means that it is unrelated. */
 function weightOf(about: string, path: VPath | null): number {
   const place = OF_PATH.exec(about)?.[1];
   if (place !== undefined) {

@@ -1,6 +1,9 @@
 /**
- * How a conditional replace ends when another one meets it. Servers take whichever comes first and then agree on the
- * greater version, so a refusal is no loss, nor an acceptance a gain: what counts is what all of them have in the end.
+ * Determines the outcome of a conditional replace that races with another one.
+ *
+ * Each server accepts whichever replace arrives first, and the cluster then converges on the greater version. A
+ * rejection therefore does not mean that we lost, nor an acceptance that we won. Only the version on which the servers
+ * converge decides.
  */
 import type { Address, ImageId, MachineId } from "../ids.ts";
 import type { IndexBody } from "../index/builder.ts";
@@ -9,16 +12,19 @@ import type { Report } from "../report.ts";
 import { sourcesAmong, type Surveyed } from "./survey.ts";
 
 export type Settled =
-  | { readonly kind: "open" } // they do not agree yet, or nothing has begun
+  | { readonly kind: "open" } // the servers disagree, or still have the old image
   | { readonly kind: "ours" }
-  /** `isIn`: the winner has come after our change, and not instead of it. */
+  /** Another image won. `isIn` is set if it was built on top of our change, so that the change is not lost. */
   | { readonly kind: "superseded"; readonly by: ImageId; readonly isIn?: true };
 
 /**
- * Ours counts only on at least half of the servers: else the others could agree on another change of the same version, and lose ours.
- * Exactly half leaves that risk, and lets a pair of servers work while one is down.
+ * Returns the version on which the servers have converged, if any.
  *
- * @param before  what was there when the replace was made; null if a server has said that something newer than ours has come
+ * Our image wins only if at least half of the servers have it. Otherwise the rest could converge on a different change
+ * to the same base version, and ours would be lost. Accepting exactly half leaves that risk, but lets a cluster of two
+ * work while one server is down.
+ *
+ * @param before the image that we are replacing, or null if a server has reported a version newer than ours
  */
 export function settled(servers: readonly Surveyed[], before: ImageId | null, ours: ImageId): Settled {
   const holdings = servers.flatMap((each) => each.holdings);
@@ -30,18 +36,24 @@ export function settled(servers: readonly Surveyed[], before: ImageId | null, ou
   return { kind: isOnHalf(servers, ours) ? "ours" : "open" };
 }
 
-/** Servers that do not answer count as servers without the image. */
+/** Returns true if at least half of the servers serve the image. Unresponsive servers count as not having it. */
 export function isOnHalf(servers: readonly Surveyed[], wanted: ImageId): boolean {
   return isHalf(servers, (each) => shows(each, (image) => image === wanted));
 }
 
-/** The servers with another image than `before`, if they are at least half: one that is behind would still take a change of `before`. */
+/**
+ * Returns the servers that have replaced `before`, but only if they are at least half of the cluster. A lagging server
+ * would still accept a change that is based on `before`.
+ */
 export function replacedAt(servers: readonly Surveyed[], before: ImageId): readonly Address[] {
   const hasOther = (each: Surveyed): boolean => shows(each, (image) => image !== before);
   return isHalf(servers, hasOther) ? sourcesAmong(servers.filter(hasOther)) : [];
 }
 
-/** Whether an image has counted: of one that fewer servers have had, the next upload may have known nothing. */
+/**
+ * Returns true if the image is in the history of at least half of the servers. If not, a later upload may have missed
+ * it.
+ */
 export function wasOnHalf(servers: readonly Surveyed[], wanted: ImageId): boolean {
   return isHalf(servers, ({ versions }) => versions?.some(({ image }) => image === wanted) === true);
 }
@@ -55,13 +67,15 @@ function isHalf(servers: readonly Surveyed[], counts: (server: Surveyed) => bool
   return count > 0 && 2 * count >= servers.filter(({ isConfigured }) => isConfigured !== false).length;
 }
 
-/** Whether a later tree has all that ours has changed, so that the change must not be made a second time. */
+/** Returns true if a later tree already contains all of our changes, so that they must not be applied again. */
 export function hasChange(before: IndexBody, ours: IndexBody, later: IndexBody): boolean {
   const changed = new Set(differencesBetween(before, ours).map(({ path }) => path));
   return changed.size > 0 && !differencesBetween(ours, later).some(({ path }) => changed.has(path));
 }
 
-/** Reasons that say no more than that another replace has met ours; true where ours may win there all the same. */
+/**
+ * Rejection reasons that indicate a concurrent replace. The value is true if our version may still win on that server.
+ */
 const CONFLICTS: ReadonlyMap<string, boolean> = new Map([
   ["replace_doesnt_match_index", true],
   ["already_uploading_different_version", true],
@@ -73,29 +87,34 @@ export function isConflict(reason: string): boolean {
   return CONFLICTS.has(reason);
 }
 
-/** Whether a server that has refused ours may come to hold it, when servers agree on it. */
+/** Returns true if a server that rejected our version for this reason may still adopt it when the cluster converges. */
 export function isUndecided(reason: string): boolean {
   return CONFLICTS.get(reason) === true;
 }
 
-/** Whether servers may yet agree on something: each that refused ours or gave it up did so because of another one. */
+/**
+ * Returns true if the upload failed only because of concurrent replaces, so that the winner is still to be determined.
+ */
 export function isContested(refusals: readonly string[]): boolean {
   return refusals.length > 0 && refusals.every(isConflict);
 }
 
-/** What a client has learnt of its conditional replace, from reports of the upload and from looks at the servers. */
+/** The client's knowledge of a conditional replace, collected from upload reports and from polling the servers. */
 export type Contest = {
   readonly before: ImageId;
-  /** Null until it is computed. */
+  /** Our image ID, or null until the scan has computed it. */
   ours: ImageId | null;
-  /** Why servers have refused the upload or given it up, and errors of the client. */
+  /** The reason codes of rejections, aborted downloads and client errors. */
   readonly refusals: string[];
   readonly received: Set<MachineId>;
-  /** The command `after` has failed for ours on some server. */
+  /** True if the `after` hook failed for our version on any server. */
   isTroubled: boolean;
-  /** Ours loses to the present version, and to no other change. */
+  /**
+   * True if our timestamp is older than that of the existing version, so rejections do not indicate a concurrent
+   * change.
+   */
   isTooEarly: boolean;
-  /** A look has found ours on the servers. */
+  /** True once a poll has found that the servers converged on our image. */
   wasOurs: boolean;
 };
 
@@ -120,15 +139,20 @@ export function heard(contest: Contest, report: Report): void {
   if ("hooks" in report && report.hooks?.after === "failed") contest.isTroubled = true;
 }
 
-/** Whether a server has said that something newer than ours has come: then the version before may be the winner, signed again. */
+/**
+ * Returns true if a server reported a version newer than ours. The winner may then be the old image with a newer
+ * signature.
+ */
 export function isOvertaken({ refusals, isTooEarly }: Contest): boolean {
   return !isTooEarly && refusals.some((each) => isConflict(each) && !isUndecided(each));
 }
 
-/** How things stood when a look at the servers began. */
+/**
+ * The upload's state when a poll of the servers began. `mustSay` means that servers must confirm the image directly.
+ */
 export type Look = { readonly isOvertaken: boolean; readonly hasEnded: boolean; readonly mustSay: boolean };
 
-/** While the upload runs, ours wins only when the servers that have it have also reported that. */
+/** Evaluates a poll of the servers. While the upload is running, we win only once every holder has sent a receipt. */
 export function looked(contest: Contest, servers: readonly Surveyed[], look: Look): Settled {
   const { before, ours, received, isTroubled } = contest;
   if (ours === null) return { kind: "open" };
@@ -140,17 +164,19 @@ export function looked(contest: Contest, servers: readonly Surveyed[], look: Loo
   return look.hasEnded || (isReported && !isTroubled && !look.mustSay) ? found : { kind: "open" };
 }
 
-/** What becomes of a change whose upload has ended. */
+/** The final outcome of a change after its upload has ended. */
 export type Outcome =
   | { readonly kind: "made" }
   | { readonly kind: "redo" | "superseded"; readonly by: ImageId; readonly isIn?: true }
   | { readonly kind: "failed" };
 
 /**
- * @param succeeded  by the rules of the upload, which ask each server where that is demanded
- * @param seen       what servers have, as far as it was looked at
- * @param mustSay    nothing counts but what servers say when they are asked themselves
- * @param left       how often the change may be made again
+ * Decides whether a change succeeded, failed, or should be redone on top of the winning version.
+ *
+ * @param succeeded whether the upload met its own success rules, including any required confirmations
+ * @param seen the result of the latest poll of the servers
+ * @param mustSay true if polling results are not enough for success, as with `--confirm`
+ * @param left the number of redo attempts that remain
  */
 export function outcomeOf(succeeded: boolean, seen: Settled, mustSay: boolean, left: number): Outcome {
   if (succeeded) return { kind: "made" };

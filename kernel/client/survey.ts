@@ -1,10 +1,14 @@
 /**
- * A client that asks which images each server of a cluster has, and when they were signed. It reads the status pages, which
- * servers of 0.6.12 also have; and it finds the servers that others know, and those that they list and have never heard.
+ * Survey: the client state machine that finds all servers of a cluster, and reports which images each one has and when
+ * they were signed.
  *
- *   of each server:  status, configuration, base directories, downloads, peers -> listings of the base directories -> done | silent
+ * It reads only HTTP status pages, which 0.6.12 also serves. It follows peer lists to discover servers, including
+ * listed servers that no peer has ever seen.
  *
- * `survey/routing.ts` decides how each page is fetched: directly, again, or through a relay. `docs/reference/server.md` describes the pages.
+ *   per server:  status, configuration, base directories, downloads, peers -> listings -> done | silent
+ *
+ * `survey/routing.ts` decides whether each page is fetched directly, retried or relayed. `docs/reference/server.md`
+ * documents the pages.
  */
 import type { Effect } from "../effect.ts";
 import type { Event } from "../event.ts";
@@ -48,19 +52,22 @@ export {
 } from "./server-page.ts";
 export type { Holding, RelayRoute, Surveyed, SurveyConfig, SurveyState } from "./survey/state.ts";
 
-/** Servers that are asked; a cluster is at most some thousands. */
+/** Maximum number of servers to query. A cluster has at most a few thousand. */
 const SERVERS_MAX = 10_000;
 const ASKED_AT_ONCE_MAX = 32;
-/** Servers that are asked what the others are configured for: that page has a line for each of them. */
+/** Number of servers from which we fetch `/cluster/configs/`. The page is large, with one entry per server. */
 const CONFIGS_ASKED_MAX = 3;
 const TICK_MS = 250;
-/** A tick that comes this late means that the client was paused. Responses then get as long to be read. */
+/** A tick this late means that the client process was paused. The deadline is then extended by the same amount. */
 const PAUSE_MS = 1_000;
-/** A server that speaks is heard by each of many others at least so often. */
+/**
+ * A peer counts as recently seen within this time. Even in a large cluster, a live server reaches every peer that
+ * often.
+ */
 const FRESH_MS = 90_000;
-/** Servers that are asked at the end which others they still hear. */
+/** Maximum number of servers whose peer lists are fetched again at the end of the survey. */
 const LISTENERS_MAX = 3;
-/** A server that has just started has not heard all others yet. */
+/** Grace period after a server starts, during which it is not expected to have seen all of its peers. */
 const HEARING_MS = 10_000;
 /** A server derives `last_heard` from two clocks, so the time of one packet varies slightly between requests. */
 const LAST_HEARD_JITTER_MS = 5;
@@ -97,17 +104,18 @@ export function wakeAt(state: SurveyState): MonoMs {
 }
 
 /**
- * Each machine once, also when it is known by several addresses; those that answer first.
+ * Returns one result per machine, even if it has several addresses. Servers that responded come first.
  *
- * @param path  what it is about, when that is another path than the survey's
+ * @param path the path to report on, if it differs from the path of the survey
  */
 export function surveyed(state: SurveyState, path: VPath | null = state.config.path): readonly Surveyed[] {
   return machinesOf(state, path);
 }
 
 /**
- * The addresses from which to read what these servers have. Only status pages are relayed, so if none of them can be reached directly,
- * the best chance is that their relay has the same data, or is a load balancer that leads to them.
+ * Returns the addresses from which to read the images of these servers. Only status pages can be relayed, so if no
+ * server is directly reachable we return their relays, which may have the same data or be load balancers in front of
+ * them.
  */
 export function sourcesAmong(servers: readonly Surveyed[]): readonly Address[] {
   const direct = servers.filter(({ relayedBy }) => relayedBy === undefined);
@@ -143,12 +151,14 @@ export function step(state: SurveyState, event: Event, now: Now): readonly Effec
   return out;
 }
 
-/** A server that waits for a busy relay has no request in flight. */
+/**
+ * Returns true if no work remains. A server that waits for a busy relay has no request in flight, but is not finished.
+ */
 function isIdle({ waiting, servers }: SurveyState): boolean {
   return waiting.size === 0 && ![...servers.values()].some(({ phase }) => phase === "asked");
 }
 
-/** Whether only retries remain, so that the result so far is a usable preview. */
+/** Returns true if only retries remain, so that the results so far are a usable preview. */
 export function isRetrying(state: SurveyState): boolean {
   const isResolving = [...state.waiting.values()].some(({ kind }) => kind === "resolve");
   return !isResolving && [...state.servers.values()].every((server) => isPastFirstAttempts(state, server));
@@ -237,9 +247,9 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
     case "/cluster/configs/":
       for (const [machine, each] of Object.entries(body).slice(0, SERVERS_MAX)) {
         const configs: unknown = isPage(each) ? each["configs"] : null;
-        // One that has not said it yet has an empty list.
+        // An empty list means that the machine has not announced its configuration yet.
         if (!Array.isArray(configs) || configs.length === 0) continue;
-        // A closed server leaves out what it cannot show to this user, and another one may show it.
+        // Merge the lists, because a server in closed mode omits the paths that this user may not read there.
         state.configured.set(machine, new Set([...(state.configured.get(machine) ?? []), ...configs]));
       }
       return;
@@ -257,8 +267,8 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
 }
 
 /**
- * Of a server that has not answered, a packet that came meanwhile shows that it runs. So at the end those that have heard such
- * servers are asked once more.
+ * Fetches `/peers/` again from servers that have seen an unresponsive server. If they have received gossip from it in
+ * the meantime, that server is running and only its TCP port is unreachable.
  */
 function listen(state: SurveyState, out: Effect[]): void {
   state.hasListened = true;
@@ -298,8 +308,8 @@ function notHeard(state: SurveyState, by: Server, page: ServerPage, peer: Silent
 }
 
 /**
- * Another run of the same machine answers elsewhere: there are two servers, or one has started again since its page was read. So
- * the older page is read once more.
+ * Detects duplicate machine IDs. If the same ID responds at another address with a different process ID, there are
+ * either two servers or one that has just restarted. Fetching the older status page again distinguishes the two cases.
  */
 function askNamesakes(state: SurveyState, server: Server, { machine, run }: ServerPage, out: Effect[]): void {
   if (machine === null || server.isBalancer) return;
@@ -310,7 +320,9 @@ function askNamesakes(state: SurveyState, server: Server, { machine, run }: Serv
   recheck(state, other, "/status/", out);
 }
 
-/** A server has named another one, which is asked too; false when it cannot be. */
+/**
+ * Adds a peer address that a server has reported to the survey. Returns false if it is invalid or there are too many.
+ */
 function tell(state: SurveyState, address: string, out: Effect[]): boolean {
   if (state.told.has(address)) return true;
   if (!isIpAndPort(address) || state.told.size >= SERVERS_MAX) return false;
@@ -319,12 +331,16 @@ function tell(state: SurveyState, address: string, out: Effect[]): boolean {
   return true;
 }
 
-/** A base directory that is asked for, or that has what is asked for. */
+/** Returns true if the survey needs the listing of this base directory. */
 function isWanted({ config: { path } }: SurveyState, base: VPath): boolean {
   return path === null || base === path || base === parentOf(path);
 }
 
-/** @param name  as it was written: under that name servers speak of it */
+/**
+ * Adds a server to the survey.
+ *
+ * @param name the name or address before resolution, by which other servers refer to it
+ */
 function add(state: SurveyState, address: Address, name: string): void {
   const known = state.servers.get(address);
   if (known !== undefined) {

@@ -1,22 +1,30 @@
 /**
- * How a server knows another one. It names only those that have its own port, so the name leads to that port, whatever
- * the usual one is: there another cluster may listen on the same machines.
+ * Qualifies the peer names that a server reports with a port.
  *
- * A server of 0.6.12 gives its own port to every peer, so a name that it tells never has one.
+ * A server reports only the peers that listen on the same port as itself, so we append that port rather than the
+ * default one, on which a different cluster may be running. A 0.6.12 server assumes its own port for every peer, so its
+ * names never include one.
  */
 import type { Brand } from "../brand.ts";
 import type { Effect } from "../effect.ts";
 import { type Address, hostOf, type OpId } from "../ids.ts";
 
-/** `NAME:PORT`, also where the name has a port or colons of its own: with another port it is another server. */
+/**
+ * A reported peer name as `NAME:PORT`, where NAME may itself contain colons. A different port means a different server.
+ */
 export type ToldName = Brand<string, "ToldName">;
 
-/** @param port  the sender's listening port, if it reported one; behind a tunnel it differs from the port that was dialled */
+/**
+ * Appends the sender's port to a peer name that it has reported.
+ *
+ * @param port the sender's listening port, if it reported one. Behind a tunnel it differs from the port that we
+ *   dialled.
+ */
 export function toldBy(teller: Address, name: string, port?: number): ToldName {
   return (name + (port === undefined ? teller.slice(hostOf(teller).length) : `:${port}`)) as ToldName;
 }
 
-/** As the server has told it. */
+/** Returns the peer name as the server reported it, without the appended port. */
 export function plainName(told: ToldName): string {
   return told.slice(0, told.lastIndexOf(":"));
 }

@@ -1,11 +1,15 @@
 /**
- * A client: scans directories, announces them to a few servers of each cluster, serves their index and blocks, and
- * counts receipts. Same boundary as a node.
+ * Uploader: the client state machine that scans directories, signs the resulting images, offers them to a few servers
+ * of each cluster, serves their indexes and blocks, and counts receipts. Like a node, it consumes events and returns
+ * effects.
  *
- *   scanning (and looking up the newest signatures) -> sealing -> signed -> announcing <-> serving -> finished (received | rejected | deadline | unreachable | source)
+ *   scanning (and querying the latest timestamps) -> sealing -> signed -> announcing <-> serving -> finished
  *
- * Differs from 0.6.12: a receipt counts only for the image that was uploaded, one accepting server is enough to end, and all
- * refusals end at once.
+ * `uploader/verdict.ts` decides when an upload has finished, and why. Nothing is announced until every source has been
+ * scanned and signed, so that an unreadable source leaves the cluster unchanged.
+ *
+ * Unlike in 0.6.12, a receipt counts only for the image that we uploaded, one accepting server is enough to finish, and
+ * an upload that every server rejects fails immediately.
  */
 import { unreachable } from "../assert.ts";
 import type { Effect } from "../effect.ts";
@@ -81,7 +85,7 @@ export { SOURCE_EMPTY };
 
 export const UPLOADER_DEFAULTS = {
   connections: 3,
-  turnUploads: 100, // a server stores at most 256 at once, of all its clients and peers
+  turnUploads: 100, // a server stores at most 256 uploads at once, across all clients and peers
   earlyMs: 30_000,
   earlyShare: 750,
   earlyHosts: 3,
@@ -93,7 +97,7 @@ export const UPLOADER_DEFAULTS = {
   limits: DEFAULT_LIMITS,
 } as const;
 const TICK_MS = 250;
-/** At a signal the user is told which servers have all of it, also where progress is seldom shown. */
+/** Maximum interval between progress polls, so that an interrupted client can report which servers have all blocks. */
 const SHARES_MS = 1_000;
 
 export function createUploader(config: UploaderConfig, seed: string, now: Now): UploaderState {
@@ -227,7 +231,7 @@ export function wakeAt(state: UploaderState): MonoMs {
   return state.started ? state.tickAt : (0 as MonoMs);
 }
 
-/** Exit status as a decision: everything that was asked for was received. */
+/** Returns true if every upload succeeded. This determines the client's exit status. */
 export function succeeded(state: UploaderState): boolean {
   return !state.failed && state.transfers.every((transfer) => transfer.finished?.ok === true);
 }
@@ -294,7 +298,7 @@ function wake(state: UploaderState, now: Now, out: Effect[]): void {
       for (const name of cluster.job.entryPoints) resolve(state, cluster, name, out);
   }
   state.tickAt = (now.mono + TICK_MS) as MonoMs;
-  // A silent server is disconnected, and tried again like any other whose connection has ended.
+  // Close connections with overdue requests. They are then redialled like any other lost connection.
   for (const { conn } of expire(state.links, now.mono)) out.push({ kind: "close", conn });
   for (const transfer of state.transfers)
     if (transfer.signed !== null && transfer.finished === null)
@@ -324,7 +328,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
     advanceScan(state, source, now, out);
     if (!looking.has(source)) planSign(state, source, now, out);
   }
-  // A source that cannot be read ends everything, and then nothing shall have been announced.
+  // Announce nothing until every source is signed, because one unreadable source fails the whole command.
   if (state.transfers.some((transfer) => transfer.signed === null)) return dialAhead(state, now, out);
   for (const cluster of state.clusters) surveyWhenDue(state, cluster, now, out);
   for (const turn of state.turns) beginTurn(state, turn, now);
@@ -343,7 +347,9 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
     end(state, out);
 }
 
-/** While the source is read and signed, servers are dialled, until one cannot be reached. */
+/**
+ * Connects to servers while the sources are still being scanned and signed. Stops after the first connection failure.
+ */
 function dialAhead(state: UploaderState, now: Now, out: Effect[]): void {
   const isWalking = [...state.sources.values()].some(({ phase }) => phase === "walking");
   if (isWalking || state.links.failures.size > 0) return;
@@ -374,7 +380,7 @@ function diskDone(state: UploaderState, op: OpId, result: DiskResult, now: Now, 
     sourceFailed(state, waiting.source, SOURCE_EMPTY, "not a regular file or symbolic link", out);
 }
 
-/** One source that cannot be read ends everything: nothing has been announced yet. */
+/** Fails all uploads because a source cannot be read. Nothing has been announced at this point. */
 function sourceFailed(
   state: UploaderState,
   source: Source,
@@ -387,7 +393,7 @@ function sourceFailed(
   end(state, out);
 }
 
-/** Sends an error to a server that asks. An answer that cannot be read is not repeated: a new connection starts again. */
+/** Handles a malformed frame. A request gets an error response; a malformed response closes the connection. */
 function frameRefused(
   state: UploaderState,
   conn: ConnId,
@@ -400,7 +406,7 @@ function frameRefused(
     send(state.links, conn, { kind: "response", id: about.id, response: { type: "Error", text: code } }, out);
     return;
   }
-  // The call stays open, so that the connection has ended before its answer, and its address rests.
+  // Leave the request outstanding, so that closing the connection counts as a failure and the address backs off.
   if (about?.kind === "response" && state.links.conns.get(conn)?.calls.has(about.id) === true)
     out.push({ kind: "close", conn });
 }

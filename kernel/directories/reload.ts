@@ -1,12 +1,14 @@
 /**
- * A configuration that changes while the server runs. A start is the same of an empty one, except that it serves all of its
- * directories at once or fails, and that after an orderly stop their images are not read again.
+ * Applies configuration changes to the set of served directories while the server runs.
  *
- *   wanted -> what goes has ended, what stays has its new rules -> nothing of a new key is on its way any more
- *          -> adopting (the disk says what is there, or cannot just now and is asked again) -> served, or a problem
+ *   new configuration -> drop removed directories, update the others -> wait until a new directory has no pending I/O
+ *                     -> scan it (with retries) -> serve it, or report a problem
  *
- * A directory that moves to another place, or has other levels, goes and comes again. One that goes leaves its images
- * and their states on the disk, as a start without it would; only what was on its way is dropped.
+ * Startup is a reload from an empty configuration, with two differences: it serves all directories at once or fails,
+ * and after a clean shutdown it does not scrub their images.
+ *
+ * A directory whose root or depth changes is removed and added again. Removing a directory aborts its downloads, but
+ * leaves its images and state files on the disk, just as starting without it would.
  */
 import type { About } from "../about.ts";
 import { deleteSoon } from "../chores/old-trees.ts";
@@ -47,12 +49,12 @@ export function configChanged(node: NodeState, wanted: readonly DirectoryConfig[
   for (const key of directories.refused.keys()) problem(node, aboutDirectory(key), null);
   directories.refused.clear();
   directories.wanted = wanted;
-  if (node.life.phase === "running") change(node, wanted); // a start ends first with what it has begun with
+  if (node.life.phase === "running") change(node, wanted); // during startup, `begin` applies the change later
 }
 
 /**
- * Forgets the keep lists of changed directories; until the new lists are read nothing is removed. It happens at once, also
- * during a start, since the program that reads the files reports each list only once.
+ * Discards the keep lists of changed directories, which suspends removals until the new lists are read. This must
+ * happen immediately, even during startup, because the file reader reports each list only once.
  */
 function forgetKeepLists(
   node: NodeState,
@@ -76,7 +78,7 @@ function change(node: NodeState, wanted: readonly DirectoryConfig[]): void {
     if (wanted.some((each) => isSamePlace(each, directory))) continue;
     scans.delete(key);
     forgetDamage(node, key);
-    if (partlyRead.delete(key)) removed += 1; // it was out of service only for a rescan
+    if (partlyRead.delete(key)) removed += 1; // it was only out of service for a rescan
   }
   setDirectories(node, stay);
   for (const each of before.values()) {
@@ -121,13 +123,13 @@ function newRules(node: NodeState, { key, ...rules }: DirectoryConfig): void {
   for (const path of node.catalog.rare.keys()) if (keyOf(path) === key) setHidden(node.catalog, path, false);
 }
 
-/** Asks the disk for the next directory that is to be served, once nothing else is under way there. */
+/** Starts scanning the next directory that is waiting to be served, once it has no pending work. */
 export function adoptNext(node: NodeState): void {
   const { refused, scans } = node.directories;
   const coming = comingOf(node).filter(({ key }) => !refused.has(key));
   if (coming.length === 0 && refused.size === 0 && node.life.phase === "running")
     node.directories.wanted = null;
-  // One after the other: two of one place would try its exchange at once.
+  // Scan one directory at a time, because two scans of the same root would run conflicting tests of atomic exchange.
   if (coming.length === 0 || isLooking(node)) return;
   const isDue = (key: string): boolean => node.now.mono >= (scans.get(key)?.at ?? 0);
   const directory = coming.find(({ key }) => isDue(key) && !isBusy(node, key));
@@ -147,13 +149,15 @@ export function isLooking({ life }: NodeState): boolean {
   return false;
 }
 
-/** What is to be served and is not yet. A start ends first with what it has begun with. */
+/**
+ * Returns the directories that are configured but not yet served. During startup, that is the initial configuration.
+ */
 function comingOf({ config, directories: { paths, wanted }, life }: NodeState): readonly DirectoryConfig[] {
   if (life.phase === "starting") return config.directories;
   return wanted?.filter(({ key }) => !paths.has(`/${key}` as VPath)) ?? [];
 }
 
-/** Something of this key is still on its way to the disk. */
+/** Returns true if the directory has disk operations, uploads, removals or deletions pending. */
 function isBusy(node: NodeState, key: string): boolean {
   const isOfKey = ({ path }: { readonly path: VPath }): boolean => keyOf(path) === key;
   for (const each of node.life.operations.waiting.values()) if ("path" in each && isOfKey(each)) return true;
@@ -165,7 +169,7 @@ function isBusy(node: NodeState, key: string): boolean {
 export function adopted(node: NodeState, asked: DirectoryConfig, result: DiskResult): void {
   const { wanted, refused, scans, paths } = node.directories;
   const directory = comingOf(node).find((each) => isSamePlace(each, asked));
-  if (directory === undefined) return; // it was changed again meanwhile
+  if (directory === undefined) return; // the configuration changed again during the scan
   const { key, root } = directory;
   const before = scans.get(key);
   const after = result.ok && result.value.kind === "adopted" ? result.value : before?.inventory;
@@ -186,7 +190,7 @@ export function adopted(node: NodeState, asked: DirectoryConfig, result: DiskRes
   setDirectories(node, wanted.filter(isServed));
   const images = serve(node, [directory]);
   indexesKnown(node.chores, directory);
-  // Other programs may have copied or changed the images while no server served them.
+  // Scrub the images, since other processes may have copied or modified them while the directory was not served.
   scrubBases(
     node.scrub,
     basesOf(node.catalog).filter((base) => keyOf(base) === key),
@@ -195,7 +199,9 @@ export function adopted(node: NodeState, asked: DirectoryConfig, result: DiskRes
   trace(node, "directory_added", { directory: key, images });
 }
 
-/** After a rescan, images that were damaged before it are read again at once. Damage of images that are gone is forgotten. */
+/**
+ * After a rescan, scrubs previously damaged images immediately and forgets the damage of images that no longer exist.
+ */
 function recheckDamage(node: NodeState, key: string): void {
   const isPartial = node.directories.partlyRead.has(key);
   forgetDamage(node, key, (path) => isPartial || getEntry(node.catalog, path).committed !== null);
@@ -203,7 +209,10 @@ function recheckDamage(node: NodeState, key: string): void {
     if (keyOf(path) === key) scrubAgainAt(node.scrub, path, node.now.mono);
 }
 
-/** Serves all directories at once, when each was looked at: peers would take the others for not configured. */
+/**
+ * Finishes startup once every directory is scanned. All are served at once, or peers would think that the others are
+ * not configured.
+ */
 export function begin(node: NodeState): void {
   const { wasClean, wanted, refused, scans } = node.directories;
   const { directories } = node.config;
@@ -217,13 +226,13 @@ export function begin(node: NodeState): void {
   const images = serve(node, directories);
   if (wasClean === false && images > 0) trace(node, "last_run_cut", { images });
   sweepBy(node.life, node.now.mono);
-  tellProblems(node); // what was found comes before it
+  tellProblems(node); // log startup problems before `recovered`
   trace(node, "recovered", { images: node.catalog.images, downloads: node.downloads.running.size });
-  if (node.trust.quiet === null) node.out.push({ kind: "ready" }); // a new server asks the others first
-  if (wanted !== null) change(node, wanted); // what has changed meanwhile
+  if (node.trust.quiet === null) node.out.push({ kind: "ready" }); // a new server first queries its peers
+  if (wanted !== null) change(node, wanted); // apply a reload that arrived during startup
 }
 
-/** How many images the disk has there. */
+/** Loads the scan results of these directories into the catalog. Returns the number of images found. */
 function serve(node: NodeState, coming: readonly DirectoryConfig[]): number {
   const found: FoundImage[] = [];
   const kept: KeptTree[] = [];
@@ -234,7 +243,7 @@ function serve(node: NodeState, coming: readonly DirectoryConfig[]): number {
     node.directories.scans.delete(key);
     tellFound(node, scan.inventory);
     noteUnread(node, key, scan.inventory, node.now);
-    // Of another key there may be downloads that run.
+    // Ignore results for other directories, which may have running downloads.
     found.push(...scan.inventory.found.filter(({ path }) => keyOf(path) === key));
     kept.push(...scan.inventory.kept.filter(({ path }) => keyOf(path) === key));
     for (const tree of scan.inventory.left ?? []) deleteSoon(node, { ...tree, directory });
@@ -242,7 +251,7 @@ function serve(node: NodeState, coming: readonly DirectoryConfig[]): number {
   takeAll(node, found);
   takeKept(node, kept);
   roundSoon(node.gossip, node.now);
-  pollSoon(node.life, node.now); // a peer may have more
+  pollSoon(node.life, node.now); // peers may have images that we are missing
   return found.length;
 }
 
@@ -254,13 +263,16 @@ function noteUnread(node: NodeState, key: string, { unread }: Inventory, { mono 
   const wait = Math.min(Math.max(LOOK_MS_MIN, mono - since), LOOK_MS_MAX);
   partlyRead.set(key, { since, againAt: (mono + wait) as MonoMs, unread });
 }
-/** For as long as the disk has failed, within bounds: a disk that works again needs no restart. */
+/**
+ * Limits of the delay before rescanning an unreadable directory. The delay equals the duration of the failure so far.
+ */
 const LOOK_MS_MIN = 8_000;
 const LOOK_MS_MAX = 600_000;
 
 /**
- * Once a round: takes a partly read directory out of service, so that it is adopted again. A scan of a directory in use would mistake
- * stages for leftovers. If some of its images are being served, this waits until the directory is readable and idle.
+ * Takes a partly read directory out of service so that it is scanned again. Scanning a directory in use would mistake
+ * its stages for leftovers. If some of its images are being served, this waits until the directory is readable and
+ * idle. Called once per gossip round.
  */
 export function lookAgain(node: NodeState): void {
   const { partlyRead, scans, wanted } = node.directories;
@@ -272,7 +284,8 @@ export function lookAgain(node: NodeState): void {
     if (known === undefined || node.now.mono < known.againAt || isBusy(node, key)) continue;
     const isInUse = basesOf(node.catalog).some((base) => keyOf(base) === key);
     if (isInUse && (known.isReadable !== true || !isIdle(node, key))) continue;
-    // Spares are deleted first: that may take long, and the directory would not be served meanwhile.
+    // Delete spare trees before the rescan. Deletion can be slow, and the directory is out of service during the
+    // rescan.
     if (forgetLineages(node, (each) => each.key === key)) continue;
     keyForgotten(node, key);
     node.directories.wanted = directories;
@@ -288,7 +301,10 @@ export function lookAgain(node: NodeState): void {
   }
 }
 
-/** No accepted upload, hook or canary release would be interrupted. A download that restores a missing image starts again by itself. */
+/**
+ * Returns true if a rescan would interrupt no upload, hook or canary release. Downloads of missing images restart by
+ * themselves.
+ */
 function isIdle({ catalog, downloads, hooks, canary }: NodeState, key: string): boolean {
   const isRestoring = ({ path, promised }: Download): boolean =>
     rareAt(catalog.rare, path).isMissing && getEntry(catalog, path).committed?.image === promised.image;
@@ -304,12 +320,15 @@ function aboutDirectory(key: string): About {
 export function keysChanged(node: NodeState, keys: KeyRing): void {
   putKeys(node.trust, keys);
   node.directories.areKeysChecked = false;
-  // What no key had signed may be signed by a new one.
+  // Signatures that were rejected as unknown may be valid with the new keys.
   for (const { key } of node.config.directories) endSeen(node, aboutUploadKeys(key));
   forgetAllContained(node.reconcile);
 }
 
-/** Names in `upload-keys` that no key has: 0.6.12 goes on without them, and so do we. Once a round, when it may differ. */
+/**
+ * Reports names in `upload-keys` that have no key file. Like 0.6.12, we keep running without them. Runs only after a
+ * change.
+ */
 export function checkKeyNames(node: NodeState): void {
   if (node.directories.areKeysChecked) return;
   node.directories.areKeysChecked = true;

@@ -1,11 +1,11 @@
 /**
- * Repeats a scan for the directories that the disk did not let the server read: it may do so a moment later, and the next
- * scan would only come with the next start.
+ * Retries the scan of a directory that could not be read completely. The error may be transient, and otherwise the
+ * directory would not be scanned again until the next restart.
  *
- *   a look -> all was read: over
- *          -> not all of some keys -> a while later those once more -> ... -> over at the bound, with what there is
+ *   scan -> everything was read: done
+ *        -> read errors -> backoff -> scan again -> ... -> at the retry limit, serve the images that were found
  *
- * Nothing of such a key is in use meanwhile, so that a later look finds all that an earlier one has left there.
+ * The directory is not served between attempts, so each scan finds everything that the previous one left there.
  */
 import type { MonoMs } from "../ids.ts";
 import type { Inventory } from "../storage/request.ts";
@@ -14,11 +14,13 @@ import { partOfRoot, tellStart } from "../problems/texts.ts";
 import { SEEN } from "./state.ts";
 import { type NodeState, trace } from "../node/state.ts";
 
-/** Half a second, 1, 2 and 4 s after the one before: a disk that is mended by then needs no restart. */
+/** Maximum number of scan retries. They follow after 0.5, 1, 2 and 4 s, so a brief disk failure needs no restart. */
 export const SCANS_AGAIN_MAX = 4;
 const AGAIN_MS = 500;
 
-/** @param scans  how often it was looked at before */
+/**
+ * Returns the time of the next scan attempt, or `SEEN` if none is needed. `scans` is the number of earlier attempts.
+ */
 export function againAt(node: NodeState, { unread }: Inventory, scans: number): MonoMs {
   const [first] = unread;
   if (first === undefined || scans >= SCANS_AGAIN_MAX) return SEEN;
@@ -27,7 +29,9 @@ export function againAt(node: NodeState, { unread }: Inventory, scans: number): 
   return (node.now.mono + ms) as MonoMs;
 }
 
-/** A later look takes the place of an earlier one; what that has set aside stays said. */
+/**
+ * Replaces an earlier scan result with a later one, but keeps the earlier problems, such as files that were set aside.
+ */
 export function mergeScans(before: Inventory, after: Inventory): Inventory {
   const problems = [...new Set([...before.problems, ...after.problems])];
   const kept = (before.checks ?? []).filter(
@@ -37,7 +41,7 @@ export function mergeScans(before: Inventory, after: Inventory): Inventory {
   return { ...after, problems, checks, complete: before.complete && after.complete };
 }
 
-/** What the disk could not read or understand; a look that is over. */
+/** Reports the unreadable or invalid files from a finished scan as startup problems. */
 export function tellFound(node: NodeState, { problems, unread, complete, checks = [] }: Inventory): void {
   if (!complete || unread.length > 0) keepAllIndexes(node.chores);
   const roots = node.config.directories.map(({ root }) => partOfRoot(root));

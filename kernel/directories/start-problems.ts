@@ -1,8 +1,9 @@
 /**
- * Ends start-up problems whose cause is gone, without a restart.
+ * Clears startup problems whose cause has been fixed, without a restart.
  *
- * Each finding of a start may have a check (`storage/start-checks.ts`), which is repeated with backoff until it succeeds. One check
- * runs at a time. Findings without a check concern one image, and end when that image is stored or removed.
+ * A startup finding may have a check (`storage/start-checks.ts`), which is retried with backoff until it succeeds. Only
+ * one check runs at a time. A finding without a check concerns a single image, and is cleared when that image is stored
+ * or removed.
  */
 import type { About } from "../about.ts";
 import { againAt } from "../chores/cleaning.ts";
@@ -14,13 +15,13 @@ import { setStartFindings } from "../problems/texts.ts";
 import type { DiskResult } from "../storage/request.ts";
 import { describeLeftover, type StartCheck } from "../storage/start-checks.ts";
 
-/** Starts the next check that is due. Called once a round, and after each check. */
+/** Starts the next due re-check of a startup problem. Called once per gossip round, and after each check. */
 export function checkStartProblems(node: NodeState): void {
   const { startFindings, list } = node.problems;
   if (startFindings.size === 0 || node.directories.isChecking || node.life.phase !== "running") return;
   for (const [about, findings] of startFindings) {
     if (!list.has(about)) {
-      startFindings.delete(about); // ended by a commit or a change of the configuration
+      startFindings.delete(about); // already cleared by a commit or a reload
       continue;
     }
     const check = findings.find((each) => each.check !== null && each.dueAt <= node.now.mono)?.check;
@@ -31,7 +32,7 @@ export function checkStartProblems(node: NodeState): void {
   }
 }
 
-/** Applies the result to all findings that have this check. */
+/** Applies a check's result to all startup findings that share the check: clears them, or schedules a retry. */
 export function startChecked(node: NodeState, check: StartCheck, result: DiskResult): void {
   node.directories.isChecking = false;
   const id = JSON.stringify(check);
@@ -52,7 +53,10 @@ export function startChecked(node: NodeState, check: StartCheck, result: DiskRes
   checkStartProblems(node);
 }
 
-/** Images with unreadable records are missing from the catalog. So the problem lasts until the directory is scanned again. */
+/**
+ * Requests a rescan of a directory that has become readable. Until then its images are missing from the catalog, so the
+ * problem stays.
+ */
 function requestRescan({ directories: { partlyRead } }: NodeState, check: StartCheck): boolean {
   const key = check.kind === "readable" ? keyOf(check.base) : null;
   const known = key === null ? undefined : partlyRead.get(key);

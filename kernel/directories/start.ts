@@ -1,4 +1,7 @@
-/** What the disk has of the last run; what was found in a directory becomes the catalog, and what was on its way goes on. */
+/**
+ * Startup recovery: loads the state saved by the previous process, builds the catalog from the directory scans, and
+ * resumes interrupted downloads and removals.
+ */
 import {
   type Promised,
   abortPromise,
@@ -35,7 +38,7 @@ import { type NodeState, type Waiting, disk, enter, trace } from "../node/state.
 import { problem } from "../problems/state.ts";
 
 export function recovered(node: NodeState, result: DiskResult): void {
-  if (node.life.phase !== "starting") return; // it is to stop
+  if (node.life.phase !== "starting") return; // the server is shutting down
   if (!result.ok || result.value.kind !== "recovered") return startFailed(node, failureOf(result));
   const { transfer, wasClean, ranUntil, listed, problems, complete, checks = [] } = result.value;
   transferRead(node.chores, transfer);
@@ -58,7 +61,7 @@ export function startFailed(node: NodeState, why: Failure): void {
 }
 
 export function takeAll(node: NodeState, all: readonly FoundImage[]): void {
-  // Two promises at one path would be two downloads into one stage, each with the other's answers.
+  // Deduplicate by path. Two pending uploads at one path would share a stage and receive each other's responses.
   const found = [...new Map(all.map((each) => [each.path, each])).values()];
   for (const each of found) takeFound(node, each);
   scrubUnidentified(node.scrub, othersOf(node, found));
@@ -81,14 +84,17 @@ export function takeAll(node: NodeState, all: readonly FoundImage[]): void {
   }
 }
 
-/** The newest first: that is what an older disk lacks. */
+/**
+ * Returns the paths whose trees may not match their state files, newest first, since a restored backup lacks the newest
+ * images.
+ */
 function othersOf(node: NodeState, found: readonly FoundImage[]): readonly VPath[] {
   const timeOf = (path: VPath): number => getEntry(node.catalog, path).committed?.timestamp ?? 0;
   const others = found.filter(({ path, isOther }) => isOther && directoryOf(node, path) !== undefined);
   return others.map(({ path }) => path).toSorted((a, b) => timeOf(b) - timeOf(a));
 }
 
-/** The directory whose images have such paths. */
+/** Returns the configured directory whose key and depth match the path. */
 function directoryOf(node: NodeState, path: VPath): DirectoryConfig | undefined {
   return node.config.directories.find(
     ({ key, numLevels }) => key === keyOf(path) && numLevels === levelOf(path),
@@ -141,7 +147,7 @@ function takeFound(node: NodeState, found: FoundImage): void {
     trace(node, "image_missing", { path: found.path, image: committed.image });
   }
   if (committed !== null && found.missing && found.promised === null) {
-    // The state is a promise, not proof: the tree is fetched again under it.
+    // The state file exists but the tree is missing, so download the same version again.
     const promised: Promised = { ...committed, stage: next(node.life.prng).toString(16), mode: "append" };
     const place = { path: found.path, root: directory.root };
     const request: DiskRequest = {
@@ -158,7 +164,7 @@ function takeFound(node: NodeState, found: FoundImage): void {
   const version = found.promised === null ? null : versionOf(found.promised.state);
   if (found.promised === null || version === null) return;
   if (committed !== null && compareVersions(version, committed) < 0) {
-    // It lost, and the power went before it was dropped.
+    // The upload record is older than the committed version. A power failure prevented its deletion.
     const place = { path: found.path, root: directory.root };
     const { stage } = found.promised;
     return cleanUp(node, "stale_promise", { kind: "abort", place, stage });
@@ -169,7 +175,9 @@ function takeFound(node: NodeState, found: FoundImage): void {
   startFetch(node, found.path, directory);
 }
 
-/** The stored image is the floor of its path, unless a greater one was published. */
+/**
+ * Loads the path's high-water mark if it is newer than the stored image and the tombstone, and reports the regression.
+ */
 function readPublished(node: NodeState, { path, committed, promised, floor, published }: FoundImage): void {
   const here = committed === null ? null : versionOf(committed);
   const isSaid = (by: Rank | null): boolean =>
@@ -186,13 +194,16 @@ function readPublished(node: NodeState, { path, committed, promised, floor, publ
   if (isTold) tellStart(node, path, what);
 }
 
-/** What was missing is promised again, or not: then it counts as never here, and a peer's listing brings it. */
+/**
+ * Starts downloading a missing image once its upload record is written. On failure the image is forgotten, so
+ * anti-entropy can fetch it.
+ */
 export function restored(
   node: NodeState,
   { path, directory, promised }: Extract<Waiting, { kind: "restore" }>,
   result: DiskResult,
 ): void {
-  if (getEntry(node.catalog, path).promised?.stage !== promised.stage) return; // an upload has taken its place
+  if (getEntry(node.catalog, path).promised?.stage !== promised.stage) return; // superseded by another upload
   if (result.ok) return startFetch(node, path, directory);
   trace(node, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
   abortPromise(node.catalog, path, promised.stage);

@@ -1,4 +1,4 @@
-/** Which directories a server serves, and those that are on their way to be served. */
+/** State of the directories that the server serves or is scanning in order to serve. */
 import type { DirectoryConfig } from "../config.ts";
 import type { Digest, MonoMs, VPath } from "../ids.ts";
 import type { Inventory } from "../storage/request.ts";
@@ -6,39 +6,41 @@ import type { StartCheck } from "../storage/start-checks.ts";
 import { digestOfConfigList } from "../wire/state-file.ts";
 
 export type DirectoriesState = {
-  /** Virtual paths `/key` of our own configuration, and the digest that others are to know it by. */
+  /** Virtual paths (`/key`) of the configured directories. `digest` is their hash, which peers compare in gossip. */
   paths: ReadonlySet<VPath>;
   digest: Digest;
-  /** The names in `upload-keys` were compared with the keys that there are. */
+  /** True if the names in `upload-keys` have been checked against the available keys. */
   areKeysChecked: boolean;
-  /** The last run has ended in order; null until the start has read the database. */
+  /** True if the previous process shut down cleanly. Null until startup has read the database. */
   wasClean: boolean | null;
-  /** All directories of a changed configuration, until each is served; null when there is nothing to change. */
+  /** The directories of a reloaded configuration, until all of them are served. Null if no reload is in progress. */
   wanted: readonly DirectoryConfig[] | null;
-  /** By key: why the disk does not let us serve a directory. */
+  /** The disk error that prevents each directory from being served, by directory key. */
   readonly refused: Map<string, Failure>;
-  /** By key: what was found in directories that are not served yet. */
+  /** Scan results of directories that are not served yet, by directory key. */
   readonly scans: Map<string, Scan>;
-  /** Keys of which the disk did not show everything: their images may be at paths that count as empty. */
+  /** Directories that could not be scanned completely. They may hold images that are missing from the catalog. */
   readonly partlyRead: Map<string, PartlyRead>;
-  /** A check of a start-up problem is in flight. */
+  /** True while the re-check of a startup problem is in flight. */
   isChecking: boolean;
 };
 
 export type Scan = {
   readonly directory: DirectoryConfig;
   readonly inventory: Inventory;
-  /** How often it was looked at. */
+  /** Number of scan attempts so far. */
   readonly scans: number;
-  /** When it is looked at again; `SEEN` if it is not. */
+  /** Time of the next scan attempt, or `SEEN` if the scan is final. */
   readonly at: MonoMs;
 };
-/** Since when, and when the disk is asked again if no image of that key is known. */
+/** A directory with read errors: when they began, and when to rescan it if none of its images are known. */
 export type PartlyRead = {
   readonly since: MonoMs;
   readonly againAt: MonoMs;
   readonly unread: Inventory["unread"];
-  /** A check has succeeded since, so the directory is scanned again even if some of its images are known. */
+  /**
+   * Set once a readability check succeeds. The directory is then rescanned even if some of its images are being served.
+   */
   readonly isReadable?: true;
 };
 export const SEEN = Infinity as MonoMs;

@@ -1,6 +1,7 @@
 /**
- * Images that were given up here, or that the disk refuses: peers offer them again at once, and they are not taken for a while. One that
- * is signed again is taken at once: its user may have mended what was in the way.
+ * Retry backoff for images that were aborted or that the disk rejected. Peers keep offering such an image, so without a
+ * backoff it would be downloaded again immediately. A newer signature bypasses the backoff, because the user may have
+ * fixed the cause.
  */
 import { UNFIT } from "../fetch/download.ts";
 import type { Download } from "../fetch/state.ts";
@@ -8,9 +9,16 @@ import type { Rank } from "../catalog/version.ts";
 import type { MonoMs, Now, VPath } from "../ids.ts";
 import type { DownloadsState } from "./state.ts";
 
-const AVOID_MS = 120_000; // 0.6.12's
-const AVOID_UNFIT_MS = 3_600_000; // it stays so until an operator moves the directory; a client is answered at once
-/** After an early abort (`shortage.ts`), another uploader may still complete the version on a peer. */
+const AVOID_MS = 120_000; // same as 0.6.12
+/**
+ * Backoff for an image whose names the file system cannot store, which lasts until an operator moves the directory.
+ * Client uploads are not delayed.
+ */
+const AVOID_UNFIT_MS = 3_600_000;
+/**
+ * Short backoff after an abort for missing data (`shortage.ts`), since another uploader may still complete the version
+ * on a peer.
+ */
 const AVOID_SHORTAGE_MS = 5_000;
 
 export function avoid(downloads: DownloadsState, download: Download, reason: string, now: Now): void {
@@ -38,7 +46,7 @@ export function isAvoided(
   return known !== undefined && known.until > now && timestamp <= known.timestamp;
 }
 
-/** Paths whose images may be taken again since the last call. */
+/** Removes expired backoff entries and returns their paths. */
 export function takeUnavoided({ avoided }: DownloadsState, now: MonoMs): readonly VPath[] {
   const out: VPath[] = [];
   for (const [key, { path, until }] of avoided) {
@@ -49,7 +57,7 @@ export function takeUnavoided({ avoided }: DownloadsState, now: MonoMs): readonl
   return out;
 }
 
-/** A directory is not served any more. */
+/** Clears the backoff of all images at the matching paths. */
 export function forgetAvoided({ avoided }: DownloadsState, isMeant: (path: VPath) => boolean): void {
   for (const [key, { path }] of avoided) if (isMeant(path)) avoided.delete(key);
 }

@@ -1,6 +1,9 @@
 /**
- * Runs the downloads of a server. `fetch/` decides what one download does next; this file tells it which servers and clients
- * it may ask, carries out its requests, and brings their answers back.
+ * Runs a server's downloads. The block scheduler (`fetch/swarm.ts` and its siblings) decides what each download does
+ * next. This module supplies it with candidate sources, carries out its network and disk requests, and feeds the
+ * results back.
+ *
+ * Results may arrive after a download was superseded, so they are matched by stage name and not only by path.
  */
 import { type Feature, speaksFeature } from "../features/feature.ts";
 import { assert, unreachable } from "../assert.ts";
@@ -73,9 +76,9 @@ import { downloadInto, type DownloadTag, shareLines } from "./state.ts";
 
 export const SWEEP_MS = 250;
 
-const REUSE_IMAGES_MAX = 37; // 0.6.12's
+const REUSE_IMAGES_MAX = 37; // same as 0.6.12
 
-/** Failures that a download recovers from without the operator. All other codes are reported as problems. */
+/** Error codes that a download recovers from by itself. All other codes are reported to the operator as problems. */
 const NOT_OF_THE_DISK: readonly string[] = [
   "index_missing",
   "index_invalid",
@@ -85,7 +88,10 @@ const NOT_OF_THE_DISK: readonly string[] = [
 
 const NO_ROOM = { ok: false, code: "no_space", detail: "free space would drop below the reserve" } as const;
 
-/** @param blocks  a download with a bound of bandwidth may have so many on the way; without it, it requests none now */
+/**
+ * Builds the block scheduler's view of the server. Under a bandwidth limit, `blocks` caps the download's in-flight
+ * blocks.
+ */
 export function fetchView(node: NodeState, blocks = 0): FetchView {
   return {
     limits: node.config.settings.downloadRate === null ? fetchLimits(node) : pacedLimits(node, blocks),
@@ -105,8 +111,9 @@ export function fetchView(node: NodeState, blocks = 0): FetchView {
 }
 
 /**
- * Clients may upload hundreds of images at once, and a disk that is busy holds what has come for each of them. What is on
- * the way for all is at most what is asked of others and of the disk.
+ * Divides the global limit on in-flight blocks among the running downloads. Clients may upload hundreds of images at
+ * once, and received blocks stay in memory while the disk is busy. The number of outstanding network and disk requests
+ * is an upper bound on the total in flight.
  */
 function fetchLimits({ config: { limits }, downloads: { running }, links, life }: NodeState): Limits {
   const share = Math.max(1, Math.floor(limits.blocksOfAllMax / Math.max(1, running.size)));
@@ -123,15 +130,16 @@ function within(limits: Limits, blocks: number): Limits {
   };
 }
 
-/** Downloads with a bound of bandwidth request blocks in turn: `pacing.ts`. */
+/** Returns the limits under `download-rate`, where downloads take turns to request blocks (see `pacing.ts`). */
 function pacedLimits(node: NodeState, blocks: number): Limits {
   node.downloads.pacing.isDue = true;
   return within(fetchLimits(node), blocks);
 }
 
 /**
- * Holders of the image first, then servers that may have it: at most `sourcesMax`, chosen anew each time. A client that has
- * announced the image without uploading it is asked only if there is no other source, or any client could fill the places.
+ * Returns a download's candidate sources: holders of the image first, then servers that may have it. Up to `sourcesMax`
+ * are sampled on each call. A client that announced the image without uploading it is used only as a last resort, or
+ * any client could occupy all the slots.
  */
 function candidatesFor(node: NodeState, download: Download): readonly Candidate[] {
   const { path, promised } = download;
@@ -167,7 +175,7 @@ function candidatesFor(node: NodeState, download: Download): readonly Candidate[
     return { holder, client: false, mask, connected: true, announces: true, part: null };
   });
   const holders = sample(node.life.prng, known, sourcesMax);
-  // A server that no peer lists yet hears no gossip: it asks the peers that its own operator has listed.
+  // Include configured peers that we have never heard from. A server that no peer lists yet receives no gossip.
   const unknown = sampleOf<Peer | ListedAddress>(
     node.life.prng,
     [...peersOf(node.gossip.view), ...strangersOf(node.gossip.view)],
@@ -190,10 +198,12 @@ function maskAt(peer: Peer, path: VPath, image: ImageId): number | null {
   return progress?.image === image ? progress.mask : null;
 }
 
-/** The upload record is durable: its download begins, or the one that has begun early may write now. */
+/**
+ * Starts the download once its upload record is durable, or allows a download that started early to write to the disk.
+ */
 export function startFetch(node: NodeState, path: VPath, directory: DirectoryConfig): void {
   const { promised } = getEntry(node.catalog, path);
-  assert(promised !== null, "a download begins with an upload record");
+  assert(promised !== null, "a download requires a pending upload");
   const early = node.downloads.early.get(path);
   node.downloads.early.delete(path);
   if (early?.promised.stage === promised.stage) {
@@ -213,11 +223,12 @@ function setRunning(node: NodeState, download: Download): void {
 }
 
 /**
- * The upload record is being written: the index and the first blocks are requested meanwhile. Only where the sender
- * speaks `follow`: servers and clients of 0.6.12 hear nothing before the record is durable.
+ * Starts a download while its upload record is still being written, so that the index and first blocks are requested
+ * sooner. This requires a sender with the `follow` feature. Servers and clients of 0.6.12 are not contacted until the
+ * record is durable.
  *
- * @param client  the connection that has brought the upload; null if a server that follows this one has brought the news, which goes
- *   on to neighbours at once
+ * @param client The connection that carried the upload. Null if a subscribing peer announced the version, in which case
+ *   it is forwarded to our neighbours immediately.
  */
 export function startEarly(
   node: NodeState,
@@ -234,7 +245,9 @@ export function startEarly(
   if (client !== null && sent?.image === promised.image) giveIndex(node, download, client, sent.text);
 }
 
-/** A client sends the index behind its upload: it is of use once the signature holds. */
+/**
+ * Handles an index that a client pushes right after its upload request. It is buffered until the signature is verified.
+ */
 export function indexSent(
   node: NodeState,
   conn: ConnId,
@@ -253,19 +266,19 @@ function giveIndex(node: NodeState, download: Download, conn: ConnId, text: Uint
   fetchOuts(node, indexGiven(download, `conn:${conn}`, text));
 }
 
-/** The upload was refused after all. */
+/** Cancels a download that was started early, because its upload was rejected. */
 export function endEarly(node: NodeState, path: VPath, version: Rank): void {
   const download = node.downloads.early.get(path);
   if (download === undefined || compareVersions(download.promised, version) !== 0) return;
   node.downloads.early.delete(path);
   endFollowing(node, download, false);
-  // It has told the operator that it would go on.
+  // Clear the download's problem, which claims that the download will resume.
   if (download.failures > 0 && !node.downloads.running.has(path)) problem(node, `download ${path}`, null);
 }
 
 /**
- * The image that is replaced, then its neighbours, newest first. Where the disk did not show what it has, that may be the wanted
- * image itself.
+ * Returns the local images to reuse files from: the image being replaced, then its siblings, newest first. If the
+ * directory could not be scanned completely, the wanted image itself may already be at the path, so it is tried first.
  */
 function reuseFor(node: NodeState, path: VPath, image: ImageId): Download["reuse"] {
   const base = parentOf(path);
@@ -284,7 +297,9 @@ function reuseFor(node: NodeState, path: VPath, image: ImageId): Download["reuse
   return isHidden ? [{ path, image }, ...known] : known;
 }
 
-/** The download of this stage loses to another version. What is still on its way to it comes too late. */
+/**
+ * Cancels the download into `stage` because a newer version superseded it. Its outstanding responses will be ignored.
+ */
 export function cancelDownload(node: NodeState, path: VPath, stage: string, by: Rank): void {
   const download = node.downloads.running.get(path);
   if (download === undefined || download.promised.stage !== stage) return;
@@ -292,7 +307,7 @@ export function cancelDownload(node: NodeState, path: VPath, stage: string, by: 
   sweepBy(node.life, node.now.mono + SWEEP_MS);
 }
 
-/** Four times a second: deadlines, new neighbours, and shares of the lines and of the memory. */
+/** Runs four times per second: checks deadlines, subscribes to new neighbours, and rebalances bandwidth and memory. */
 export function sweepDownloads(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     followAgain(node, download);
@@ -306,7 +321,7 @@ export function sweepDownloads(node: NodeState): void {
   fetchOuts(node, shareBudget(node.downloads.running.values(), fetchView(node)));
 }
 
-/** The disk has answered a download. A prepared stage needs room for its missing blocks. */
+/** Handles a disk result for a download. Once the stage is prepared, space for its missing blocks is reserved. */
 export function diskAnswered(
   node: NodeState,
   download: Download,
@@ -325,7 +340,7 @@ export function diskAnswered(
   if (granted === "now" && hasDeferred) return fetchOuts(node, prepareAgain(download, fetchView(node)));
   if (granted === "now") tellOperator(node, download, purpose, result);
   const outs = diskDone(download, purpose, granted === "later" ? NO_ROOM : result, fetchView(node));
-  // After a failed commit either of two images may be at the path.
+  // After a failed commit, either the old or the new image may be at the path.
   if (isRunning(node, download))
     setWork(node.catalog, download.path, commitOf(download) === "failed" ? "unsure" : "fetching");
   fetchOuts(node, outs);
@@ -345,7 +360,7 @@ function tellOperator(node: NodeState, download: Download, purpose: DiskPurpose,
   } else if (result.ok && purpose.kind === "commit") problem(node, `download ${path}`, null);
 }
 
-/** A server or a client has answered a request of a download. */
+/** Handles a server's or client's response to a download's request. */
 export function holderAnswered(node: NodeState, tag: DownloadTag, message: Response): void {
   const { purpose } = tag;
   const download = downloadInto(node.downloads, tag.path, tag.stage);
@@ -375,12 +390,13 @@ export function holderFailed(node: NodeState, tag: DownloadTag, why: "refused" |
   fetchOuts(node, askFailed(download, tag.purpose, why, fetchView(node)));
 }
 
-/** A request has its answer, with so many bytes, or will have none. */
+/** Updates the bandwidth limiter when a request completes or fails. `moved` is the number of bytes received. */
 function requestEnded(node: NodeState, purpose: AskPurpose, moved: number): void {
   const begun = purpose.kind === "blocks" ? purpose.bytes : 0;
   endBytes(node.downloads.pacing.pace, node.config.settings.downloadRate, begun, moved, node.now.mono);
 }
 
+/** Carries out the actions that the block scheduler returned. */
 export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
   for (const each of outs) {
     switch (each.kind) {
@@ -449,7 +465,7 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
   }
 }
 
-/** The connection to a holder: a client has come on it, a server was dialled. */
+/** Returns the connection to a block source: inbound for a client, outbound for a server. */
 function connOf({ links }: NodeState, holder: Holder): ConnId | null {
   if (holder.startsWith("conn:")) return Number(holder.slice(5)) as ConnId;
   return links.dialled.get(holder as Address) ?? null;
@@ -475,12 +491,12 @@ function askHolder(node: NodeState, download: Download, purpose: AskPurpose, req
   fetchOuts(node, askFailed(download, purpose, why, fetchView(node)));
 }
 
-/** Another one may have taken its place. */
+/** Returns false if the download has ended or been superseded. */
 function isRunning({ downloads }: NodeState, download: Download): boolean {
   return downloads.running.get(download.path) === download;
 }
 
-/** A holder of these downloads has come or gone. */
+/** Reschedules the downloads at these paths after a block source has appeared or disappeared. */
 export function sourcesNews(node: NodeState, paths: Iterable<VPath>): void {
   for (const path of paths) {
     const download = node.downloads.running.get(path);

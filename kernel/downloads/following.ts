@@ -1,10 +1,11 @@
 /**
- * Servers that fetch the same image tell each other which blocks they have.
+ * Block subscriptions: servers that download the same image notify each other of the blocks that they have.
  *
- *   Follow (to each neighbour, after the index has arrived) -> Have (all blocks so far) -> Have (new blocks) ... -> Have (whole)
- *                                                           \-> Unfollow, when the download has ended
+ *   Follow (to each neighbour) -> Have (all blocks so far) -> Have (new blocks) ... -> Have (whole)
+ *                              \-> Unfollow, when the download ends
  *
- * A server may announce blocks that it does not have: a refused block counts as missing there, and the server rests for a moment.
+ * Announcements are not trusted. If a server fails to supply a block that it announced, the block counts as missing
+ * there and we back off from that server briefly.
  */
 import { speaksFeature } from "../features/feature.ts";
 import { canaryOf } from "../canary/plans.ts";
@@ -23,14 +24,14 @@ import type { Have, Notification } from "../wire/message.ts";
 import { downloadInto } from "./state.ts";
 import type { NodeState } from "../node/state.ts";
 
-/** Images that one connection may follow. */
+/** Maximum number of images that one connection may subscribe to. */
 const FOLLOWED_MAX = 64;
-/** Bits in one message: half a million blocks. */
+/** Maximum size of the block bitmap in one message, which covers half a million blocks. */
 const BITS_BYTES_MAX = 64 * 1024;
-/** A server with the index and no block. */
+/** The announcement of a server that has the index but no blocks yet. */
 const INDEX_ONLY: Have = { kind: "bits", from: 0, bits: new Uint8Array(0) };
 
-/** Follows new neighbours. For a neighbour without a connection, `Follow` goes out when that is open. */
+/** Subscribes to new neighbours. If a connection is not open yet, its `Follow` message is sent when it opens. */
 export function followNeighbours(node: NodeState, download: Download): void {
   if (!node.config.features.includes("follow")) return;
   const { path, promised, neighbours } = download;
@@ -52,7 +53,10 @@ export function followNeighbours(node: NodeState, download: Download): void {
   }
 }
 
-/** A dialled connection is open. A server without this feature is not followed. */
+/**
+ * Sends the pending subscriptions when an outbound connection opens, or drops them if the peer lacks the `follow`
+ * feature.
+ */
 export function followingOpened(node: NodeState, conn: ConnId): void {
   if (!speaks(node.links, conn, "follow")) return followingClosed(node, conn);
   for (const [number, { conn: other, path, stage }] of node.downloads.following.own) {
@@ -68,7 +72,7 @@ function followOf(node: NodeState, conn: ConnId, number: number, { path, promise
   return { type: "Follow", number, path, image, timestamp, signatures, ...canary };
 }
 
-/** Follows neighbours that have come back since the download began. */
+/** Subscribes to neighbours that have become reachable since the download started. */
 export function followAgain(node: NodeState, download: Download): void {
   if (download.phase.kind === "blocks" && (download.slots?.count ?? 0) > node.config.limits.followBlocksMin)
     followNeighbours(node, download);
@@ -78,7 +82,9 @@ function tell(node: NodeState, conn: ConnId, notification: Notification): void {
   send(node.links, conn, { kind: "notification", notification }, node.out);
 }
 
-/** Another server follows an image here: it gets all blocks so far, and later the new ones. */
+/**
+ * Handles a peer's subscription to an image: announces the blocks stored so far, and registers the peer for updates.
+ */
 export function followed(
   node: NodeState,
   conn: ConnId,
@@ -106,7 +112,7 @@ export function followed(
     if (have.bits.some((byte) => byte !== 0)) tell(node, conn, { type: "Have", number, have });
 }
 
-/** Many blocks were stored at once: followers get a bit for each block. */
+/** Sends subscribers the full block bitmap. Used when many blocks were stored at once. */
 export function tellStored(node: NodeState, { promised, stored }: Download): void {
   for (const [conn, number] of node.downloads.following.others.get(promised.image) ?? [])
     for (const have of bitsOf(stored)) tell(node, conn, { type: "Have", number, have });
@@ -125,12 +131,14 @@ export function unfollowed(node: NodeState, conn: ConnId, number: number): void 
   }
 }
 
-/** The index of a download has arrived: followers may ask for it. */
+/** Notifies subscribers that the image's index is now available from this server. */
 export function tellIndex(node: NodeState, { promised }: Download): void {
   tellAll(node, promised.image, INDEX_ONLY);
 }
 
-/** The download that an announcement belongs to, and the address of the server that sent it. */
+/**
+ * Looks up the download and the peer address for a subscription number. Returns null if the subscription is unknown.
+ */
 export function followedFor(
   node: NodeState,
   conn: ConnId,
@@ -142,7 +150,7 @@ export function followedFor(
   return { download, address: own.address };
 }
 
-/** Announces new blocks that are due. */
+/** Announces newly stored blocks to subscribers, and schedules the next announcement. */
 export function tellFollowers(node: NodeState): void {
   const { following } = node.downloads;
   const { credit } = node.serving;
@@ -168,7 +176,10 @@ function tellAll(node: NodeState, image: ImageId, have: Have): void {
     tell(node, conn, { type: "Have", number, have });
 }
 
-/** A download has ended; with `isWhole` its image is complete. */
+/**
+ * Ends all subscriptions of a finished download. If `isWhole` is set, subscribers are first notified that the image is
+ * complete.
+ */
 export function endFollowing(
   node: NodeState,
   { path, promised }: Pick<Download, "path" | "promised">,

@@ -1,8 +1,8 @@
 /**
- * Downloads without a source: their uploader has gone, and no server is known to have the rest. The server keeps such an
- * upload record in case a source comes back, but it refuses newer uploads only for a moment.
+ * Detects orphaned downloads: the uploader has disconnected, and no server is known to have the missing blocks. The
+ * upload record is kept in case a source returns, but it blocks newer uploads only briefly.
  *
- *   fed <-> lost (what meets it waits) -> gone (what is newer takes its place)
+ *   has a source <-> orphaned (conflicting uploads wait) -> timed out (newer uploads replace it)
  */
 import { MASK_SLICES } from "../fetch/plan.ts";
 import { type Download, progressMask } from "../fetch/state.ts";
@@ -11,7 +11,7 @@ import type { NodeState } from "../node/state.ts";
 import { servers } from "../receipts/watchers.ts";
 import { forgetContained } from "../reconcile/state.ts";
 
-/** Notes of each download since when it cannot end unless its uploader comes back. */
+/** Records for each download when it lost its last source, or clears that time if it has a source again. */
 export function watchSources(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     const { path } = download;
@@ -19,7 +19,7 @@ export function watchSources(node: NodeState): void {
     else if (download.aloneSince === null) {
       download.aloneSince = node.now.mono;
       const base = parentOf(path);
-      // Another image of a listing was refused for the sake of this one.
+      // Reconcile again: a peer's image was rejected earlier because it conflicted with this download.
       if (base !== null && node.reconcile.conflicts.has(path)) forgetContained(node.reconcile, base);
     }
   }
@@ -27,15 +27,15 @@ export function watchSources(node: NodeState): void {
 
 function isFed(node: NodeState, download: Download): boolean {
   const { phase, aloneSince } = download;
-  // An index that leaves the memory to that of another download, and comes back, brings no source with it.
+  // An orphaned download stays orphaned while its index is evicted from memory and reloaded.
   const isBeside = aloneSince !== null && (phase.kind === "waiting" || phase.kind === "loading");
-  if (!isBeside && phase.kind !== "asking" && phase.kind !== "blocks") return true; // the disk is at work
+  if (!isBeside && phase.kind !== "asking" && phase.kind !== "blocks") return true; // busy with local disk work
   return giversOf(node, download) !== null;
 }
 
 /**
- * Where the rest of an image is, also if it cannot be asked for just now: the servers have all of it together, or a client has it that is
- * connected here or to another server.
+ * Returns who has the missing blocks, whether or not they can be requested right now: the servers between them, or a
+ * client that is connected to this or another server.
  */
 export function giversOf(
   { watch, gossip: { view } }: NodeState,

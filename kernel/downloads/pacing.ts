@@ -1,8 +1,9 @@
 /**
- * Bounds of bandwidth: `upload-rate` and `download-rate` of `server.yaml`.
+ * Enforces the bandwidth limits `upload-rate` and `download-rate` in `server.yaml`.
  *
- * Uploads: answers with indexes and blocks begin while the bound has room, and wait as they do for credit (`serving.ts`). Downloads: all
- * of them share one bound, so they request blocks in turn here, after each event, and not as they go.
+ * Responses that carry indexes or blocks are delayed while the upload limit is exhausted, just as they wait for
+ * flow-control credit. All downloads share one limit, so they do not request blocks on their own: this module lets them
+ * take turns after each event.
  */
 import { tick } from "../fetch/download.ts";
 import { lackingIn } from "../fetch/giving-way.ts";
@@ -15,13 +16,13 @@ import type { NodeState } from "../node/state.ts";
 
 const TURN_OF_LARGEST = 4;
 
-/** Downloads request blocks, as far as the bound has room. */
+/** Lets downloads request blocks until the bandwidth limit is exhausted. */
 export function downloadPaced(node: NodeState): void {
   const { pacing, running, early } = node.downloads;
   const { downloadRate } = node.config.settings;
   if (downloadRate === null || !pacing.isDue) return;
   const all = [...running.values(), ...early.values()].toSorted(byRest);
-  // Every fourth time the largest is the first, so that it never stands still.
+  // Small downloads normally go first. Reverse the order every fourth time, so that the largest is not starved.
   pacing.turns += 1;
   if (pacing.turns % TURN_OF_LARGEST === 0) all.reverse();
   for (const download of all) {
@@ -39,18 +40,18 @@ export function downloadPaced(node: NodeState): void {
   pacing.isDue = false;
 }
 
-/** The download that lacks the fewest bytes first; one without its index requests none. */
+/** Orders downloads by missing bytes, fewest first. A download without its index requests no blocks. */
 function byRest(a: Download, b: Download): number {
   return lackingIn(a) - lackingIn(b);
 }
 
-/** Time without a block says nothing about its holders if none was requested. */
+/** Excludes time spent throttled from each download's idle time, because the sources were not sent any requests. */
 function notIdle(downloads: readonly Download[], since: MonoMs, now: MonoMs): void {
   for (const download of downloads)
     download.lastGoodAt = Math.min(now, download.lastGoodAt + now - since) as MonoMs;
 }
 
-/** When something that waits for a bound can go on; infinite if nothing does. */
+/** Returns when the next throttled upload or download may continue, or infinity if none is throttled. */
 export function pacingAt({ downloads: { pacing }, serving, config }: NodeState): number {
   const { uploadRate, downloadRate } = config.settings;
   const uploadAt = uploadRate === null || !serving.isHeld ? null : roomAt(serving.pace, uploadRate);

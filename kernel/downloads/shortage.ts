@@ -1,13 +1,15 @@
 /**
- * Detects and reports a download whose uploader does not have the missing data, when no server supplies it either.
+ * Detects and reports a download whose missing data is available neither from the uploader nor from any server.
  *
- * A rollback client has no files, and a `patch` client has only the changed ones. Both rely on data that the servers already hold.
- * If that is damaged or missing, the client would wait without a reason until the download is abandoned.
+ * A rollback client has no files, and a `patch` client has only the changed ones. Both rely on data that the servers
+ * already hold. If that data is damaged or missing, the client would wait without explanation until the download is
+ * abandoned.
  *
- *   the uploader declines a block -> nothing arrives for `REPORT_MS`: a problem -> every peer has refused too: abort
+ *   the uploader declines a block -> no data for `REPORT_MS`: report a problem -> every peer has refused too: abort
  *
- * The abort needs a refusal from every server that could have the image. While one of them is silent, the download continues until
- * `abandonMs`. Only an authorized uploader can start this, and only by a definitive refusal: a read error may be temporary.
+ * Aborting requires a refusal from every server that could have the image. While one of them is silent, the download
+ * continues until `abandonMs`. Only a definitive refusal by an authorised uploader starts this process, because a read
+ * error may be temporary.
  */
 import { isMoving } from "../fetch/moved.ts";
 import type { Holder } from "../fetch/slots.ts";
@@ -35,19 +37,23 @@ import { INDEX_NOT_FOUND, NO_SUCH_BLOCK, type Response } from "../wire/message.t
 import { MASK_WHOLE } from "../wire/packet.ts";
 import { giversOf } from "./lost-sources.ts";
 
-/** Time without new data before the problem is reported. */
+/** How long a download may receive no data before the missing blocks are reported as a problem. */
 const REPORT_MS = 2_000;
-/** Minimum time without new data before the abort. It covers a gossip round, which may announce a source. */
+/**
+ * Minimum time without new data before aborting. It covers one gossip round, in which a new source may be announced.
+ */
 const SHORTAGE_ABORT_MS = 3_000;
-/** Sources are retried without their backoff at this interval, for at most `RETRYING_MS` after the last new data. */
+/**
+ * Interval at which sources are retried regardless of their backoff, for up to `RETRYING_MS` after the last new data.
+ */
 const RETRY_INTERVAL_MS = 500;
 const RETRYING_MS = 60_000;
 const DECLINED_MAX = 256;
 const NAMED_SERVERS_MAX = 3;
-/** Stands for the index in `Shortage.declined`. */
+/** Pseudo block number that represents the image's index in `Shortage.declined`. */
 const INDEX = -1;
 
-/** Records a response without the requested data. Call it before the source is penalized. */
+/** Records that a source responded without the requested data. Must be called before the source is penalised. */
 export function noteRefusal(
   node: NodeState,
   download: Download,
@@ -65,7 +71,8 @@ export function noteRefusal(
       noteDeclined(node, download, holder, wanted);
     return;
   }
-  // A request by number finds retained versions, and one by hash finds other versions. A peer without the download gets both, in that order.
+  // A request by block number finds retained versions, and a request by hash finds other versions. A peer that is not
+  // downloading the image receives both, in that order.
   const conn = node.links.dialled.get(holder as Address);
   const takesNumbers = conn !== undefined && speaks(node.links, conn, "many-blocks");
   const isLastForm =
@@ -90,7 +97,10 @@ function noteDeclined(node: NodeState, download: Download, holder: Holder, wante
   for (const block of wanted) if (declined.size < DECLINED_MAX) declined.add(block);
 }
 
-/** Records a block with the wrong hash. Of several blocks in one response, it is not known which one is damaged. */
+/**
+ * Records that a source sent a block with the wrong hash. Multi-block responses are ignored, since the bad block is
+ * unknown.
+ */
 export function noteDamagedBlock(
   node: NodeState,
   download: Download,
@@ -111,13 +121,13 @@ function noteExhausted(node: NodeState, download: Download, holder: Holder, want
   if (wanted.some((block) => shortage.declined.has(block))) shortage.exhausted.add(holder);
 }
 
-/** Such a peer may still find the blocks on its own disk. */
+/** Returns true if the peer is still preparing its stage, in which case it may yet find the blocks on its own disk. */
 function isPreparing(node: NodeState, { path, promised, index }: Download, address: Address): boolean {
   const progress = node.gossip.view.listed.get(address)?.occupant?.inProgress.get(path);
   return index !== null && progress?.image === promised.image && progress.mask === 0;
 }
 
-/** Whether a connected client may have the missing data. Peers learn this by gossip. */
+/** Returns true if a connected client may have the missing data. This flag is gossiped to peers. */
 export function hasSupplyingClient(node: NodeState, { promised, shortage, sources }: Download): boolean {
   const clients = servers(node.watch, promised.image);
   return clients.some(
@@ -125,7 +135,7 @@ export function hasSupplyingClient(node: NodeState, { promised, shortage, source
   );
 }
 
-/** Runs at each sweep. Returns requests for the missing data, or the abort of the download. */
+/** Returns retries of the requests for unavailable data, or aborts the download. Called on each periodic sweep. */
 export function checkShortage(node: NodeState, download: Download, view: FetchView): readonly FetchOut[] {
   const { shortage, index } = download;
   if (shortage === null) return [];
@@ -153,7 +163,9 @@ export function checkShortage(node: NodeState, download: Download, view: FetchVi
   return isRetryDue ? retrySources(download, shortage, view) : [];
 }
 
-/** Updates the problem. Returns whether no source is left. */
+/**
+ * Updates the "no source" problem. Returns true if every source is exhausted, so that the download should be aborted.
+ */
 function report(node: NodeState, download: Download, shortage: Shortage, missing: number): boolean {
   if (giversOf(node, download) !== null || hasSupplyingClient(node, download)) {
     withdrawReport(node, download, shortage);
@@ -164,12 +176,12 @@ function report(node: NodeState, download: Download, shortage: Shortage, missing
   const about = `download ${download.path}` as const;
   const text = describe(node, download, missing, undecided);
   problem(node, about, text);
-  tellSeen(node, about, text); // it outlives the download for a while
+  tellSeen(node, about, text); // keep it visible for a while after the abort
   shortage.isReported = true;
   return hasUploader && undecided.length === 0 && node.now.mono - shortage.since >= SHORTAGE_ABORT_MS;
 }
 
-/** False while the disk or the bandwidth limit is the reason that nothing arrives. */
+/** Returns true if the download is waiting for the network, and not for the disk or the bandwidth limit. */
 function isWaitingForData({ downloads }: NodeState, download: Download): boolean {
   const { phase } = download;
   if (phase.kind === "asking") return true;
@@ -183,8 +195,8 @@ function withdrawReport(node: NodeState, { path }: Download, shortage: Shortage)
 }
 
 /**
- * The backoff after a refusal can last half a minute, and the scheduler sends each source another block. So the client is retried
- * until it declines a missing block, and then each peer is probed for that block.
+ * Retries the client until it declines a missing block, and then probes each peer for that block. The scheduler would
+ * be too slow: its backoff can last half a minute, and it requests a different block from each source.
  */
 function retrySources(download: Download, shortage: Shortage, view: FetchView): readonly FetchOut[] {
   shortage.retryAt = (view.now + RETRY_INTERVAL_MS) as MonoMs;
@@ -193,14 +205,14 @@ function retrySources(download: Download, shortage: Shortage, view: FetchView): 
   for (const source of download.sources.values()) {
     const isItsTurn = source.client === (missing === undefined);
     if (!isItsTurn || source.inflight > 0 || shortage.exhausted.has(source.holder)) continue;
-    if (!source.client && source.mask === MASK_WHOLE) continue; // the scheduler is already using it
+    if (!source.client && source.mask === MASK_WHOLE) continue; // the scheduler is already using this source
     if (missing !== undefined && missing !== INDEX) out.push(...probeSource(download, source, missing, view));
     else if (source.refuses) retrySource(source, view.now);
   }
   return out;
 }
 
-/** Names of the servers that may still have the data. */
+/** Returns the names of the servers that may still have the missing data. */
 function undecidedPeers(node: NodeState, download: Download, { exhausted }: Shortage): readonly string[] {
   const { view } = node.gossip;
   return [...peersOf(view).filter(mayBeFor(download.path)), ...strangersOf(view)]

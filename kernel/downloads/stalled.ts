@@ -1,8 +1,9 @@
 /**
  * Detects a download that has no usable source right now: no connected server or client has a missing block.
  *
- * This is the prompt half of `stalled`. The other half, in `standstill/paths.ts`, covers sources that exist but deliver nothing for
- * five minutes. `lost-sources.ts` answers a different question: whether any source exists, connected or not.
+ * This is one of the two conditions that mark a download as `stalled`. The other, in `standstill/paths.ts`, covers
+ * sources that exist but deliver nothing for five minutes. In contrast, `lost-sources.ts` checks whether any source
+ * exists, connected or not.
  */
 import { allStored, countOf, maskOf, SLICES, type Slots } from "../fetch/slots.ts";
 import { mayHave, type Source } from "../fetch/sources.ts";
@@ -13,13 +14,15 @@ import type { NodeState } from "../node/state.ts";
 import { servers } from "../receipts/watchers.ts";
 import { isOpen } from "../rpc/links.ts";
 
-/** Time without a block before the sources are examined, so that a healthy download can open its connections first. */
+/**
+ * Time without a new block before the sources are examined, so that a healthy download can open its connections first.
+ */
 const GRACE_MS = 1_000;
 
 export function hasNoConnectedSource(node: NodeState, download: Download): boolean {
   const { phase, slots, lastGoodAt, sources, repeats } = download;
   if (phase.kind !== "blocks" || slots === null || node.now.mono - lastGoodAt < GRACE_MS) return false;
-  if (node.downloads.pacing.heldSince !== null) return false; // the bandwidth limit holds its requests back
+  if (node.downloads.pacing.heldSince !== null) return false; // throttled by the bandwidth limit
   const isDiskBusy = countOf(slots, "writing") > 0 || isMoving(download) || repeats.running.size > 0;
   if (isDiskBusy || allStored(slots)) return false;
   const clients = servers(node.watch, download.promised.image);
@@ -34,7 +37,7 @@ function isSupplyingPeer(node: NodeState, download: Download, slots: Slots, sour
   const stored = maskOf(slots);
   for (let slice = 0; slice < SLICES; slice++)
     if ((stored & (1 << slice)) === 0 && mayHave(source, slice, download.fromNothing)) return true;
-  // A peer that is receiving the image from a client will have the blocks soon.
+  // A peer that is receiving the image from a client will have the missing blocks soon.
   const progress = node.gossip.view.listed.get(address)?.occupant?.inProgress.get(download.path);
   return progress?.image === download.promised.image && progress.source;
 }

@@ -1,4 +1,4 @@
-/** The downloads of a server, and the servers that tell each other what they have of an image. */
+/** State of a server's downloads, including block subscriptions, retry backoffs and the bandwidth limiter. */
 import { giveWay } from "../fetch/giving-way.ts";
 import type { Recent } from "../fetch/recent.ts";
 import type { AskPurpose, DiskPurpose, Download } from "../fetch/state.ts";
@@ -7,33 +7,33 @@ import { createPace, type Pace } from "../rpc/pace.ts";
 
 export type DownloadsState = {
   readonly running: Map<VPath, Download>;
-  /** Downloads that have begun while their upload records are being written. */
+  /** Downloads that started early, while their upload records are still being written. */
   readonly early: Map<VPath, Download>;
-  /** Indexes that clients have sent behind uploads whose signatures are being verified. */
+  /** Indexes pushed by clients, buffered while the signatures of their uploads are verified. */
   readonly sentIndexes: Map<ConnId, { readonly image: ImageId; readonly text: Uint8Array }>;
   readonly following: Following;
   readonly recent: Recent;
-  /** Images given up here a moment ago: not taken again at once. */
+  /** Recently aborted images, which are not downloaded again until their backoff expires. */
   readonly avoided: Map<string, Avoided>;
   readonly pacing: Pacing;
 };
 
 type Avoided = { readonly path: VPath; readonly timestamp: number; readonly until: MonoMs };
 
-/** The bound of downloads. */
+/** State of the download bandwidth limiter. */
 type Pacing = {
   readonly pace: Pace;
-  /** Some download may want to request blocks. */
+  /** True if a download may be waiting to request blocks. */
   isDue: boolean;
-  /** Since when downloads wait for their bound; null while they do not. */
+  /** When the bandwidth limit started to throttle downloads. Null while they are not throttled. */
   heldSince: MonoMs | null;
-  /** How often downloads have looked for room. */
+  /** Number of scheduling passes so far, used to give the largest download priority periodically. */
   turns: number;
 };
 
-/** Which servers tell each other what they have of an image. */
+/** Block subscriptions between this server and peers that download the same images. */
 export type Following = {
-  /** Downloads and the servers that they follow, by the number of the `Follow` message. */
+  /** Our subscriptions to peers, keyed by the subscription number in the `Follow` message. */
   readonly own: Map<
     number,
     {
@@ -45,13 +45,13 @@ export type Following = {
     }
   >;
   next: number;
-  /** Connections that follow an image here, with their numbers. */
+  /** Peers' subscriptions to our images: the subscription number of each connection, per image. */
   readonly others: Map<ImageId, Map<ConnId, number>>;
-  /** When the next blocks are told; null while there are none. */
+  /** When to announce new blocks to subscribers next. Null if there is nothing to announce. */
   tellAt: MonoMs | null;
 };
 
-/** What a download waits for, of a holder or the disk. */
+/** Identifies the download that an outstanding network request belongs to. */
 export type DownloadTag = {
   readonly kind: "fetch";
   readonly path: VPath;
@@ -77,7 +77,7 @@ export function createDownloads(): DownloadsState {
   };
 }
 
-/** The download that fills a stage: what was asked for another one comes too late. */
+/** Returns the download that writes to `stage`, or undefined if it has ended and the caller's response is stale. */
 export function downloadInto(
   { running, early }: DownloadsState,
   path: VPath,
@@ -90,12 +90,12 @@ export function endDownload({ running }: DownloadsState, { path }: Download): vo
   running.delete(path);
 }
 
-/** The upload of this connection is decided, or the connection has ended. */
+/** Discards a client's buffered index once its upload is accepted or rejected, or its connection closes. */
 export function forgetSentIndex({ sentIndexes }: DownloadsState, conn: ConnId): void {
   sentIndexes.delete(conn);
 }
 
-/** Downloads share the lines of a server: those of small images come first. */
+/** Prioritises bandwidth among the downloads: large images are throttled in favour of small ones. */
 export function shareLines({ running, early }: DownloadsState, now: Now): void {
   if (running.size + early.size > 0) giveWay([...running.values(), ...early.values()], now.mono);
 }

@@ -1,22 +1,24 @@
+/** Protocol feature negotiation, which lets us extend the protocol and still interoperate with ciruela 0.6.12. */
+
 /**
- * What is spoken beyond the protocol of 0.6.12, each thing by a name. Both sides of a connection offer what they know in its
- * handshake, and a message of a feature goes only to a side that offered it. The meaning of a name never changes.
+ * The named extensions to the 0.6.12 protocol. Each side advertises its features in the connection handshake, and a
+ * feature's messages are only sent to a side that advertised it. The meaning of a name must never change.
  */
 export const FEATURES = [
-  "many-blocks", // many blocks in one question
-  "follow", // servers announce their blocks to each other, and a client divides an image among them
-  "moved-blocks", // sums by which a server finds blocks of a new file at other places of the old one
-  "hooks", // receipts say what hooks of a server have said
-  "canary", // some servers try a version first, and the others wait for them
-  "times", // when the files of a version were changed on a server
-  "long-answers", // answers with many blocks may be four times as long
-  "short-listings", // a question for one entry of a listing, or for its newest ones
-  "index-differences", // an index travels as its difference to one that the asking side has
+  "many-blocks", // one request can fetch many blocks
+  "follow", // servers announce their blocks to each other, and a client splits its upload among them
+  "moved-blocks", // weak checksums let a server find blocks that have moved within a file
+  "hooks", // receipts include the results of the server's hooks
+  "canary", // canary releases: some servers try a version first while the others wait
+  "times", // a server reports the modification times of a version's files
+  "long-answers", // multi-block responses may be four times as large
+  "short-listings", // partial listings: request a single entry or only the newest entries
+  "index-differences", // an index is sent as a delta against one that the requester already has
 ] as const;
 
 export type Feature = (typeof FEATURES)[number];
 
-/** Each once, in the order of `FEATURES`. */
+/** A set of features, without duplicates and in the order of `FEATURES`. */
 export type Features = readonly Feature[];
 
 export function isFeature(name: string): name is Feature {
@@ -28,8 +30,9 @@ export function featuresWithout(disabled: Features): Features {
 }
 
 /**
- * Whether a message of a feature may go to this side: each sender asks here. A connection says so in its handshake, a peer in its
- * packets; one that has said nothing yet speaks as 0.6.12 does.
+ * Returns true if the remote side supports `feature`. Check this before sending any of the feature's messages.
+ * Connections advertise features in their handshake, and peers in their gossip packets. A side that has advertised
+ * nothing yet is treated as ciruela 0.6.12.
  */
 export function speaksFeature(
   side: { readonly features: Features | null } | undefined,

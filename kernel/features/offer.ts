@@ -1,28 +1,33 @@
 /**
- * The HTTP header with which a connection's handshake offers features: names, separated by commas. The dialling side sends it,
- * and the other side answers with its own. 0.6.12 ignores it and sends none; a side without features is like one of 0.6.12.
+ * The HTTP header that advertises features in the connection handshake, as a comma-separated list of names.
+ *
+ * The initiator sends the header, and the acceptor responds with its own. Ciruela 0.6.12 ignores it and sends none, so
+ * a side without the header is treated as 0.6.12.
  */
 import { FEATURES, type Features } from "./feature.ts";
 
 export const FEATURES_HEADER = "ciruela-features";
 
-const OFFER_LENGTH_MAX = 1_024; // characters: some fifty names
-const NAMES_MAX = 64; // others that follow are not looked at
+const OFFER_LENGTH_MAX = 1_024; // in characters; enough for about fifty feature names
+const NAMES_MAX = 64; // any further feature names are ignored
 const OFFER = /^[a-z0-9\-, \t]*$/;
 
-/** Empty where there is nothing to offer: then no header is sent. */
+/** Formats the header value. Returns an empty string if there are no features, in which case the header is omitted. */
 export function printOffer(features: Features): string {
   return features.join(", ");
 }
 
-/** Never fails: an offer that is no list of names offers nothing, and names that are not known here count for nothing. */
+/** Parses the header value and never fails: a malformed value yields no features, and unknown names are ignored. */
 export function parseOffer(text: string | undefined): Features {
   if (text === undefined || text.length > OFFER_LENGTH_MAX || !OFFER.test(text)) return [];
   const names = text.split(",", NAMES_MAX).map((name) => name.trim());
   return FEATURES.filter((feature) => names.includes(feature));
 }
 
-/** What an acceptor sends back; null without an offer, since the dialling side may be of 0.6.12. */
+/**
+ * Returns the header value for the handshake response, or null to omit it. An initiator that sent none may be ciruela
+ * 0.6.12.
+ */
 export function answerTo(offer: string | undefined, own: string): string | null {
   return offer === undefined || own === "" ? null : own;
 }

@@ -1,34 +1,46 @@
 /**
- * When a download announces new blocks, and to which followers.
+ * Block announcements: decides when a download announces newly stored blocks, and to which followers.
  *
- * A block that came from the client is at first at one server alone. While the line of that server is busy, it announces the block to a
- * few followers only: they give it to the others, whose lines would be idle otherwise.
+ * A block that came from the uploader initially exists on one server only. While that server's link is saturated, it
+ * announces the block to just a few followers. They pass it on to the others over links that would otherwise be idle.
  */
 import type { MonoMs } from "../ids.ts";
 import { togetherOf } from "./parts.ts";
 import { usualMs } from "./sources.ts";
 import type { Download } from "./state.ts";
 
-/** The first block after a pause is announced at once. Further ones are collected up to this number, or for this time. */
+/**
+ * The first block after a pause is announced immediately. Later blocks are batched until `TOLD_BLOCKS` have accumulated
+ * or `TOLD_MS` has passed.
+ */
 const TOLD_BLOCKS = 32;
 const TOLD_MS = 4;
-/** Fewer blocks wait longer: each announcement costs processor time at every follower. */
+/**
+ * A batch with fewer blocks than this is delayed for longer (`FEW_MS`), because each announcement costs CPU time on
+ * every follower.
+ */
 const FEW_BLOCKS = 4;
 const FEW_MS = 20;
-/** Where answers take long, more blocks wait, for this share of the time that an answer takes. */
+/**
+ * When neighbours respond slowly, we batch announcements for this fraction of their typical response time, up to
+ * `SLOW_BLOCKS` blocks.
+ */
 const SLOW_SHARE = 0.8;
 const SLOW_BLOCKS = 64;
-/** Blocks are announced to a few followers alone for at most this long. */
+/** Maximum time for which a block is announced to only some of the followers. */
 const HALF_TOLD_MS = 250;
 
 export type Announcements = {
-  /** Blocks for each follower, in the order of followers; empty while none are due. */
+  /** The block numbers to announce to each follower, in follower order. Empty if no announcement is due. */
   readonly told: readonly (readonly number[])[];
-  /** When more are due; null if all followers know all blocks. */
+  /** The time when the next announcement is due, or null if every follower knows about every stored block. */
   readonly nextAt: MonoMs | null;
 };
 
-/** @param isBusy  the server answers as many requests of followers as it may */
+/**
+ * Returns the block announcements that are due now, and records them as sent.
+ * @param isBusy  true if this server is already serving as many follower requests as its limit allows
+ */
 export function announcements(
   download: Download,
   followers: number,
@@ -51,7 +63,7 @@ export function announcements(
   download.untold = [];
   download.halfTold = [...halfTold.filter(isRare), ...rare];
   download.toldAt = now;
-  // Blocks that are requested together go to the same followers.
+  // Blocks that will be requested in one batch are announced to the same followers.
   const together = download.index === null ? 1 : togetherOf(download.index);
   const told = Array.from({ length: followers }, (_, at) => [
     ...common,
@@ -60,7 +72,10 @@ export function announcements(
   return { told, nextAt: download.halfTold.length === 0 ? null : ((now + TOLD_MS) as MonoMs) };
 }
 
-/** A server that brings one of several parts of the image has time to send each of its blocks as often as there are parts. */
+/**
+ * Returns how many followers should first be notified of a new block. A server that fetches one of N shares from the
+ * uploader has time to send each of its blocks N times.
+ */
 function fewOf({ sources }: Download): number {
   let parts = 0;
   for (const { client, part } of sources.values()) if (client) parts = Math.max(parts, part?.parts ?? 1);

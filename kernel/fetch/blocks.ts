@@ -1,8 +1,8 @@
 /**
- * Blocks of a download on their way: asked for, compared with what was asked, and written.
+ * Block transfer: builds block requests, checks the responses against them, and writes the blocks to the stage.
  *
- * A holder that takes questions for many blocks is asked for neighbours together: small files then cost what their bytes
- * cost. Of any other one each block takes a question of its own, as 0.6.12 has it.
+ * If a source supports multi-block requests, adjacent blocks are requested in one batch, so that small files cost no
+ * more than their bytes. Other sources, such as 0.6.12, need one request per block.
  */
 import { assert } from "../assert.ts";
 import type { DiskRequest, DiskResult } from "../storage/request.ts";
@@ -40,15 +40,21 @@ import {
 } from "./state.ts";
 import { wantAcross } from "./zones.ts";
 
-/** The kernel's clock has whole milliseconds, and a block may take less. */
+/**
+ * Lower limit for a measured response time. The kernel's clock counts whole milliseconds, but a block can arrive in
+ * less than one.
+ */
 const ANSWER_MS_MIN = 0.2;
-/** Weight of the last answer in the smoothed time. */
+/** Weight of the latest sample in the moving average of a source's response time. */
 const ANSWER_SHARE = 0.2;
 
 type Asked = Extract<AskPurpose, { kind: "blocks" }>;
 type Part = { readonly block: number; readonly place: BlockPlace; readonly start: number };
 
-/** @param bytesMax  of what is asked for together with the first block: 0 where that goes alone */
+/**
+ * Requests the block in slot `first`, batched with the wanted blocks that follow it in its slice.
+ * @param bytesMax  size limit of the batch; 0 requests the first block alone
+ */
 export function askForBlocks(
   download: Download,
   slots: Slots,
@@ -58,12 +64,13 @@ export function askForBlocks(
   view: FetchView,
 ): FetchOut {
   const { index } = download;
-  assert(index !== null, "blocks are asked for by an index");
+  assert(index !== null, "blocks are only requested once the index is loaded");
   const blockOf = (slot: number): number => download.blocks[slot] ?? 0;
   const { window, inflight } = source;
   const long = takesLong(source, view) ? longBlocks(download, slots, view) : 0;
   const usual = Math.min((window - inflight) * CREDIT_UNIT_BYTES, BLOCKS_ANSWER_BYTES_MAX);
-  // A long request may reach beyond the window: else each would be as short as the answer that has made room for it.
+  // A long request may exceed the window. Otherwise each request could only be as large as the response that freed
+  // space for it.
   const most = Math.min(bytesMax, Math.max(usual, Math.min(long, window) * CREDIT_UNIT_BYTES));
   const together = [first];
   let bytes = placeOfBlock(index, blockOf(first)).length;
@@ -78,7 +85,7 @@ export function askForBlocks(
   return askFor(download, slots, together, source, view);
 }
 
-/** One request to one holder, for wanted blocks. */
+/** Marks the given wanted slots as requested, and returns a single request for them to `source`. */
 export function askFor(
   download: Download,
   slots: Slots,
@@ -91,7 +98,10 @@ export function askFor(
   return requestFor(download, together, source, view);
 }
 
-/** @param isAlone  the block takes a request of its own, and counts as a large one */
+/**
+ * Marks a slot as requested from a source, and adds its size to the bytes in flight.
+ * @param isAlone  true if the block has its own request, in which case it counts as a full-size block
+ */
 export function requestedOf(
   { index, blocks }: Download,
   slots: Slots,
@@ -99,12 +109,15 @@ export function requestedOf(
   { holder }: Source,
   isAlone: boolean,
 ): void {
-  assert(index !== null, "blocks are asked for by an index");
+  assert(index !== null, "blocks are only requested once the index is loaded");
   const { length } = placeOfBlock(index, blocks[slot] ?? 0);
   requested(slots, slot, holder, isAlone ? Math.max(length, CREDIT_UNIT_BYTES) : length);
 }
 
-/** The request for blocks that count as requested already. */
+/**
+ * Builds the request for the given slots and charges it to the source's window. Marking the slots as requested is up to
+ * the caller.
+ */
 export function requestFor(
   download: Download,
   together: readonly number[],
@@ -112,7 +125,7 @@ export function requestFor(
   view: FetchView,
 ): FetchOut {
   const { index, path } = download;
-  assert(index !== null, "blocks are asked for by an index");
+  assert(index !== null, "blocks are only requested once the index is loaded");
   const { holder } = source;
   const blocks = together.map((slot) => download.blocks[slot] ?? 0);
   const hasOther = source.singly && source.mask === null;
@@ -135,7 +148,7 @@ function questionOfOne(index: PackedIndex, path: Download["path"], block: number
   return { type: "GetBlock", hash: hashOfBlock(index, block), hint };
 }
 
-/** A request to this source has an answer, or will have none. */
+/** Releases a request's part of the source's window after the request has completed or failed. */
 export function ended(download: Download, source: Source, share: number): void {
   const before = source.inflight;
   source.inflight = Math.max(0, before - share);
@@ -146,7 +159,10 @@ function sharesOf(bytes: number): number {
   return Math.max(1, Math.ceil(bytes / CREDIT_UNIT_BYTES));
 }
 
-/** @param given  a bit for each that was asked for; null of an answer to a question for one */
+/**
+ * Handles a response to a block request: writes the blocks that arrived and requeues the missing ones.
+ * @param given bitmap of the requested blocks that the response contains; null for a response to a single-block request
+ */
 export function blocksCame(
   download: Download,
   asked: Asked,
@@ -177,7 +193,8 @@ export function blocksCame(
     parts.push({ block, place, start: end });
     end += place.length;
   }
-  // A signed index can name a hash of more or fewer bytes than its file has there: the stage would never be whole.
+  // Reject data of the wrong length. A signed index can list the hash of a block that does not fit its position in the
+  // file, so the stage would never be complete.
   if (end !== data.length) {
     if (giveBack(download, slots, asked.blocks, holder) > 0) refused(download, holder, view, out);
     return;
@@ -191,7 +208,7 @@ export function blocksCame(
   write(download, index, slots, { holder, parts, data }, out);
 }
 
-/** What is wanted again: how many of them this holder was to give. */
+/** Requeues blocks that a source did not deliver. Returns how many of them were still assigned to that source. */
 export function giveBack(
   download: Download,
   slots: Slots,
@@ -209,7 +226,10 @@ export function giveBack(
 
 type Came = { readonly holder: Holder; readonly parts: readonly Part[]; readonly data: Uint8Array };
 
-/** But for what was here already when the stage was taken up again, or has come from another holder. */
+/**
+ * Writes received blocks to the stage, skipping blocks that a resumed stage already had or that another source
+ * delivered first.
+ */
 function write(
   download: Download,
   index: PackedIndex,
@@ -253,7 +273,7 @@ function requestOf(
   const place = placeOf(download);
   const { image, stage } = download.promised;
   const [first] = parts;
-  assert(first !== undefined, "something is written");
+  assert(first !== undefined, "a write request contains at least one block");
   if (parts.length === 1) {
     const { entry, offset } = first.place;
     const hash = hashOfBlock(index, first.block);
@@ -266,7 +286,7 @@ function requestOf(
   return { kind: "write_blocks", place, stage, hashes, bytes, ...placesOf(index, parts) };
 }
 
-/** False where the disk has failed. */
+/** Handles the result of a block write. Returns false if the disk failed. */
 export function blocksWritten(
   download: Download,
   { slots: own, op, holder, bytes }: Extract<DiskPurpose, { kind: "write" }>,
@@ -294,8 +314,9 @@ export function blocksWritten(
 }
 
 /**
- * Handles a block with the wrong content. 0.6.12 serves whatever is on its disk without checking it: holes while it is downloading, and
- * the previous version before that. From such a peer a wrong block only means "not yet", until it claims to have the whole image.
+ * Penalises a source for a block with the wrong content. 0.6.12 serves whatever is on its disk without checking it:
+ * holes during a download, and the previous version before that. So a wrong block from such a peer only means "not
+ * available yet", until the peer claims to have the whole image.
  */
 function refused(download: Download, holder: Holder, view: FetchView, out: FetchOut[]): void {
   const source = download.sources.get(holder);
@@ -306,7 +327,10 @@ function refused(download: Download, holder: Holder, view: FetchView, out: Fetch
   sourceFailed(download.sources, holder, view, "lie");
 }
 
-/** The disk has written these slots: their blocks, without those that another write has supplied. */
+/**
+ * Marks the slots written by `op` as stored and returns their block numbers. Slots that another write has taken over
+ * are skipped.
+ */
 export function countStored(
   download: Download,
   slots: Slots,
@@ -330,18 +354,19 @@ export function countStored(
   download.lastGoodAt = view.now;
   download.idleMs = 0;
   download.arrivals += 1;
-  if (download.aloneSince !== null) download.aloneSince = view.now; // what servers still give each other may be all of it
+  // Restart the source-lost timer, because the servers may still be able to complete the image among themselves.
+  if (download.aloneSince !== null) download.aloneSince = view.now;
   if (isSliceDone) out.push({ kind: "progress", download });
   return blocks;
 }
 
-/** A block was stored that did not come from here. */
+/** Queues a newly fetched block to be copied to the other positions in the image that have the same content. */
 export function repeatFrom({ repeats }: Download, block: number): void {
   const { rings, due } = repeats;
   if (rings.length > 0 && rings[block] !== block) due.push(block);
 }
 
-/** A block can be requested from any holder again. */
+/** Rewinds the scheduler's search positions, so that a requeued block can be requested from any source again. */
 export function wantAgain({ index, neighbours, sources, border }: Download, block: number): void {
   lookAnew(neighbours);
   if (index === null) return;

@@ -1,21 +1,28 @@
 /**
- * Several images at once: while a small one arrives, larger ones request little.
+ * Download priority: throttles large downloads while a small one is in progress.
  *
- * What a download has requested waits in the lines of this server and of others, and all that is requested later comes behind it. So
- * an urgent image of a few files would take as long as what is on its way for a large one, once for its index and once for its files.
+ * Responses queue on the links of this server and its sources, and later requests wait behind them. Without throttling,
+ * an urgent image of a few files would wait for all of a large download's in-flight data twice: once for its index, and
+ * once for its blocks.
  */
 import type { MonoMs } from "../ids.ts";
 import { CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import { countOf, ON_WAY_BYTES_MAX } from "./slots.ts";
 import type { Download } from "./state.ts";
 
-/** Larger by this factor, in bytes that lack. */
+/** Throttle a download that has this many times more bytes left than the smallest active one. */
 const LARGER = 8;
-/** What a larger one may request meanwhile: so it never stands still, and on a quick line hardly loses time. */
+/**
+ * Bytes in flight allowed for a throttled download. It therefore never stalls, and loses little time on a fast link.
+ */
 const LITTLE_BYTES = 4 * CREDIT_UNIT_BYTES;
-/** A download that has got nothing for this time holds up no other. */
+/** A download that has received nothing for this long no longer throttles other downloads. */
 const IDLE_MS = 2_000;
 
+/**
+ * Sets each download's limit of bytes in flight, throttling downloads that are much larger than the smallest active
+ * one.
+ */
 export function giveWay(downloads: readonly Download[], now: MonoMs): void {
   let fewest = Infinity;
   if (downloads.length > 1)
@@ -41,7 +48,10 @@ function isArriving({ phase, lastGoodAt }: Download, now: MonoMs): boolean {
   return !WAITING.includes(phase.kind) && now - lastGoodAt < IDLE_MS;
 }
 
-/** Estimates the missing bytes. A download without an index counts as none: most images are small. */
+/**
+ * Estimates how many bytes a download is still missing. A download without an index counts as 0, because most images
+ * are small.
+ */
 export function lackingIn({ slots, index }: Download): number {
   if (slots === null || index === null) return 0;
   return ((slots.count - countOf(slots, "stored")) * index.totalBytes) / Math.max(1, index.blockCount);

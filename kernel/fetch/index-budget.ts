@@ -1,20 +1,28 @@
 /**
- * Indexes of running downloads have a bound in memory together. Beyond it a download waits without its own, which is on our
- * disk: so is its stage, whose blocks peers get meanwhile. A download that gets no blocks gives way to a waiting one, and has
- * a turn again.
+ * Limits the total memory used by the indexes of running downloads.
+ *
+ * A download that exceeds the budget drops its index from memory and waits. The index and the stage remain on disk, so
+ * peers can still fetch its blocks. A download that receives no blocks yields its memory to a waiting download and is
+ * resumed later.
  */
 import { assert } from "../assert.ts";
 import type { Limits } from "../config.ts";
 import { load, releaseIndex } from "./download.ts";
 import { type Download, type FetchOut, type FetchView, isIdle } from "./state.ts";
 
-/** Whether the indexes in memory are within the bound. The largest is not counted, or a large image would wait for all small ones. */
+/**
+ * Returns true if the indexes in memory fit the budget. The largest index is not counted, or a large image would have
+ * to wait for all small ones.
+ */
 export function hasRoom(downloads: Iterable<Download>, limits: Limits): boolean {
   const { sum, largest } = roomOf(downloads);
   return sum - largest <= limits.downloadIndexBytesMax;
 }
 
-/** Grants index memory to waiting downloads: the one that held it idle for the shortest time first, and of equals the newest. */
+/**
+ * Grants index memory to waiting downloads. Downloads that have spent the least time idle go first, and ties go to the
+ * newest.
+ */
 export function shareBudget(downloads: Iterable<Download>, view: FetchView): readonly FetchOut[] {
   const out: FetchOut[] = [];
   const all = [...downloads];
@@ -32,14 +40,14 @@ export function shareBudget(downloads: Iterable<Download>, view: FetchView): rea
     load(next, view, out);
     while (!hasRoom(all, limits)) {
       const longest = idle.pop();
-      assert(longest !== undefined, "what is idle takes all that is too much");
+      assert(longest !== undefined, "evicting idle downloads frees enough index memory");
       releaseIndex(longest, view);
     }
   }
   return out;
 }
 
-/** Of indexes that are here, or come from the disk. */
+/** Returns the total and the largest memory size of the indexes that are in memory or being loaded. */
 function roomOf(downloads: Iterable<Download>): { readonly sum: number; readonly largest: number } {
   let sum = 0;
   let largest = 0;

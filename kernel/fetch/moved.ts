@@ -1,10 +1,12 @@
 /**
- * Blocks that have moved in a large file, as after an insertion, are looked for in the older version of it.
+ * Delta transfer: finds blocks that have shifted within a large file, for example after an insertion, in the older
+ * version of that file.
  *
- *   deferred -> sums are requested (of a client or server that has them) -> the disk searches -> stored, or wanted after all
+ *   deferred -> request weak checksums from a source -> search the older file -> stored, or wanted again if not found
  *
- * Meanwhile only blocks of other files are requested. Sums are hints: the disk compares each block with its hash. A download keeps
- * them for other servers, and asks for those that it does not need itself but is asked for.
+ * While the search runs, only blocks of other files are requested. Weak checksums are only hints: storage verifies each
+ * match against the block's hash. A download caches the checksums for other servers, and fetches on their behalf any
+ * ranges that it does not need itself.
  */
 import type { Request } from "../wire/message.ts";
 import type { DiskResult } from "../storage/request.ts";
@@ -28,17 +30,23 @@ import {
   slotOf,
 } from "./state.ts";
 
-/** Without new sums for this time the blocks are requested. A client sums up 256 MiB in less than a second. */
+/**
+ * If no weak checksums arrive for this long, we give up the search and download the blocks. A client checksums 256 MiB
+ * in under a second.
+ */
 const PATIENCE_MS = 10_000;
-/** The same while no connection to a holder is open that may give some. */
+/** The shorter timeout for weak checksums that applies while no connected source could supply them. */
 const ALONE_MS = 1_000;
-/** A holder that has no sums yet is asked again after this time. */
+/** Delay before we request weak checksums again from a source that did not have them yet. */
 const AGAIN_MS = 100;
-/** Ranges of sums that other servers have asked for and that are not here yet. */
+/** Maximum number of checksum ranges that we queue to fetch on behalf of other servers. */
 const FOR_OTHERS_MAX = 64;
-/** Ranges that a download keeps, of 64 KiB each: those of an image with few large files. */
+/**
+ * Maximum number of checksum ranges (64 KiB each) that a download caches. This is enough for an image with a few large
+ * files.
+ */
 const KEPT_MAX = 512;
-/** Found blocks that followers are told one by one. */
+/** If a search finds more blocks than this, followers receive a bitmap instead of a list of block numbers. */
 const TOLD_MAX = 1_024;
 
 export function createMoved(): Moved {
@@ -54,7 +62,9 @@ export function createMoved(): Moved {
   };
 }
 
-/** The slots are new: defers all blocks that an older version may have. */
+/**
+ * Defers every block that an older version of its file may contain. Must be called whenever the slots are recreated.
+ */
 export function openMoved(download: Download, slots: Slots, index: PackedIndex, now: MonoMs): void {
   const { moved } = download;
   moved.searching = null;
@@ -67,11 +77,15 @@ function endOfFile(index: PackedIndex, block: number): number {
   return firstBlockOf(index, placeOfBlock(index, block).entry + 1);
 }
 
-/** Whether blocks are deferred for a search, so that it is no sign of trouble when none is on the way. */
+/**
+ * Returns true if blocks are deferred for a local search, in which case having no request in flight does not indicate a
+ * stall.
+ */
 export function isMoving({ moved }: Download): boolean {
   return moved.files.length > 0;
 }
 
+/** Issues the next step of the delta transfer: a request for missing checksums, or a search of the older file. */
 export function planMoved(
   download: Download,
   slots: Slots,
@@ -101,7 +115,10 @@ export function planMoved(
   }
 }
 
-/** Sums come in ranges that begin at the same blocks for all servers. Those without a missing block are left out. */
+/**
+ * Returns the first block of each checksum range in the file that still has a missing block. Ranges start at the same
+ * blocks on all servers.
+ */
 function rangesOf(download: Download, index: PackedIndex, first: number): readonly number[] {
   const ranges: number[] = [];
   const end = endOfFile(index, first);
@@ -114,7 +131,10 @@ function rangesOf(download: Download, index: PackedIndex, first: number): readon
   return ranges;
 }
 
-/** Clients and servers with the whole image can compute sums, and go first. */
+/**
+ * Chooses a source for weak checksums, preferring clients and servers with the whole image because they can compute
+ * them.
+ */
 function holderOf({ sources, moved }: Download, view: FetchView): Source | null {
   const able = [...sources.values()].filter(
     ({ holder }) => view.givesSums(holder) && view.now >= (moved.rests.get(holder) ?? 0),
@@ -133,7 +153,7 @@ function isHopeless({ sources, moved }: Download, view: FetchView): boolean {
   return waited >= (isAlone ? ALONE_MS : PATIENCE_MS) || hasOldClient(sources, view);
 }
 
-/** The client of the upload knows no sums, and no other holder can compute them. */
+/** Returns true if the uploader does not support weak checksums and no other source can compute them. */
 function hasOldClient(sources: Download["sources"], view: FetchView): boolean {
   const able = [...sources.values()].filter(canCompute);
   return able.some(({ client }) => client) && !able.some(({ holder }) => view.givesSums(holder));
@@ -144,7 +164,10 @@ function isRange(index: PackedIndex, block: number): boolean {
   return (block - firstBlockOf(index, placeOfBlock(index, block).entry)) % SUMS_BLOCKS === 0;
 }
 
-/** What another server is told that asks for sums of a running download: they are here, they may come, or they will not. */
+/**
+ * Serves another server's request for weak checksums during a download. Returns the checksums, "coming" if we expect to
+ * get them, or "none".
+ */
 export function sumsFor(download: Download, range: number, view: FetchView): Uint8Array | "coming" | "none" {
   const { moved, sources, index } = download;
   const known = moved.sums.get(range);
@@ -157,7 +180,10 @@ export function sumsFor(download: Download, range: number, view: FetchView): Uin
   return "coming";
 }
 
-/** @param data  null: the holder has none, and `isComing` says whether it expects them */
+/**
+ * Handles a response with weak checksums.
+ * @param data  null if the source has none, in which case `isComing` tells whether it expects to get them
+ */
 export function sumsCame(
   download: Download,
   { holder, range }: Extract<AskPurpose, { kind: "sums" }>,
@@ -179,14 +205,17 @@ export function sumsCame(
   else if (!isComing && slots !== null) giveUp(download, slots);
 }
 
-/** No answer, or an error: a server that does not list this one refuses all its requests for sums. */
+/**
+ * Backs off a source after a failed checksum request. A refusal is final, because a server that does not list us as a
+ * peer refuses all such requests.
+ */
 export function sumsFailed(download: Download, holder: Holder, isRefused: boolean, view: FetchView): void {
   const until = isRefused ? Infinity : view.now + view.limits.retryMs;
   download.moved.asked = null;
   download.moved.rests.set(holder, until as MonoMs);
 }
 
-/** The blocks are requested like all others. */
+/** Abandons the search for shifted blocks, so that the deferred blocks are downloaded normally. */
 function giveUp(download: Download, slots: Slots): void {
   const { moved, index } = download;
   moved.isOver = true;
@@ -245,7 +274,7 @@ function search(
   });
 }
 
-/** False where the disk has failed. */
+/** Handles the result of a search for shifted blocks. Returns false if the disk failed. */
 export function searched(
   download: Download,
   { slots: own, op, block: first }: Extract<DiskPurpose, { kind: "search" }>,

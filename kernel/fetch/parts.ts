@@ -1,38 +1,40 @@
 /**
- * Requests for several blocks, and the part of an image that each server requests from a client.
+ * Splits an image into shares, so that each server fetches a different share from the uploader, and sizes multi-block
+ * requests.
  *
- * The image consists of pieces of a few blocks, which the servers of a client take in turn. They do not go through the image from its
- * beginning, but jump: so at any time the blocks that have arrived are spread evenly, and a random search finds each of them about as often.
+ * The image is divided into pieces of a few blocks, which are assigned to the uploader's servers round-robin. Pieces
+ * are visited with a golden-ratio stride instead of sequentially. The blocks that have arrived are therefore always
+ * spread evenly over the image, and random sampling finds each of them about equally often.
  */
 import type { PackedIndex } from "../index/packed.ts";
 import { BLOCKS_ASKED_MAX, CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import type { Part } from "../wire/message.ts";
 
 /**
- * Each request costs a server as much processor time as some blocks, but the longer the requests, the later is the last server. So there
- * are at least this many for a large image.
+ * Minimum number of requests for a large image. Each request costs a server as much CPU time as several blocks, but
+ * longer requests delay the last server.
  */
 const REQUESTS_MIN = 1_500;
-/** Large blocks of one request. */
+/** Minimum and maximum number of full-size blocks in one request. */
 const TOGETHER_MIN = 2;
 const TOGETHER_MAX = 8;
-/** A small image has smaller pieces, so that each server gets some. */
+/** Minimum number of pieces per server. A small image is cut into smaller pieces, so that every server gets some. */
 const PIECES_MIN = 16;
 const GOLDEN = 0.618_034;
 const ALL: Part = { part: 0, parts: 1 };
 
-/** Large blocks that one request asks for. */
+/** Returns the number of full-size blocks to batch in one request for this image. */
 export function togetherOf({ totalBytes }: PackedIndex): number {
   const most = Math.round(totalBytes / CREDIT_UNIT_BYTES / REQUESTS_MIN);
   return Math.min(TOGETHER_MAX, Math.max(TOGETHER_MIN, most));
 }
 
-/** Milliseconds of an answer for each large block of the next request. */
+/** A request may contain one full-size block for every this many milliseconds of the source's response time. */
 const SLOW_MS = 16;
 
 /**
- * The same for a server or client with this answer time. Where answers take long, by slow lines or busy processors, larger requests delay
- * the last server little and save most of the processor time.
+ * Returns the batch size for a source with the given response time. If slow links or busy CPUs already make responses
+ * slow, larger requests add little delay and save most of the CPU time.
  */
 export function togetherFor(index: PackedIndex, answerMs: number): number {
   return Math.min(TOGETHER_MAX, Math.max(togetherOf(index), Math.floor(answerMs / SLOW_MS)));
@@ -40,9 +42,9 @@ export function togetherFor(index: PackedIndex, answerMs: number): number {
 
 export type Pieces = {
   readonly count: number;
-  /** Of each piece but the last. */
+  /** Number of blocks in each piece. The last piece may be shorter. */
   readonly blocks: number;
-  /** From one piece to the next in turn, modulo `count`; and back. */
+  /** The stride between consecutively visited pieces, modulo `count`. `back` is its modular inverse. */
   readonly step: number;
   readonly back: number;
   readonly part: Part;
@@ -61,7 +63,7 @@ export function piecesOf(index: PackedIndex, part: Part | null): Pieces {
   }
 }
 
-/** The number that gives 1 with this one, modulo `count`; null without one. */
+/** Returns the multiplicative inverse of `number` modulo `count`, or null if none exists. */
 function inverseOf(number: number, count: number): number | null {
   let [large, small, before, factor] = [count, number % count, 0, 1];
   while (small > 0) {
@@ -72,13 +74,16 @@ function inverseOf(number: number, count: number): number | null {
   return large === 1 ? (before + count) % count : null;
 }
 
-/** The first block of the piece that has this place in the part; null after the last one. */
+/** Returns the first block of the piece at position `at` in this server's share, or null past the end of the share. */
 export function pieceAt({ count, blocks, step, part: { part, parts } }: Pieces, at: number): number | null {
   const turn = at * parts + part;
   return turn < count ? ((turn * step) % count) * blocks : null;
 }
 
-/** The place of a block in the part. Of another part's block it is near the place where the others have it. */
+/**
+ * Returns the position of a block's piece within its share. For a block in another server's share, this is the nearest
+ * equivalent position in ours.
+ */
 export function placeInPart({ count, blocks, back, part }: Pieces, block: number): number {
   const turn = (Math.floor(block / blocks) * back) % count;
   return Math.floor(turn / part.parts);

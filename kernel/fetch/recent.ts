@@ -1,6 +1,8 @@
 /**
- * The last blocks of a download, in memory: other servers lack them most, and a commit is about to keep reads from the image. Earlier
- * blocks are not copied, since most of them would be gone before another server asks.
+ * In-memory cache of the last blocks of a download.
+ *
+ * Other servers are most likely to be missing these blocks, and the upcoming commit briefly blocks reads from the
+ * image. Earlier blocks are not cached, because most of them would be evicted before a peer requests them.
  */
 import { setNewest } from "../bounded.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -11,16 +13,22 @@ import { CREDIT_UNIT_BYTES } from "../wire/limits.ts";
 import { lackingIn } from "./giving-way.ts";
 import type { Download } from "./state.ts";
 
-/** Bytes by block hash, the oldest first. They count only once the disk has compared them with that hash. */
+/**
+ * Block contents by hash, oldest first. An entry may be served only after storage has verified the block against its
+ * hash.
+ */
 export type Recent = Map<string, Uint8Array>;
 
-/** For all downloads together. */
+/** Size limit of the block cache, shared by all downloads. */
 const RECENT_BYTES_MAX = 8 * 1024 * 1024;
 const RECENT_MAX = RECENT_BYTES_MAX / CREDIT_UNIT_BYTES;
 
 const HASH_BYTES = 32;
 
-/** Copies the blocks of a request: the disk takes the memory of what it writes away. */
+/**
+ * Caches the blocks of a write request. They are copied, because the request's buffer is transferred to a storage
+ * thread.
+ */
 export function keepWritten(recent: Recent, download: Download, request: DiskRequest): void {
   if (download.neighbours.all.size === 0 || lackingIn(download) > RECENT_BYTES_MAX) return;
   if (request.kind === "write_block") keep(recent, request.hash, request.bytes.slice());
@@ -29,7 +37,7 @@ export function keepWritten(recent: Recent, download: Download, request: DiskReq
   let end = 0;
   for (const [at, length] of lengths.entries()) {
     const hash = hashes.subarray(at * HASH_BYTES, (at + 1) * HASH_BYTES);
-    // Small blocks would fill the places of large ones.
+    // Skip small blocks, because the cache has a fixed number of entries and they would evict large blocks.
     if (length >= CREDIT_UNIT_BYTES / 2) keep(recent, toHex(hash), bytes.slice(end, end + length));
     end += length;
   }
@@ -39,7 +47,7 @@ function keep(recent: Recent, hash: string, bytes: Uint8Array): void {
   setNewest(recent, hash, bytes, RECENT_MAX);
 }
 
-/** The bytes of all these blocks, one after the other; null if one of them is not in memory. */
+/** Returns the concatenated contents of the given blocks, or null if any of them is not cached. */
 export function recentBytes(
   recent: Recent,
   index: PackedIndex,

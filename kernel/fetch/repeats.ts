@@ -1,9 +1,10 @@
 /**
- * Equal blocks of an image travel once.
+ * Block deduplication: identical blocks within an image are transferred only once.
  *
- *   of each set of equal blocks one is wanted, the others are deferred -> it is stored -> the disk copies it to all other places
+ *   one block of each identical set is wanted, the rest are deferred -> that block is stored -> storage copies it to the other positions
  *
- * When the stage has one of them from the start (it was resumed, or an older image supplied it), all others are copied from that.
+ * If the stage already has one block of a set, because it was resumed or reused an older image, the others are copied
+ * from that block.
  */
 import type { DiskResult } from "../storage/request.ts";
 import type { OpId } from "../ids.ts";
@@ -23,14 +24,17 @@ import {
   type Repeats,
 } from "./state.ts";
 
-/** Requests to the disk at once, each with up to `BLOCKS_ASKED_MAX` places. */
+/**
+ * Maximum number of concurrent disk requests that copy duplicate blocks. Each has up to `BLOCKS_ASKED_MAX`
+ * destinations.
+ */
 const REPEATS_AT_ONCE = 4;
 
 export function createRepeats(): Repeats {
   return { rings: new Uint32Array(0), due: [], at: 0, next: null, running: new Set() };
 }
 
-/** The slots are new: defers all blocks that another one supplies. */
+/** Defers every block that can be copied from an identical block. Must be called whenever the slots are recreated. */
 export function openRepeats(download: Download, slots: Slots): void {
   const { repeats, blocks } = download;
   const { rings } = repeats;
@@ -55,6 +59,7 @@ export function openRepeats(download: Download, slots: Slots): void {
 
 type Copy = { readonly from: number; readonly to: number[] };
 
+/** Issues disk requests that copy stored blocks to the positions of their duplicates. */
 export function planRepeats(download: Download, slots: Slots, index: PackedIndex, out: FetchOut[]): void {
   const { running } = download.repeats;
   while (running.size < REPEATS_AT_ONCE) {
@@ -90,7 +95,9 @@ function partsOf(index: PackedIndex, blocks: readonly number[]): readonly { read
   return blocks.map((block) => ({ place: placeOfBlock(index, block) }));
 }
 
-/** The next places that lack a block which the stage has, now being written by `op`. */
+/**
+ * Returns the next batch of duplicate blocks to copy within the stage, and marks their slots as being written by `op`.
+ */
 function nextCopies(download: Download, slots: Slots, op: OpId): readonly Copy[] {
   const { repeats } = download;
   const { rings, due } = repeats;
@@ -114,7 +121,7 @@ function nextCopies(download: Download, slots: Slots, op: OpId): readonly Copy[]
   return copies;
 }
 
-/** False where the disk has failed. */
+/** Handles the result of copying duplicate blocks. Returns false if the disk failed. */
 export function blocksRepeated(
   download: Download,
   { slots: own, op }: Extract<DiskPurpose, { kind: "repeat" }>,
@@ -135,6 +142,7 @@ export function blocksRepeated(
   const again = own.filter((slot) => writeFailed(slots, slot, op));
   if (again.length === 0) return true;
   for (const slot of again) wantAgain(download, download.blocks[slot] ?? 0);
-  // The block that was to be copied is damaged: the others come from the network, and the commit finds out about that one.
+  // A hash mismatch means that the original block is corrupt. Its duplicates are downloaded instead, and the commit
+  // detects the corrupt block.
   return result.code === "block_hash_mismatch";
 }

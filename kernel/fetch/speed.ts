@@ -1,10 +1,14 @@
 /**
- * Long requests for quick lines. Each message costs both sides as much processor time as several blocks, so a request asks for what the
- * line carries in `longRequestMs`. A small image waits behind a few such answers, which is about as long on every line.
+ * Request sizing: estimates the link's throughput, so that fast links get long requests.
  *
- * Two things show a speed: all answers of some time together, and one answer with the time that its holder has worked on it. Busy holders
- * and processors make both slower than the line, so requests grow quickly and shrink slowly. An answer seems quicker than the line after
- * a pause of this server that was as long as the answer: a shorter one would not have helped a small image then.
+ * Each message costs both sides as much CPU time as several blocks, so a request covers the data that the link carries
+ * in `longRequestMs`. A small image then waits behind a few such responses, which takes about the same time on any
+ * link.
+ *
+ * There are two throughput samples: the total of all responses in an interval, and one response divided by the time
+ * that its source spent on it. Busy sources and CPUs make both underestimate the link, so requests grow quickly and
+ * shrink slowly. A response only appears faster than the link if this server paused for as long as the response took,
+ * and then a shorter response would not have helped a small image.
  */
 import type { MonoMs } from "../ids.ts";
 import { CREDIT_UNIT_BYTES, LONG_ANSWER_BYTES_MAX } from "../wire/limits.ts";
@@ -13,25 +17,33 @@ import type { Source } from "./sources.ts";
 import type { Download, FetchView, Speed } from "./state.ts";
 
 const BLOCKS_MAX = LONG_ANSWER_BYTES_MAX / CREDIT_UNIT_BYTES;
-/** The most for one answer. */
+/** Maximum factor by which one response can increase the request size. */
 const GROWTH = 2;
-/** Without an answer that is as quick, requests shrink by a twentieth each second. */
+/** Decay time of the request size. Unless a fast response confirms the size, it shrinks by 5 % per second. */
 const SHRINKING_MS = 20_000;
-/** For so long the answers of all holders are added up. */
+/** Interval over which the responses of all sources are summed for one throughput sample. */
 const TOGETHER_MS = 32;
-/** Long requests of a download that are on their way or being written. With fewer, the line is idle while holders answer others. */
+/**
+ * Number of long requests that a download keeps in flight. With fewer, our link is idle while the sources serve other
+ * servers.
+ */
 const ON_WAY_REQUESTS = 10;
-/** In larger swarms a block reaches the further servers side by side. */
+/**
+ * Upper limit for the number of servers in the forwarding delay estimate. In a larger swarm, a block reaches the
+ * additional servers in parallel.
+ */
 const SERVERS_COUNTED_MAX = 8;
-/** A holder whose answers take longer gets no long requests: its own line is slow. */
+/** A source that takes longer than this to respond gets no long requests, because its own link is slow. */
 const SLOW_HOLDER_MS = 500;
 
 export function createSpeed(now: MonoMs): Speed {
   return { blocks: 1, bytes: 0, since: now };
 }
 
+/** Updates the throughput estimate with a response of `bytes` bytes that has just arrived. */
 export function answerTimed(speed: Speed, source: Source, bytes: number, { now, limits }: FetchView): void {
-  let bytesPerMs = bytes / (now - source.busySince + 1); // the clock has whole milliseconds
+  // Add 1 ms, because the clock rounds down to whole milliseconds.
+  let bytesPerMs = bytes / (now - source.busySince + 1);
   source.busySince = now;
   speed.bytes += bytes;
   const ms = now - speed.since;
@@ -46,8 +58,10 @@ export function answerTimed(speed: Speed, source: Source, bytes: number, { now, 
 }
 
 /**
- * Large blocks of a long request; 0 where there is no room for one. A server passes on only whole answers, so the last server is late by
- * some requests for each server of the swarm, and never catches up. So a download has `longRequestsMin` requests for each of them.
+ * Returns the number of full-size blocks in a long request, or 0 if the limits do not allow one.
+ *
+ * A server forwards only complete responses, so each server in the swarm delays the last one by a few requests, and
+ * that delay is never recovered. A download is therefore split into at least `longRequestsMin` requests per server.
  */
 export function longBlocks(
   { speed, asked, neighbours }: Download,
@@ -62,12 +76,12 @@ export function longBlocks(
   );
 }
 
-/** Whether this holder may be asked for `longBlocks`. */
+/** Returns true if the source may receive long requests (see `longBlocks`). */
 export function takesLong({ holder, answerMs }: Source, view: FetchView): boolean {
   return answerMs < SLOW_HOLDER_MS && view.answersLong(holder);
 }
 
-/** Bytes that a download may have requested and not yet written. */
+/** Returns the maximum number of bytes that a download may have requested but not yet written. */
 export function onWayBytesMax(download: Download, slots: Slots, view: FetchView): number {
   const blocks = Math.max(view.limits.blocksInflightMax, ON_WAY_REQUESTS * longBlocks(download, slots, view));
   return Math.min(slots.onWayBytesMax, blocks * CREDIT_UNIT_BYTES);

@@ -1,8 +1,9 @@
 /**
- * Servers in several zones: lines between zones are slow or cost money, so each block crosses them about once.
+ * Zone-aware fetching: links between zones are slow or expensive, so each block should cross them about once.
  *
- * A server follows servers of its own zone, and a few of others. The servers of a zone share the image among them: each requests only its
- * own part from other zones, and gets all else from its neighbours. A server that gets nothing for a while requests any block anywhere.
+ * A server follows neighbours in its own zone and a few in other zones. The servers of a zone divide the image into
+ * shares. Each requests only its own share from other zones, and gets the rest from its local neighbours. A server that
+ * receives nothing for a while may request any block from any zone.
  */
 import type { ImageId, MachineId, MonoMs } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -10,15 +11,15 @@ import type { Part } from "../wire/message.ts";
 import { neighboursOf } from "./neighbours.ts";
 import { type Pieces, piecesOf, placeInPart } from "./parts.ts";
 
-/** Followed servers of other zones. */
+/** Number of servers in other zones that a download follows. */
 const FAR = 6;
-/** After a time without a block other zones are open for this long. */
+/** After a download stalls, it may request any block from other zones for this long. */
 const OPEN_MS = 5_000;
 
 export type Border = {
-  /** This server's part of what comes from other zones; null where there are none. */
+  /** The share of the image that this server fetches from other zones, or null if there is only one zone. */
   part: Part | null;
-  /** Pieces of that part before this place have no wanted block. */
+  /** Scan position in the cross-zone share: earlier pieces have no wanted blocks. */
   askFrom: number;
   openUntil: MonoMs;
 };
@@ -27,7 +28,7 @@ export function createBorder(): Border {
   return { part: null, askFrom: 0, openUntil: 0 as MonoMs };
 }
 
-/** Another server has come to this zone or left it, and the parts are others. */
+/** Updates this server's cross-zone share after another server has joined or left the zone. */
 export function setPart(border: Border, part: Part | null): void {
   if (border.part?.part === part?.part && border.part?.parts === part?.parts) return;
   border.part = part;
@@ -42,7 +43,10 @@ export type Around<T> = {
   readonly part: Part | null;
 };
 
-/** The servers to follow. Those without a zone are together in one, and so are `Frankfurt` and `frankfurt`. */
+/**
+ * Selects the servers to follow, inside and outside this zone. Zone names are case-insensitive, and servers without a
+ * zone form one zone.
+ */
 export function around<T extends Member>(
   { machine, zone }: Member,
   members: readonly T[],
@@ -66,13 +70,15 @@ export function piecesAcross({ part }: Border, index: PackedIndex): Pieces | nul
   return part === null ? null : piecesOf(index, part);
 }
 
-/** A block can be requested from other zones again. */
+/** Rewinds the scan position, so that a requeued block can be requested from other zones again. */
 export function wantAcross(border: Border, index: PackedIndex, block: number): void {
   if (border.part === null || border.askFrom === 0) return;
   border.askFrom = Math.min(border.askFrom, placeInPart(piecesOf(index, border.part), block));
 }
 
-/** Nothing comes from this zone: `isStuck` opens the others. */
+/**
+ * Returns true if any block may be requested from other zones. A stall (`isStuck`) allows that for the next `OPEN_MS`.
+ */
 export function isOpenAt(border: Border, isStuck: boolean, now: MonoMs): boolean {
   if (isStuck) border.openUntil = (now + OPEN_MS) as MonoMs;
   return now < border.openUntil;

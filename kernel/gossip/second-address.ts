@@ -1,12 +1,15 @@
 /**
- * Servers whose datagrams come from another address than the listed one: they have several, or stand behind a translation
- * of addresses. Any sender can put a machine id into a packet, so the server sends a number to the listed address. The address
- * from which that number comes back is another one of the same server.
+ * Address aliases: recognises peers whose datagrams come from an address other than their listed one, because they are
+ * multi-homed or behind NAT.
  *
- *   number to the listed address -> heard there -> told to all that its receiver does not hear -> comes from elsewhere
+ * Any sender can put any machine ID into a packet, so we use a challenge. We send a random nonce to the listed address,
+ * and whichever address echoes it belongs to the same server.
  *
- * Neither is an answer sent to an address that is not listed, nor does it help to make up the sender of a datagram. 0.6.12
- * tells no numbers: its other addresses have to be listed.
+ *   A sends a nonce to B's listed address -> B receives it from an address that B does not list
+ *     -> B echoes it to all its unresponsive peers -> A receives it from B's alias
+ *
+ * We never reply to an unlisted address, and spoofing a datagram's source does not reveal a nonce. Ciruela 0.6.12 does
+ * not echo nonces, so all its addresses must be listed.
  */
 import { setNewest } from "../bounded.ts";
 import type { Effect } from "../effect.ts";
@@ -16,21 +19,26 @@ import { compareText } from "../text.ts";
 import { type Packet, encodePacket } from "../wire/packet.ts";
 import type { ListedAddress, View } from "./view.ts";
 
-const ASK_MS = 1_500; // between two numbers for one address
-const TOLD_MS = 15_000; // a number is passed on for this long
-const TOLD_MAX = 64; // numbers at once: all in one packet
-const ADDRESSES_MAX = 4; // others of one server
-const NEWCOMERS_MAX = 8; // unlisted addresses that are named
+const ASK_MS = 1_500; // minimum interval between challenges to one address
+const TOLD_MS = 15_000; // how long we keep echoing a nonce that we received
+const TOLD_MAX = 64; // maximum nonces to echo; they must all fit into one packet
+const ADDRESSES_MAX = 4; // maximum address aliases per server
+const NEWCOMERS_MAX = 8; // maximum unlisted senders to report to the operator
 const NEWCOMER_MS = 60_000;
-/** It says to 0.6.12 that we wait for nothing at a path where nothing ever is. */
+/**
+ * A no-op message that carries challenges. Ciruela 0.6.12 reads it as an acknowledgement for a path that never exists.
+ */
 const NOTHING = { type: "CompleteAck", path: "/-/-" as VPath } as const;
 
-/** The listed address that a packet counts for. */
+/** Returns the peer list entry for a packet's source address, which may be the listed address or an alias. */
 export function placeAt({ listed, others }: View, from: Address): ListedAddress | null {
   return listed.get(from) ?? others.get(from) ?? null;
 }
 
-/** Asks for the machine id at a listed address; a server answers with its config list, too, since it knows nothing of ours. */
+/**
+ * Sends a challenge to a listed address. The packet claims no knowledge of the peer's config list, so the peer also
+ * sends that.
+ */
 export function askPlace(view: View, place: ListedAddress, now: MonoMs, prng: Prng, out: Effect[]): void {
   if (place.tokenAt !== null && now - place.tokenAt < ASK_MS) return;
   const ask = newNumber(place, now, prng);
@@ -45,7 +53,7 @@ function newNumber(place: ListedAddress, now: MonoMs, prng: Prng): string {
   return place.token;
 }
 
-/** Tells a listed address by which digest our config list is known; a server that sends the number back has understood it. */
+/** Sends the digest of our config list with a nonce. A peer that echoes the nonce has understood the digest. */
 export function tellDigest(
   view: View,
   place: ListedAddress,
@@ -57,12 +65,12 @@ export function tellDigest(
   send(view, place, { ask: place.token ?? newNumber(place, now, prng), config }, out);
 }
 
-/** Numbers came from a listed address, or from another one of the same server. */
+/** Handles nonces echoed by a known peer. A match acknowledges the config digest that we sent. */
 export function answersHeard(place: ListedAddress, answers: readonly string[]): void {
   if (place.token !== null && answers.includes(place.token)) place.owesNumber = false;
 }
 
-/** A number came from a listed address, or from one of the same server. */
+/** Echoes a nonce that came from a listed address or its alias, unless this round's budget is used up. */
 export function answerPlace(view: View, place: ListedAddress, token: string, out: Effect[]): void {
   if (view.spare === 0) return;
   view.spare -= 1;
@@ -80,12 +88,15 @@ function send(
   out.push({ kind: "send_datagram", to, bytes });
 }
 
-/** A number came from an address that is not listed: it is sent to the listed addresses that we do not hear. */
+/** Records a nonce from an unlisted address, so that we echo it to the listed addresses that have not responded. */
 export function numberHeard({ numbers }: View, token: string, now: MonoMs): void {
   setNewest(numbers, token, now, TOLD_MAX);
 }
 
-/** The place whose number came back from another address, which is one of the same server from now on. */
+/**
+ * Registers `from` as an alias of the listed address whose nonce it echoed. Returns that entry, or null if no nonce
+ * matches.
+ */
 export function confirmOther(view: View, answers: readonly string[], from: Address): ListedAddress | null {
   for (const place of view.listed.values()) {
     if (place.token === null || !answers.includes(place.token)) continue;
@@ -102,12 +113,12 @@ export function confirmOther(view: View, answers: readonly string[], from: Addre
   return null;
 }
 
-/** A server speaks from an address that is in no peer list: the operator may want to know it. */
+/** Records a server that sends from an unlisted address, so that it can be reported to the operator. */
 export function newcomerHeard({ newcomers }: View, from: Address, now: MonoMs): void {
   setNewest(newcomers, from, now, NEWCOMERS_MAX);
 }
 
-/** Unlisted addresses from which servers have spoken in the last minute. */
+/** Returns the unlisted addresses from which servers have sent packets in the last minute. */
 export function newcomersOf({ newcomers }: View, now: MonoMs): readonly Address[] {
   return [...newcomers]
     .filter(([, at]) => now - at < NEWCOMER_MS)

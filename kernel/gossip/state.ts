@@ -1,4 +1,4 @@
-/** What a server knows by gossip, and what it says itself. */
+/** A server's gossip state: the peer table, the state of its rounds, and the recent deletions that it advertises. */
 import type { Config, Limits } from "../config.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
 import type { GossipMessage } from "../wire/packet.ts";
@@ -8,13 +8,13 @@ import { createView, SPARE, type View } from "./view.ts";
 export type GossipState = {
   readonly view: View;
   readonly rounds: RoundState;
-  /** Of a server at rest that has in all its base directories what we have, and says nothing else. */
+  /** The last message from an idle peer whose digests all matched ours, cached so that repeats can be skipped. */
   agreed: GossipMessage | null;
-  /** Images that were given up or removed here a while ago. */
+  /** Images that were recently abandoned or removed here, and until when we advertise that. */
   readonly deleted: { readonly path: VPath; readonly image: ImageId; readonly until: MonoMs }[];
 };
 
-/** What was given up or removed is told to others for so long. */
+/** How long an abandoned or removed image is advertised as deleted. */
 const DELETED_MS = 300_000;
 
 export function createGossip({ machine, limits }: Config, now: Now): GossipState {
@@ -25,23 +25,23 @@ export function tellDeleted({ deleted }: GossipState, path: VPath, image: ImageI
   deleted.push({ path, image, until: (now.mono + DELETED_MS) as MonoMs });
 }
 
-/** Once a round. */
+/** Drops deletions that have been advertised for long enough. Called once per round. */
 export function expireDeleted({ deleted }: GossipState, now: Now): void {
   const past = deleted.findIndex(({ until }) => until > now.mono);
   deleted.splice(0, past < 0 ? deleted.length : past);
 }
 
-/** A directory is not served any more. */
+/** Stops advertising the deletions whose paths match. Used when a directory is no longer served. */
 export function forgetDeleted({ deleted }: GossipState, isMeant: (path: VPath) => boolean): void {
   deleted.splice(0, deleted.length, ...deleted.filter(({ path }) => !isMeant(path)));
 }
 
-/** Something is news: the next round does not wait. */
+/** Schedules the next gossip round immediately, because there is an update to spread. */
 export function roundSoon({ rounds }: GossipState, now: Now): void {
   rounds.nextAt = now.mono;
 }
 
-/** Packets have another length from now on: those that are kept for the next rounds are made again. */
+/** Reserves `sealBytes` per packet for encryption overhead, and discards packets cached for the old size. */
 export function leaveRoom({ view, rounds }: GossipState, sealBytes: number): void {
   if (view.sealBytes === sealBytes) return;
   view.sealBytes = sealBytes;
@@ -49,7 +49,10 @@ export function leaveRoom({ view, rounds }: GossipState, sealBytes: number): voi
   rounds.config = { paths: new Set(), digest: null, packets: new Map() };
 }
 
-/** A base directory is another one than when a peer agreed, or that peer agrees now. */
+/**
+ * Caches a peer's message whose digests all match ours. Pass null to invalidate the cache when a base directory
+ * changes.
+ */
 export function agree(gossip: GossipState, message: GossipMessage | null): void {
   gossip.agreed = message;
 }

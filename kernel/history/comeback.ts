@@ -1,4 +1,6 @@
-/** An image that its path had before: a download takes it from the kept version, and not from other servers. */
+/**
+ * Restores a previous image of a path from its retained tree, so that a rollback downloads nothing from other servers.
+ */
 import { keptAt } from "./state.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import type { Version } from "../catalog/version.ts";
@@ -9,14 +11,14 @@ import { BLOCK_BYTES } from "../index/packed.ts";
 import type { NodeState } from "../node/state.ts";
 import type { DiskRequest } from "../storage/request.ts";
 
-/** The version of an image that is at a path, or kept there. */
+/** Returns the live or retained version of `image` at a path, or null if there is none. */
 export function ownVersion(node: NodeState, path: VPath, image: ImageId): Version | null {
   const { committed } = getEntry(node.catalog, path);
   const kept = keptAt(node.history, path).find(({ version }) => version.image === image);
   return committed?.image === image ? committed : (kept?.version ?? null);
 }
 
-/** The request of a download, with the kept tree of its image where there is one. */
+/** Adds the image's retained tree, if there is one, to a download's disk request. */
 export function withKept(node: NodeState, path: VPath, request: DiskRequest): DiskRequest {
   if (request.kind !== "prepare_stage" && request.kind !== "ready_stage" && request.kind !== "commit")
     return request;
@@ -30,12 +32,15 @@ export function withKept(node: NodeState, path: VPath, request: DiskRequest): Di
   return { ...request, comeback: { kept, hidden } };
 }
 
-/** A `check` hook must not be shown a damaged file: it would refuse a valid version. So with one, the tree is always read first. */
+/**
+ * Returns true if a retained tree may be linked without verification. Never with a `check` hook, since a damaged file
+ * would fail a valid version.
+ */
 function mayLinkUnread(node: NodeState, path: VPath): boolean {
   return isLarge(node, path) && hooksAt(node, path).check === null;
 }
 
-/** The image that comes to a path has more than a server reads while an uploader waits. */
+/** Returns true if the incoming image is too large to verify while the uploader waits. */
 function isLarge({ downloads, config }: NodeState, path: VPath): boolean {
   const bytes = downloads.running.get(path)?.index?.totalBytes ?? 0;
   return bytes > config.limits.readAtOnceBlocks * BLOCK_BYTES;

@@ -1,11 +1,11 @@
 /**
  * Frees space for a download that does not fit, without deleting retained versions in vain.
  *
- *   delete spares and replaced trees -> estimate what the retained versions would free -> enough: evict the older half, repeat
- *                                                                                     `-> too little: keep all of them
+ *   delete spare and replaced trees -> estimate the reclaimable space -> enough: evict the older half, repeat
+ *                                                                    `-> too little: keep all retained versions
  *
- * Retained versions share most files with the live version, so their size says nothing about the space that they would free. If the
- * estimate fails, they are evicted without it.
+ * Retained versions share most files with the live version, so their size does not indicate how much space deleting
+ * them would free. If the estimate fails, they are evicted anyway.
  */
 import { disk, type NodeState, trace } from "../node/state.ts";
 import type { RootName } from "../storage/call.ts";
@@ -14,8 +14,8 @@ import { evictableVersions, evictOlderHalf, freeUnretained } from "./history.ts"
 import type { HistoryWaiting } from "./state.ts";
 
 /**
- * Takes the next step towards freeing `shortfallBytes` for a stage. Returns false if there is none; otherwise the caller measures
- * the disk and calls again.
+ * Takes the next step towards freeing `shortfallBytes` for a stage. Returns false if nothing more can be freed.
+ * Otherwise the caller measures free space and calls again.
  */
 export function freeSpaceFor(
   node: NodeState,
@@ -27,7 +27,7 @@ export function freeSpaceFor(
   const isFreeing = freeUnretained(node, root);
   const versions = evictableVersions(node, root);
   if (versions.length === 0) return isFreeing;
-  // Links in trees that are being deleted would make the estimate too low.
+  // Wait for running deletions, because hard links in those trees would make the estimate too low.
   if (isFreeing || isDeletingIn(node, root)) {
     estimates.delete(stage);
     return true;
@@ -53,7 +53,7 @@ export function reclaimableCounted(
   estimate.bytes = result.ok && result.value.kind === "reclaimable" ? result.value.bytes : Infinity;
 }
 
-/** Drops the estimates of stages that no longer wait for space. */
+/** Discards the reclaimable-space estimates of stages that are no longer waiting for space. */
 export function pruneEstimates({ history, chores }: NodeState): void {
   for (const stage of history.estimates.keys())
     if (!chores.room.awaited.has(stage)) history.estimates.delete(stage);

@@ -1,12 +1,13 @@
 /**
- * Which replaced versions stay.
+ * Decides which replaced versions are retained on the disk for rollbacks (`keep-versions`).
  *
- *   committed -> replaced, and kept with a record on the disk -> dropped: an old tree like any other (`chores/old-trees.ts`)
- *   complete, and waiting for others -> taken back, and kept as well: it can be released again
+ *   committed -> replaced, and retained with a record on the disk -> dropped, and deleted (`chores/old-trees.ts`)
+ *   held for a canary release -> rolled back, and retained so that it can be released again
  *
- * A path keeps as many as its operator has set, the newest ones, and each image once. Versions that were taken back go first, and push
- * none out: the last of them stays beside the others until a newer upload comes. With `auto-clean` kept versions count as images of
- * their base directory, and go before any of these. They also go when room gets short.
+ * A path retains the configured number of newest versions, and each image at most once. Rolled-back versions are
+ * dropped first and never displace others; the latest one is retained in addition until a newer upload arrives. With
+ * `auto-clean`, retained versions count towards their base directory's limit and are dropped before any live image.
+ * They are also evicted when disk space runs low.
  */
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
@@ -31,20 +32,22 @@ import type { RootName } from "../storage/call.ts";
 import type { DiskResult, KeptTree } from "../storage/request.ts";
 import { type HistoryWaiting, type KeptVersion, keptAt, putKept } from "./state.ts";
 
-/** An image is visible, and the catalog still has the version that it has replaced. */
+/** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
 export function keepReplaced(node: NodeState, { path, directory, promised }: Download): void {
   const isBack = ({ version }: KeptVersion): boolean => version.image === promised.image;
   const comesBack = keptAt(node.history, path).some(isBack);
   if (comesBack) {
-    scrubFirst(node.scrub, [path]); // it was linked without being read
+    scrubFirst(node.scrub, [path]); // it was linked without verification
     dropVersions(node, path, isBack);
   }
   const { committed } = getEntry(node.catalog, path);
-  // The displaced tree may hold another image: one whose commit failed after the swap, or one from before a restore.
+  // The replaced tree may hold a different image: one whose commit failed after the switch, or one restored from a
+  // backup.
   const isSure = !node.chores.perhapsHere.has(path) && !node.scrub.unidentified.has(path);
   const isThere = committed !== null && !rareAt(node.catalog.rare, path).isMissing;
   if (isThere && isSure && committed.image !== promised.image) {
-    // What comes in its place may be newer than the way back.
+    // A failed canary version counts as rolled back even if a newer upload, and not the pre-signed rollback, replaces
+    // it.
     const isGivenUp = (canaryOf(node, path, committed)?.failed ?? null) !== null;
     const isTakenBack = isGivenUp || (comesBack && takesBack(promised, committed));
     const trouble = hasFailed(node, path, committed) ? ({ hasFailed: true } as const) : {};
@@ -55,8 +58,8 @@ export function keepReplaced(node: NodeState, { path, directory, promised }: Dow
 }
 
 /**
- * A version that has waited for others is taken back, or a check has refused it. Its tree is complete, and nothing was written there: it
- * stays, so that it can be released again without its uploader.
+ * Retains a version that was rolled back while held for a canary release, or rejected by the `check` hook. Its tree is
+ * complete and unmodified, so it can be released again without its uploader.
  */
 export function keepUnreleased(node: NodeState, { path, directory, promised, phase }: Download): void {
   const { committed } = getEntry(node.catalog, path);
@@ -68,8 +71,9 @@ export function keepUnreleased(node: NodeState, { path, directory, promised, pha
 }
 
 /**
- * The `check` hook has refused a version, or failed. If this was a rollback, the kept version stays as it is: no user or canary has taken it
- * back, and that mark would make it the first to be deleted and hide it from the next rollback.
+ * Retains a version after the `check` hook rejected it or failed. If the upload was a rollback, the existing retained
+ * version is left unchanged. Flagging it as rolled back would make it the first to be deleted, and hide it from the
+ * next rollback.
  */
 export function keepAfterCheck(node: NodeState, download: Download): void {
   const isRollback = keptAt(node.history, download.path).some(
@@ -88,7 +92,9 @@ function keep(node: NodeState, path: VPath, kept: KeptVersion): void {
   disk(node, { kind: "keep_version", path, stage: record.stage }, request);
 }
 
-/** Without a record the next start would not know the version, so it goes now. */
+/**
+ * Drops a retained version if its record could not be written, because the next startup would not recognise its tree.
+ */
 export function versionKept(
   node: NodeState,
   { path, stage }: Extract<HistoryWaiting, { kind: "keep_version" }>,
@@ -99,7 +105,10 @@ export function versionKept(
   dropVersions(node, path, (each) => each.stage === stage);
 }
 
-/** What a start has found. The trees of a directory with other levels stay, as its images do. */
+/**
+ * Loads the retained versions found at startup. Trees from a configuration with a different depth are left untouched,
+ * like its images.
+ */
 export function takeKept(node: NodeState, trees: readonly KeptTree[]): void {
   for (const { path, state, ...record } of trees) {
     const directory = directoryAt(node.config, path);
@@ -110,14 +119,18 @@ export function takeKept(node: NodeState, trees: readonly KeptTree[]): void {
   for (const path of new Set(trees.map((each) => each.path))) {
     const { committed } = getEntry(node.catalog, path);
     const images = keptAt(node.history, path).map(({ version }) => version.image);
-    // Of a record that came back with a power cut, the version is here or kept already.
+    // A power failure can resurrect a deleted record, which then duplicates the live version or another retained
+    // version.
     const isAgain = (each: KeptVersion, at: number): boolean =>
       each.version.image === committed?.image || images.indexOf(each.version.image) < at;
     dropVersions(node, path, isAgain);
   }
 }
 
-/** Once a round: bounds may have changed, and so may the number of images beside them. */
+/**
+ * Enforces the limits on retained versions once per gossip round, since the settings or the number of images may have
+ * changed.
+ */
 export function limitVersions(node: NodeState): void {
   const paths = [...node.history.kept.keys()].toSorted(compareVPath);
   const mayLower = node.now.mono >= node.history.lowerFrom;
@@ -125,7 +138,10 @@ export function limitVersions(node: NodeState): void {
   for (const directory of node.config.directories) if (directory.autoClean) limitBases(node, directory);
 }
 
-/** With `auto-clean` images and kept versions of a base directory together are at most as many as it may keep. */
+/**
+ * With `auto-clean`, drops retained versions until they and the live images of each base directory fit within
+ * `keepMax`.
+ */
 function limitBases(node: NodeState, { key, keepMax }: DirectoryConfig): void {
   const bases = new Map<VPath, Placed[]>();
   for (const each of placedIn(node, ({ path }) => keyOf(path) === key)) {
@@ -158,21 +174,22 @@ export function dropVersions(
   }
 }
 
-/** A directory is not served any more: its kept versions stay on the disk, as its images do. */
+/** Forgets the retained versions of a directory that is no longer served. They stay on the disk, like its images. */
 export function forgetVersions(node: NodeState, key: string): void {
   for (const path of node.history.kept.keys()) if (keyOf(path) === key) putKept(node.history, path, []);
 }
 
 /**
- * Deletes the spares, or else trees that are kept for their readers alone, or else the oldest half of the kept versions. False when there
- * is none of these.
- * @param root  null for the database, which may be on the disk of any directory
+ * Frees disk space by deleting spare trees, or else trees in their grace period, or else the older half of the retained
+ * versions. Returns false if there is nothing to delete.
+ *
+ * @param root Null for the database, which may share a disk with any directory.
  */
 export function makeRoom(node: NodeState, root: RootName | null): boolean {
   return freeUnretained(node, root) || evictOlderHalf(node, root);
 }
 
-/** Deletes the spares, or else the trees that stay only for their readers. False if there are none. */
+/** Deletes the spare trees, or else the old trees in their grace period. Returns false if there are none. */
 export function freeUnretained(node: NodeState, root: RootName | null): boolean {
   return (
     forgetLineages(node, (directory) => isInRoot(directory, root)) ||
@@ -180,15 +197,15 @@ export function freeUnretained(node: NodeState, root: RootName | null): boolean 
   );
 }
 
-/** In the order of eviction. */
+/** Returns the retained versions under `root` that may be evicted, in eviction order. */
 export function evictableVersions(node: NodeState, root: RootName | null): readonly Placed[] {
-  // A rollback that needs space for copies must not delete the version that it restores.
+  // A rollback that needs space for copies must not evict the version that it is restoring.
   const isRestored = ({ path, version }: Placed): boolean =>
     node.downloads.running.get(path)?.promised.image === version.image;
   return placedIn(node, (each) => isInRoot(each.directory, root) && !isRestored(each));
 }
 
-/** False if there is no version to evict. */
+/** Evicts the older half of the retained versions under `root`. Returns false if there is nothing to delete. */
 export function evictOlderHalf(node: NodeState, root: RootName | null): boolean {
   const kept = evictableVersions(node, root);
   const count = Math.ceil(kept.length / 2);
@@ -204,7 +221,7 @@ function isInRoot(directory: DirectoryConfig, root: RootName | null): boolean {
 
 type Placed = KeptVersion & { readonly path: VPath };
 
-/** Those that were taken back first, then the oldest. */
+/** Returns the matching retained versions in eviction order: rolled-back versions first, then the oldest. */
 function placedIn({ history }: NodeState, isMeant: (kept: Placed) => boolean): readonly Placed[] {
   return [...history.kept]
     .flatMap(([path, versions]) => versions.map((each): Placed => ({ path, ...each })))
@@ -212,7 +229,7 @@ function placedIn({ history }: NodeState, isMeant: (kept: Placed) => boolean): r
     .toSorted((a, b) => compareKept(b, a) || compareVPath(a.path, b.path));
 }
 
-/** Negative when the first one stays longer. */
+/** Orders retained versions by priority. The result is negative if `a` should be retained longer than `b`. */
 function compareKept(a: KeptVersion, b: KeptVersion): number {
   return Number(a.isTakenBack) - Number(b.isTakenBack) || compareVersions(b.version, a.version);
 }
@@ -230,7 +247,7 @@ function put(node: NodeState, path: VPath, versions: readonly KeptVersion[]): vo
   );
 }
 
-/** @param present  the version that is here, or is about to be */
+/** Drops a path's retained versions beyond its limit. `present` is the version that is live or about to become live. */
 function limit(
   node: NodeState,
   path: VPath,
@@ -242,13 +259,16 @@ function limit(
   const staying = all.slice(0, max);
   const lastBack = all.find(({ isTakenBack }) => isTakenBack);
   const cameAt = (present?.first ?? present)?.timestamp ?? 0;
-  // It can be released again until a newer upload comes.
+  // Keep the latest rolled-back version until a newer upload arrives, so that it can be released again.
   const stays = (each: KeptVersion): boolean =>
     staying.includes(each) || (each === lastBack && each.version.timestamp > cameAt);
   dropVersions(node, path, (each) => !stays(each));
 }
 
-/** While the present version is tried, one more stays: if it is taken back, it has pushed none out. */
+/**
+ * Returns how many versions to retain. A canary release allows one extra, so that rolling it back loses no older
+ * version.
+ */
 function versionsMax(node: NodeState, path: VPath, present: Rank | null): number {
   const { keepVersions } = settingsOf(node.config.settings, keyOf(path));
   if (keepVersions === 0 || present === null) return keepVersions;

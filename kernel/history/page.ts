@@ -1,4 +1,7 @@
-/** The page `/history/PATH/`: the present version of a path and those that are kept, the newest first. */
+/**
+ * The `/history/PATH/` endpoint: the live and retained versions of a path, newest first. In its JSON, "present" means
+ * live, "kept" means retained, and `taken_back` means rolled back.
+ */
 import { refusedAt } from "../behind.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
@@ -16,29 +19,30 @@ import { keptAt } from "./state.ts";
 
 export type HistoryPage = {
   readonly path: VPath;
-  /** How many replaced versions this server keeps. */
+  /** Number of replaced versions that this server is configured to retain. */
   readonly keep_versions: number;
   readonly versions: readonly HistoryRow[];
-  /** The newer version that the check of this server keeps out. */
+  /** The newer version that this server's `check` hook rejected, if any. */
   readonly refused: { readonly image: string; readonly timestamp: string } | null;
 };
 export type HistoryRow = {
   readonly image: string;
   readonly state: "present" | "kept";
-  /** By a failed canary release, or by a user. */
+  /** True if the version was rolled back, by a user or by a failed canary release. */
   readonly taken_back: boolean;
-  /** The command `after` of this server has failed for it. */
+  /** True if this server's `after` hook failed for the version. */
   readonly after_failed: boolean;
   readonly signatures: readonly SignatureRow[];
-  /** Of an image that was signed again: those that it came with first. */
+  /** The original signatures of an image that was later re-signed, or null. */
   readonly first: readonly SignatureRow[] | null;
 };
 type SignatureRow = { readonly timestamp: string; readonly signature: string };
 
-/** Null where the server has no such directory. */
+/** Returns the version history of a path, or null if the path is not in a served directory. */
 export function historyPage(node: NodeState, text: string): HistoryPage | null {
   const named = text.replace(/\/$/, "");
-  // Clients write other letters as in an address, and a name may also have a `%` of its own.
+  // Try the path both as given and decoded: clients percent-encode special characters, but a name may also contain a
+  // literal `%`.
   const paths = [named, percentDecode(named)].flatMap((each) => parseVPath(each) ?? []);
   const path = paths.find((each) => isKnown(node, each)) ?? paths.at(-1);
   const directory = node.config.directories.find(({ key }) => path !== undefined && key === keyOf(path));
@@ -64,7 +68,7 @@ function isKnown(node: NodeState, path: VPath): boolean {
   return hasImage || keptAt(node.history, path).length > 0 || refusedAt(node, path) !== null;
 }
 
-/** The bytes that a version was signed with, as its row says. */
+/** Reconstructs the payload that a version's signatures cover, from its row in the history. */
 export function signedBytes(
   path: VPath,
   { image, signatures }: Pick<HistoryRow, "image" | "signatures">,

@@ -1,23 +1,23 @@
-/** Versions that stay on the disk after they were replaced, so that a rollback needs no bytes of other servers. */
+/** State of the retained versions: replaced versions that stay on the disk, so that a rollback needs no download. */
 import type { Version } from "../catalog/version.ts";
 import type { DirectoryConfig } from "../config.ts";
 import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
 
 export type HistoryState = {
-  /** Of each path the greatest version first; a path without any is not here. */
+  /** Retained versions of each path, newest first. Paths without retained versions have no entry. */
   readonly kept: Map<VPath, readonly KeptVersion[]>;
-  /** Of how many paths each image is a kept version: their indexes are needed. */
+  /** Number of paths that retain each image. Index garbage collection must keep these images' indexes. */
   readonly uses: Map<ImageId, number>;
-  /** Before this time a lower `keep-versions` deletes nothing: the file that has it may be missing for a moment. */
+  /** A lowered `keep-versions` takes effect only after this time, since the settings file may be missing briefly. */
   lowerFrom: MonoMs;
-  /** By the stage of a download that waits for space: see `eviction.ts`. */
+  /** Estimates of reclaimable space, keyed by the stage of the download that needs it (see `eviction.ts`). */
   readonly estimates: Map<string, ReclaimEstimate>;
 };
 
-/** Space that deleting the retained versions with these stages would free. */
+/** Estimate of the disk space that deleting the retained versions in `stages` would free. */
 type ReclaimEstimate = {
   readonly stages: ReadonlySet<string>;
-  /** Null while the disk request is in flight, and infinite if it has failed. */
+  /** Reclaimable bytes. Null while the disk request is in flight, and infinite if it failed. */
   bytes: number | null;
 };
 
@@ -30,11 +30,14 @@ export function versionsWait({ history }: { readonly history: HistoryState }, no
 export type KeptVersion = {
   readonly version: Version;
   readonly directory: DirectoryConfig;
-  /** Its tree has the name of this stage. */
+  /** The stage name under which the retained tree is stored. */
   readonly stage: string;
-  /** A failed canary release or its user has taken it back: it is not the version before, until it is uploaded again. */
+  /**
+   * True if a user or a failed canary release rolled this version back. It is not a rollback target until it is
+   * uploaded again.
+   */
   readonly isTakenBack: boolean;
-  /** The command `after` of this server had failed for it. */
+  /** Set if this server's `after` hook failed for the version. */
   readonly hasFailed?: true;
 };
 

@@ -1,7 +1,7 @@
 /**
- * The event `after`: the command runs once for each version that has taken its name and is still there.
+ * The `after` hook: runs once for each version that was committed and is still live.
  *
- *   owed (on the disk before the version is visible) -> after -> reported
+ *   pending (persisted before the version becomes visible) -> hook runs -> result reported
  */
 import { assert } from "../assert.ts";
 import { getEntry } from "../catalog/catalog.ts";
@@ -18,7 +18,7 @@ import { tellHooks } from "./telling.ts";
 import { tellTrouble, wordsOf } from "./trouble.ts";
 
 export const AFTER: Handler<"after"> = {
-  // If the tree was missing at start-up, the hook stays owed. The commit that restores the tree queues it again.
+  // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.
   subjectOf: ({ catalog }, due) =>
     isSame(getEntry(catalog, due.path).committed, due) && !rareAt(catalog.rare, due.path).isMissing
       ? { image: due.image, old: due.old, stage: null }
@@ -39,11 +39,12 @@ function afterEnded(node: NodeState, due: Due<"after">, end: HookEnd | null): vo
   const { owed, refused } = node.hooks.marks.get(path) ?? NO_MARK;
   const mark = { owed: owed.filter((each) => !isSame(due, each)), refused, failed };
   const directory = directoryAt(node.config, path);
-  assert(directory !== undefined, "hooks of a directory that has gone are forgotten");
+  assert(directory !== undefined, "the hooks of a removed directory were discarded");
   remember(node, path, mark);
   tellTrouble(node, path);
   putMark(node, { path, image, stage: null }, mark, directory);
-  // The version before may be back sooner than the disk answers.
+  // Report a failure without waiting for the disk, because a rollback may replace the version before the write
+  // completes.
   if (failed !== null) tellEnd(node, path, image);
 }
 

@@ -1,8 +1,8 @@
 /**
- * The event `check`: the command sees the complete tree of a version before that takes its name, and can refuse it.
+ * The `check` hook: inspects the complete tree of a version before it is committed, and may reject it.
  *
- *   complete -> check -> committing
- *                   \-> refused (on the disk) -> given up
+ *   download complete -> hook runs -> commit
+ *                                 \-> rejection persisted -> download aborted
  */
 import { mayTake } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
@@ -26,7 +26,7 @@ export const CHECK: Handler<"check"> = {
     const old = getEntry(node.catalog, due.path).committed?.image ?? null;
     return image === undefined ? null : { image, old, stage: due.stage };
   },
-  /** A version that other servers try first waits for them, before its own check. */
+  /** In a canary release, the `check` hook waits until the servers in earlier steps have succeeded. */
   mustWait(node, due) {
     const download = downloadOf(node, due);
     return download !== null && !mayTake(node, due.path, download.promised);
@@ -49,7 +49,7 @@ export const CHECK: Handler<"check"> = {
   },
 };
 
-/** The download that waits for a check; null when it does not any more. */
+/** Returns the download that is waiting for this `check` hook, or null if it has ended. */
 export function downloadOf(
   { downloads }: NodeState,
   { path, stage }: Omit<Due<"check">, "kind">,
@@ -71,7 +71,7 @@ export function checkEnded(node: NodeState, download: Download, end: HookEnd): v
   trace(node, "hook_failed", { hook: "check", path, image, how, output });
   const refused = { timestamp, image, why: wordsOf(end) };
   problem(node, `hooks of ${path}`, refusedSentence(refused));
-  // It has not come to its end: that may pass, and the version is tried again when a server offers it.
+  // The hook did not run to completion. That may be transient, so the version is retried when a peer offers it again.
   if (kind === "failed") return giveUp(node, download, reason);
   const mark = { ...(node.hooks.marks.get(path) ?? NO_MARK), refused };
   remember(node, path, mark);

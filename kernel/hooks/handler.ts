@@ -1,4 +1,4 @@
-/** What the queue of `running.ts` asks about an event. Each event answers in a file of its own. */
+/** The interface between the hook queue (`running.ts`) and each kind of hook, which implements it in its own file. */
 import type { HookRun } from "../effect.ts";
 import type { HookEvent } from "../hook-events.ts";
 import type { HookEnd } from "../hook-report.ts";
@@ -6,14 +6,17 @@ import type { NodeState } from "../node/state.ts";
 import type { Due } from "./state.ts";
 
 export type Handler<Event extends HookEvent> = {
-  /** The tree that the command runs on; null when nothing waits for the command any more. */
+  /** Returns the tree to run the hook on, or null if the hook is no longer needed. */
   subjectOf(node: NodeState, due: Due<Event>): Pick<HookRun, "image" | "old" | "stage"> | null;
-  /** True keeps the command in the queue. */
+  /** Returns true if the hook must stay in the queue for now. */
   mustWait?(node: NodeState, due: Due<Event>): boolean;
-  /** Its turn has come. True: the result is known without the command, and has been acted on. */
+  /**
+   * Called before the hook runs. Returns true if the result was already known and has been applied, so the hook is
+   * skipped.
+   */
   settle?(node: NodeState, due: Due<Event>): boolean;
-  /** The command starts now. */
+  /** Called just before the hook's process starts. */
   begins?(node: NodeState, due: Due<Event>): void;
-  /** @param end  null: the directory has no such hook */
+  /** Called when the hook has finished. `end` is null if the directory has no such hook configured. */
   ended(node: NodeState, due: Due<Event>, end: HookEnd | null): void;
 };

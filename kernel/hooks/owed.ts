@@ -1,4 +1,10 @@
-/** What hooks are owed to the versions at a path, what a check has refused, and what both have said. */
+/**
+ * Tracks the hook state of each path: pending `after` hooks, the version that `check` rejected, and recent hook
+ * results.
+ *
+ * The hook state is persisted in `NAME.hook` before a version becomes visible, so that a restart reruns interrupted
+ * hooks but not finished ones.
+ */
 import { canaryOf } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
 import { compareVersions, type Rank } from "../catalog/version.ts";
@@ -14,20 +20,25 @@ export function hooksAt({ config }: Pick<NodeState, "config">, path: VPath): Dir
   return settingsOf(config.settings, keyOf(path));
 }
 
-/** What is written before a version can be seen; null: nothing. Of a commit that fails the version before stays, with its hook. */
+/**
+ * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook, in case
+ * the commit fails.
+ */
 export function markFor(node: NodeState, { path, promised }: Download): HookMark | null {
   const before = node.hooks.marks.get(path) ?? NO_MARK;
   const { committed } = getEntry(node.catalog, path);
   const { timestamp, image } = promised;
   const stays = before.owed.filter((each) => isSame(committed, each));
-  const isNew = committed?.image !== image; // a damaged or missing image comes back as what it was
+  const isNew = committed?.image !== image; // a repair of the same image does not rerun the hook
   const isOwing = isNew && hooksAt(node, path).after !== null;
-  // A version whose command has not begun is skipped, so the next command is told its changes too.
+  // A version whose hook has not started is skipped, so the next hook's list of changed files must include its changes
+  // too.
   const skipped = stays.find((each) => !hasBegun(node, path, each));
-  // A version that comes back is compared with the skipped one, which readers have seen: its own list would be empty.
+  // On a rollback, diff against the skipped version, which applications have seen. Otherwise the list of changes would
+  // be empty.
   const old = skipped === undefined || skipped.old === image ? (committed?.image ?? null) : skipped.old;
   const owed = isOwing ? [...stays, { timestamp, image, old }] : stays;
-  // What was refused is newer where an older version comes after all, and stays refused.
+  // Keep the rejection on record if the incoming version is older than the rejected one.
   const isOlder = before.refused !== null && compareVersions(promised, before.refused) < 0;
   const refused = isOlder ? before.refused : null;
   const mark = { owed, refused, failed: isNew ? null : before.failed };
@@ -44,40 +55,46 @@ export function hasHooks(node: NodeState, key: string): boolean {
   return HOOK_EVENTS.some((event) => settings[event] !== null);
 }
 
-/** Of a directory whose hooks the operator has taken away nothing is read, and nothing waits for it. */
+/**
+ * Returns true if the path's hook state has been read from the disk, or is not needed because the directory has no
+ * hooks.
+ */
 export function areMarksKnown(node: NodeState, path: VPath): boolean {
   return !hasHooks(node, keyOf(path)) || node.hooks.keys.get(keyOf(path)) === "known";
 }
 
-/** Whether a complete tree waits for a check, or for other servers. An image that is at its path already has passed it. */
+/**
+ * Returns true if a complete tree must wait for a `check` hook or a canary step. An image that is already live is
+ * exempt.
+ */
 export function isChecked(node: NodeState, { path, promised }: Download): boolean {
   const { committed } = getEntry(node.catalog, path);
   if (committed?.image === promised.image) return false;
-  // The mark of this version replaces the one that a start has not read yet.
+  // Wait until the stored hook state has been read, because this version's commit would overwrite it.
   if (!areMarksKnown(node, path)) return true;
   return hooksAt(node, path).check !== null || canaryOf(node, path, promised) !== null;
 }
 
-/** A complete tree waits for its check. */
+/** Queues the `check` hook for a download whose tree is complete. */
 export function checkDue({ hooks }: NodeState, { path, promised }: Download): void {
   hooks.due.push({ kind: "check", path, stage: promised.stage });
 }
 
-/** A version is visible now. Called before the catalog knows it. */
+/** Queues the `after` hook for a newly committed version. Must be called before the catalog is updated. */
 export function afterDue(node: NodeState, download: Download): void {
   const { hooks } = node;
   const { path, promised } = download;
   const mark = markFor(node, download);
   if (mark === null) return;
   remember(node, path, mark);
-  // The turn of a replaced version is over: if that comes back, it has replaced another one.
+  // Drop the queued hooks of replaced versions. If one is restored later, its hook needs a different previous version.
   for (const each of hooks.due.splice(0))
     if (each.kind !== "after" || each.path !== path || each.image === promised.image) hooks.due.push(each);
   const owed = mark.owed.find((each) => isSame(promised, each));
   if (owed !== undefined) hooks.due.push({ kind: "after", path, ...owed });
 }
 
-/** @param about  `stage`: of the download that its check has refused; null after the other hook */
+/** Persists a path's hook state. `about.stage` names the download that `check` rejected, and is null for `after`. */
 export function putMark(
   node: NodeState,
   about: Omit<Extract<Waiting, { kind: "hook_marked" }>, "kind">,
@@ -85,14 +102,15 @@ export function putMark(
   { root }: DirectoryConfig,
 ): void {
   const place = { path: about.path, root };
-  // A commit that has begun writes its mark first: this one takes its place, and must not lose what the next version is owed.
+  // A running commit has already issued its own hook state. This write replaces it, so it must keep the new version's
+  // pending hook.
   const download = node.downloads.running.get(about.path);
   const next = download === undefined || commitOf(download) === null ? null : markFor(node, download);
   const written = { ...mark, owed: next?.owed ?? mark.owed };
   disk(node, { kind: "hook_marked", ...about }, { kind: "put_mark", place, mark: written });
 }
 
-/** Signed again, a version has the command run once more that had failed for it: its cause may be mended. */
+/** Reruns a failed `after` hook when its version is re-signed, since the cause may have been fixed. */
 export function afterAgain(node: NodeState, path: VPath, { timestamp, image }: Rank): void {
   const mark = node.hooks.marks.get(path) ?? NO_MARK;
   const { failed } = mark;
@@ -111,25 +129,31 @@ export function remember({ hooks }: NodeState, path: VPath, mark: HookMark): voi
   else hooks.marks.set(path, mark);
 }
 
-/** Whether a hook of the image at a path has not ended, as far as a start knows by now. No client and no server hears of it before. */
+/**
+ * Returns true if the image's `after` hook is, or may be, still pending. Until it finishes, the image is not reported
+ * as complete.
+ */
 export function isOwing(node: NodeState, path: VPath, image: ImageId): boolean {
   const { hooks } = node;
   if (hooksAt(node, path).after !== null && !areMarksKnown(node, path)) return true;
   return hooks.marks.get(path)?.owed.some((each) => each.image === image) === true;
 }
 
-/** Whether the check of this server has refused this version. With a newer signature it is another one. */
+/** Returns true if this server's `check` hook rejected the version. A newer signature makes it a different version. */
 export function isRefused({ hooks }: NodeState, path: VPath, { image, timestamp }: Rank): boolean {
   const refused = hooks.marks.get(path)?.refused ?? null;
   return refused !== null && refused.image === image && timestamp <= refused.timestamp;
 }
 
-/** Whether the `after` hook of the version that is here has failed, also before a restart. */
+/** Returns true if the `after` hook failed for this version, including before a restart. */
 export function hasFailed({ hooks }: NodeState, path: VPath, { image }: Rank): boolean {
   return hooks.marks.get(path)?.failed?.image === image;
 }
 
-/** A version that takes the place of a bad one at once does not hide what has been said of that: clients may still wait for it. */
+/**
+ * Number of hook reports kept per path. Clients may still be waiting for the result of a version that was quickly
+ * replaced.
+ */
 const REPORTS_MAX = 3;
 
 export function keepReport(
@@ -143,12 +167,12 @@ export function keepReport(
   hooks.reports.set(path, [{ timestamp, image, report, trouble }, ...others].slice(0, REPORTS_MAX));
 }
 
-/** Null: no hook of this server has seen the image. */
+/** Returns the hook results for an image, or null if no hook on this server has run for it. */
 export function reportOf({ hooks }: NodeState, path: VPath, image: ImageId): HookReport | null {
   return hooks.reports.get(path)?.find((each) => each.image === image)?.report ?? null;
 }
 
-/** An image was removed: no client waits for it any more. What was refused there is still known. */
+/** Discards the hook report of a removed image, since no client waits for it. Reports of rejected versions are kept. */
 export function forgetReport(
   { hooks }: NodeState,
   { path, version }: { readonly path: VPath; readonly version: Rank },
@@ -158,7 +182,9 @@ export function forgetReport(
   else hooks.reports.set(path, others);
 }
 
-/** A download has ended without its image: a check that still runs is of no use. Called before its tree is deleted. */
+/**
+ * Kills the running `check` hook of a download that ended without a commit. Must be called before its tree is deleted.
+ */
 export function endCheck(node: NodeState, download: Download): void {
   const running = node.hooks.running.get(download.path);
   if (running?.due.kind !== "check" || running.op === null) return;
@@ -166,7 +192,7 @@ export function endCheck(node: NodeState, download: Download): void {
   findWritten(node, download, null);
 }
 
-/** A check has ended, however it did: what has it written into the tree? */
+/** Starts a scan for files that the `check` hook modified. Called however the hook ended. */
 export function findWritten(node: NodeState, download: Download, end: HookEnd | null): void {
   if (download.phase.kind !== "held") return;
   const { since } = download.phase;
@@ -175,12 +201,15 @@ export function findWritten(node: NodeState, download: Download, end: HookEnd | 
   disk(node, { kind: "hook_written", download, since, end }, request);
 }
 
-/** What a server gives up a version with that its check keeps out. */
+/** Returns the reason code for aborting a download that the `check` hook rejected or modified. */
 export function refusalOf({ phase }: Download): string {
   return phase.kind === "held" && phase.isTouched ? CHECK_CHANGED : CHECK_REFUSED;
 }
 
-/** A directory is not served any more. What is owed stays on its disk for the next server of it. */
+/**
+ * Cancels the hooks of a directory that is no longer served. Pending hooks stay on the disk, and run when it is served
+ * again.
+ */
 export function forgetHooks({ hooks, out }: NodeState, key: string): void {
   const isOfKey = (path: VPath): boolean => keyOf(path) === key;
   for (const running of hooks.running.values()) {
@@ -194,7 +223,7 @@ export function forgetHooks({ hooks, out }: NodeState, key: string): void {
   hooks.keys.delete(key);
 }
 
-/** Signed again, a version has a later time. */
+/** Returns true if `version` is the given version, or the same image re-signed with a later timestamp. */
 export function isSame(version: Rank | null, owed: Rank): boolean {
   return version !== null && version.image === owed.image && compareVersions(version, owed) >= 0;
 }

@@ -1,10 +1,10 @@
 /**
- * The queue of the operator's commands. It is the same for every event; `HANDLERS` names the file that has the rest.
+ * The hook queue. It treats all kinds of hook alike, and delegates the specifics to `HANDLERS`.
  *
- *   due -> its changes are listed -> the command runs -> ended
+ *   queued -> changed files are listed -> process runs -> finished
  *
- * What is owed and what is refused is written down, so that a start runs what was cut off, and nothing that has ended. A version
- * counts as received when its hooks have ended.
+ * Pending hooks and rejections are persisted, so that a restart reruns interrupted hooks but not finished ones.
+ * Receipts for a version are sent only after its hooks have finished.
  */
 import { getEntry } from "../catalog/catalog.ts";
 import { directoryAt } from "../config.ts";
@@ -35,10 +35,10 @@ import { tellTrouble } from "./trouble.ts";
 
 const HANDLERS: { readonly [Event in HookEvent]: Handler<Event> } = { check: CHECK, after: AFTER };
 
-/** Commands at once: each may take a processor, and some servers have few. */
+/** Maximum number of concurrent hooks. Each may occupy a CPU core, and some servers have few. */
 const AT_ONCE_MAX = 4;
 
-/** Once a round: directories with hooks whose marks are not known. */
+/** Loads the persisted hook state of directories for which it is not yet known. Called once per gossip round. */
 export function readMarks(node: NodeState): void {
   for (const { key } of node.config.directories) {
     if (!hasHooks(node, key) || node.hooks.keys.has(key)) continue;
@@ -52,10 +52,10 @@ export function marksRead(
   { key }: Extract<Waiting, { kind: "hook_marks" }>,
   result: DiskResult,
 ): void {
-  if (!node.hooks.keys.has(key)) return; // the directory has gone
+  if (!node.hooks.keys.has(key)) return; // the directory is no longer served
   const about = `hooks of /${key}` as const;
   if (!result.ok || result.value.kind !== "marks") {
-    node.hooks.keys.delete(key); // the next round asks again
+    node.hooks.keys.delete(key); // retry in the next gossip round
     const why = result.ok ? "" : `: ${result.detail}`;
     return problem(
       node,
@@ -66,19 +66,19 @@ export function marksRead(
   problem(node, about, null);
   node.hooks.keys.set(key, "known");
   for (const { path, mark } of result.value.marks) {
-    if (node.hooks.marks.has(path)) continue; // it was written since
+    if (node.hooks.marks.has(path)) continue; // newer state was written since the read
     remember(node, path, mark);
     tellTrouble(node, path);
     const { failed } = mark;
     const report = { ...NO_REPORT, after: "failed", how: failed?.why ?? "" } as const;
-    if (failed !== null) keepReport(node, path, failed, report); // for clients that upload it again
+    if (failed !== null) keepReport(node, path, failed, report); // for clients that upload the version again
     const owed = mark.owed.find((each) => isSame(getEntry(node.catalog, path).committed, each));
     if (owed !== undefined) node.hooks.due.push({ kind: "after", path, ...owed });
   }
   tellWaiting(node, key);
 }
 
-/** Clients that have uploaded since the start what was here already. */
+/** Sends the receipts that were withheld from clients while the directory's hook state was loading. */
 function tellWaiting(node: NodeState, key: string): void {
   for (const path of [...node.watch.paths.keys()].toSorted(compareVPath)) {
     const { committed } = getEntry(node.catalog, path);
@@ -87,7 +87,7 @@ function tellWaiting(node: NodeState, key: string): void {
   }
 }
 
-/** Begins what may run now. */
+/** Starts every queued hook that is allowed to run now. */
 export function runHooks(node: NodeState): void {
   const { hooks } = node;
   if (hooks.due.length === 0) return;
@@ -105,7 +105,7 @@ function handlerOf({ kind: event }: Due): Handler<HookEvent> {
 
 function begin(node: NodeState, due: Due): void {
   const subject = subjectOf(node, due);
-  if (subject === null) return; // it was replaced before its turn came
+  if (subject === null) return; // the version was replaced while the hook was queued
   if (handlerOf(due).settle?.(node, due) === true) return;
   if (hooksAt(node, due.path)[due.kind] === null) return handlerOf(due).ended(node, due, null);
   node.hooks.running.set(due.path, { due, op: null, isForgotten: false });
@@ -113,7 +113,7 @@ function begin(node: NodeState, due: Due): void {
   disk(node, { kind: "hook_changes", due }, { kind: "list_changes", image, before });
 }
 
-/** Null when nothing waits for the hook any more. */
+/** Returns the location and versions to run the hook on, or null if the hook is no longer needed. */
 function subjectOf(node: NodeState, due: Due): Omit<HookRun, "event" | "hook" | "changes"> | null {
   const root = directoryAt(node.config, due.path)?.root;
   const subject = handlerOf(due).subjectOf(node, due);
@@ -133,7 +133,7 @@ export function changesListed(
   const hook = hooksAt(node, path)[event];
   if (subject === null || hook === null) {
     node.hooks.running.delete(path);
-    node.hooks.due.push(due); // judged again: there may be no such hook any more
+    node.hooks.due.push(due); // requeue it, since the hook may no longer be configured
     return;
   }
   handlerOf(due).begins?.(node, due);
@@ -158,7 +158,7 @@ export function hookEnded(
   handlerOf(due).ended(node, due, end);
 }
 
-/** What a hook has said is on the disk: a start will not run it again. */
+/** Reports a hook's result once it is persisted, so that a restart will not run the hook again. */
 export function marked(
   node: NodeState,
   { path, image, stage }: Extract<Waiting, { kind: "hook_marked" }>,

@@ -1,6 +1,6 @@
 /**
- * The operator has changed the settings of the server. What an old `check` has refused may pass the new one, and a lower number of kept
- * versions may be a mistake.
+ * Applies reloaded server settings. A changed `check` hook clears earlier rejections, since those versions may now
+ * pass. A lower limit on retained versions takes effect after a delay, since it may be a mistake.
  */
 import type { ServerSettings } from "../config.ts";
 import { settingsOf } from "../config.ts";
@@ -30,7 +30,7 @@ export function settingsChanged(node: NodeState, settings: ServerSettings): void
       problem(node, `hooks of ${path}`, null);
       putMark(node, { path, image: mark.refused.image, stage: null }, left, directory);
       const base = parentOf(path);
-      if (base !== null) forgetContained(node.reconcile, base); // others may still offer it
+      if (base !== null) forgetContained(node.reconcile, base); // peers may still offer the rejected version
     }
   }
 }

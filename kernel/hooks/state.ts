@@ -1,4 +1,4 @@
-/** Commands of the operator: what waits and runs, and what they have said. */
+/** State of the operator's hooks: which are queued or running, and their results. */
 import type { ImageId, OpId, VPath } from "../ids.ts";
 import type { HookMark, Owed } from "../wire/hook-file.ts";
 import type { Floor } from "../wire/floor-file.ts";
@@ -7,54 +7,65 @@ import type { HookEvent } from "../hook-events.ts";
 import type { HookEnd, HookReport } from "../hook-report.ts";
 
 export type HooksState = {
-  /** In the order in which they run, one of a path at a time. */
+  /** Queued hooks in execution order. Only one hook runs per path at a time. */
   readonly due: Due[];
-  /** By path. */
+  /** The running hook of each path. */
   readonly running: Map<VPath, Running>;
-  /** What the hooks have said of the last versions that they saw, the newest first. */
+  /** Hook results for the most recent versions of each path, newest first. */
   readonly reports: Map<VPath, readonly Reported[]>;
-  /** As the disk has them. */
+  /** In-memory copy of the hook state that is persisted for each path. */
   readonly marks: Map<VPath, HookMark>;
-  /** Keys of directories whose marks are read, or are being read. Before that none of their hooks runs. */
+  /**
+   * Whether each directory's persisted hook state is being read ("asked") or loaded ("known"). Its hooks run only once
+   * it is loaded.
+   */
   readonly keys: Map<string, "asked" | "known">;
 };
 
-/** `trouble`: why the version is not here; null where it is, or was. */
+/**
+ * Hook results for one version. `trouble` is the reason code if the version was rejected, and null if it was committed.
+ */
 export type Reported = Floor & { readonly report: HookReport; readonly trouble: string | null };
 
-/** A command that is to run, with what its event needs to know. The event is its `kind`, as recordings of older releases have it. */
+/**
+ * A queued hook with its arguments. The hook's event is stored as `kind`, for compatibility with recordings of older
+ * releases.
+ */
 export type Due<Event extends HookEvent = HookEvent> = {
   [Each in Event]: { readonly kind: Each; readonly path: VPath } & Occasions[Each];
 }[Event];
 type Occasions = {
-  /** `stage`: of the download that waits for it. */
+  /** Arguments of a `check` hook: the stage of the download that is waiting for it. */
   readonly check: { readonly stage: string };
   readonly after: Owed;
 };
 
 export type Running = {
   readonly due: Due;
-  /** Of the command; null while its list of changes is made. */
+  /** Operation ID of the hook's process. Null while its list of changed files is being computed. */
   op: OpId | null;
-  /** Its directory is not served any more, or was not for a moment: how the command ends means nothing. */
+  /** True if the directory was taken out of service while the hook ran, so that its result must be ignored. */
   isForgotten: boolean;
 };
 
 export type HooksWaiting =
   | { readonly kind: "hook_marks"; readonly key: string }
-  /** The list of what has changed, for the command. */
+  /** Computing the list of changed files that is passed to the hook. */
   | { readonly kind: "hook_changes"; readonly due: Due }
   | { readonly kind: "hook"; readonly due: Due }
-  /** What a check has written into its tree. `end`: how it has ended; null when the server has ended it. */
+  /**
+   * Scanning a stage for files that the `check` hook modified. `end` is the hook's outcome, or null if the server
+   * killed it.
+   */
   | {
       readonly kind: "hook_written";
       readonly download: Download;
       readonly since: number;
       readonly end: HookEnd | null;
     }
-  /** The same of a visible image that may share its files. */
+  /** Scanning a live image for modifications, because it may share hard-linked files with the checked stage. */
   | { readonly kind: "written_beside"; readonly path: VPath; readonly image: ImageId }
-  /** `stage`: of the download that its check has refused; null after the other hook. */
+  /** Persisting the hook state. `stage` names the download that `check` rejected, and is null for `after`. */
   | {
       readonly kind: "hook_marked";
       readonly path: VPath;

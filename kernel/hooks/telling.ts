@@ -1,4 +1,4 @@
-/** Sends the reports of hooks to clients that wait for the image here, and to servers where clients wait. */
+/** Sends hook results to clients that wait for an image on this server, and to peers on which clients are waiting. */
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import { speaksFeature } from "../features/feature.ts";
@@ -12,15 +12,15 @@ import { isOwing, reportOf } from "./owed.ts";
 import type { Reported } from "./state.ts";
 import { AFTER_FAILED, type HookReport } from "../hook-report.ts";
 
-/** A packet has little room, beside a path that may be long. */
+/** Maximum length of hook output in a gossip packet, which must also fit a possibly long path. */
 const OUTPUT_LENGTH_MAX = 300;
-/** Refusals that are repeated in a round. */
+/** Maximum number of `Refused` messages sent per gossip round. */
 const REPEATED_MAX = 8;
 
-/** The hooks of the image that is here have ended. */
+/** Sends receipts and gossips completion once the live image's hooks have finished. */
 export function tellHooks(node: NodeState, path: VPath, image: ImageId): void {
-  if (isOwing(node, path, image)) return; // signed again, it has the command run once more
-  if (rareAt(node.catalog.rare, path).isMissing) return; // The commit that restores the tree reports it.
+  if (isOwing(node, path, image)) return; // the version was re-signed, so its hook runs again
+  if (rareAt(node.catalog.rare, path).isMissing) return; // reported when the tree is restored
   sendReceipts(node, path, image);
   sendWave(node.gossip.view, path, completeOf(node, path, image), node.life.prng, node.out);
 }
@@ -34,10 +34,10 @@ export function completeOf(node: NodeState, path: VPath, image: ImageId): Gossip
 }
 
 /**
- * At once, and in each round since a packet may be lost: servers whose clients wait for a version that was refused here, or that has
- * gone after its command had failed.
+ * Notifies peers whose clients wait for a version that was rejected here, or was replaced after its `after` hook
+ * failed. Called immediately, and again in each gossip round because packets may be lost.
  *
- * @param only  null: all paths
+ * @param only The path to report, or null for all paths.
  */
 export function tellRefusals(node: NodeState, only: VPath | null): void {
   let told = 0;
@@ -58,7 +58,10 @@ export function tellRefusals(node: NodeState, only: VPath | null): void {
   }
 }
 
-/** Null while the image is here, or has come again. */
+/**
+ * Returns the reason code for a version that a hook rejected or failed, or null if its image is live or being
+ * downloaded again.
+ */
 function troubleOf(node: NodeState, path: VPath, { image, report, trouble }: Reported): string | null {
   const { committed, promised } = getEntry(node.catalog, path);
   if (committed?.image === image || promised?.image === image) return null;

@@ -1,4 +1,7 @@
-/** What the operator is told of commands that did not succeed: as long as the server lacks a version for it, or shows the one that failed. */
+/**
+ * Reports failed hooks to the operator. The problem lasts as long as a rejected version is newer than the live one, or
+ * the live version's `after` hook has failed.
+ */
 import { getEntry } from "../catalog/catalog.ts";
 import { compareVersions } from "../catalog/version.ts";
 import type { HookEnd } from "../hook-report.ts";
@@ -7,11 +10,11 @@ import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { NO_MARK, type Trouble } from "../wire/hook-file.ts";
 
-/** Of what a command has printed, in a problem; the log and clients have more. */
+/** Number of lines of hook output included in a problem. The log and clients get more. */
 const LINES_TOLD = 2;
 const CHARACTERS_TOLD = 300;
 
-/** By what is written down, so that a restart tells the same. */
+/** Updates the hook problem of a path. It is derived from the persisted hook state, so it survives a restart. */
 export function tellTrouble(node: NodeState, path: VPath): void {
   const { refused, failed } = node.hooks.marks.get(path) ?? NO_MARK;
   const { committed } = getEntry(node.catalog, path);
@@ -31,9 +34,9 @@ function failedSentence({ image, why }: Trouble): string {
   return `the \`after\` hook failed for ${image.slice(0, 8)}${words}; deploy a corrected version, or fix the server and run \`ciruela release retry\``;
 }
 
-/** How a command has ended, for a problem and a mark. */
+/** Summarises a hook's exit status and last output, for the problem text and the persisted hook state. */
 export function wordsOf({ how, output }: HookEnd): string {
-  // The last line alone often says only that there were mistakes.
+  // Include more than one line, because the last line often says only that errors occurred.
   const last = output.trimEnd().split("\n").slice(-LINES_TOLD).join("; ");
   return last === "" ? how : `${how}: ${last.slice(-CHARACTERS_TOLD)}`;
 }

@@ -1,6 +1,7 @@
 /**
- * What a check has written into the tree that it looks at, which the documentation forbids: the version is refused, and not tried
- * again. Its unchanged files are those of visible images too, so these are compared at once, and fetched again where they are damaged.
+ * Detects a `check` hook that modified the tree it inspects, which is forbidden. The version is rejected and not
+ * retried. Its unchanged files are hard-linked to live images, so those images are verified immediately and repaired if
+ * damaged.
  */
 import { getEntry } from "../catalog/catalog.ts";
 import type { Download } from "../fetch/state.ts";
@@ -23,7 +24,7 @@ export function treeLookedAt(
     result.ok && result.value.kind === "written" ? result.value : { files: [], others: [] };
   const names = [...files, ...others];
   if (end !== null && downloadOf(node, { path, stage: promised.stage }) === download) {
-    // Where the disk could not say, the commit compares the tree itself.
+    // If the scan failed, treat the tree as modified, so that the commit verifies it again.
     const isTouched = names.length > 0 || (!result.ok && end.kind === "ok");
     download.phase = { kind: "held", since, isTouched };
     checkEnded(node, download, names.length > 0 ? refusedFor(names, end) : end);
@@ -37,8 +38,9 @@ function refusedFor(names: readonly ByteString[], { how, output }: HookEnd): Hoo
 }
 
 /**
- * After the requests that end the version, so that a repair may begin with the answer. A check that a restart has cut off may have
- * written before: after the version was signed.
+ * Scans the live images that share files with the stage. Must be called after the requests that abort the download, so
+ * that a repair can start when the result arrives. The scan reaches back to the version's timestamp, because a hook
+ * interrupted by a restart may have written earlier.
  */
 function lookBeside(node: NodeState, download: Download, since: number): void {
   const { path, promised, reuse, directory } = download;

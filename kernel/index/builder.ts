@@ -1,4 +1,7 @@
-/** Collects entries in index order into the flat arrays of a `PackedIndex`; shared by the parser and the scanner. */
+/**
+ * Builds the flat arrays of a `PackedIndex` from entries that are added in index order. The parser and the directory
+ * scanner both use it.
+ */
 import { assert } from "../assert.ts";
 import type { ByteString } from "../text.ts";
 import {
@@ -11,13 +14,13 @@ import {
   type PackedIndex,
 } from "./packed.ts";
 
-/** Everything but the id, which is the digest of the printed body. */
+/** An index without its image ID, which is only known once the body has been serialised and hashed. */
 export type IndexBody = Omit<PackedIndex, "image" | "textBytes">;
 
 const NOTHING = "" as ByteString;
 
 export type IndexBuilder = {
-  /** Hashes come when all is built: until then there is no room for them, which would be copied as it grows. */
+  /** If true, the hash array is only allocated by `build`, which avoids copying it as it grows. */
   readonly hashesLater: boolean;
   readonly hashName: HashName;
   readonly blockBytes: number;
@@ -38,7 +41,7 @@ export type IndexBuilder = {
   hashes: Uint8Array<ArrayBuffer>;
 };
 
-/** How much is to come, where that is known: an array that grows is there twice for a moment. */
+/** Expected sizes for preallocation. Growing an array briefly needs memory for both the old and the new copy. */
 export type Expected = { readonly entries: number; readonly directories: number; readonly blocks: number };
 
 const LITTLE: Expected = { entries: 64, directories: 64, blocks: 32 };
@@ -75,7 +78,7 @@ export function blocksOf(size: number, blockBytes: number): number {
   return Math.ceil(size / blockBytes);
 }
 
-/** By its absolute path; what is added next stands in it. */
+/** Adds a directory by its absolute path. Files and links that are added next belong to this directory. */
 export function addDirectory(builder: IndexBuilder, path: ByteString): void {
   const at = builder.directoryCount;
   const start = builder.directoryStarts[at] ?? 0;
@@ -89,7 +92,7 @@ export function addDirectory(builder: IndexBuilder, path: ByteString): void {
   addNamed(builder, KIND_DIRECTORY, 0, 0);
 }
 
-/** Returns the number of the file's first block; its hashes are `builder.hashes`, to be filled in by the caller. */
+/** Adds a file and returns the number of its first block. The caller must fill in its hashes in `builder.hashes`. */
 export function addFile(builder: IndexBuilder, name: ByteString, executable: boolean, size: number): number {
   setName(builder, name);
   return addNamedFile(builder, executable, size);
@@ -100,19 +103,19 @@ export function addLink(builder: IndexBuilder, name: ByteString, target: ByteStr
   addNamedLink(builder, target);
 }
 
-/** The own name of the entry that is added next. */
+/** Sets the base name of the next entry to be added. */
 export function setName(builder: IndexBuilder, name: ByteString): void {
   const start = roomForName(builder, name.length);
   put(builder.names, start, name);
 }
 
-/** The same from a range of bytes. */
+/** Sets the base name of the next entry from a range of bytes. */
 export function setNameBytes(builder: IndexBuilder, bytes: Uint8Array, from: number, end: number): void {
   const start = roomForName(builder, end - from);
   for (let at = from; at < end; at++) builder.names[start + at - from] = bytes[at] ?? 0;
 }
 
-/** `addFile` after its name was set. */
+/** Like `addFile`, for a file whose name has already been set with `setName` or `setNameBytes`. */
 export function addNamedFile(builder: IndexBuilder, executable: boolean, size: number): number {
   const first = builder.blockCount;
   builder.blockCount += blocksOf(size, builder.blockBytes);
@@ -130,8 +133,8 @@ export function addNamedLink(builder: IndexBuilder, target: ByteString): void {
 }
 
 /**
- * Adds the entries of another index from `first` up to before `end`, with their hashes unless these come later. Files and links before
- * the first directory among them stand in the builder's present directory.
+ * Appends entries `[first, end)` of another index, including their hashes unless `hashesLater` is set. Files and links
+ * that precede the first directory in the range go into the builder's current directory.
  */
 export function copyEntries(to: IndexBuilder, from: IndexBody, first: number, end: number): void {
   if (end <= first) return;
@@ -171,7 +174,9 @@ export function copyEntries(to: IndexBuilder, from: IndexBody, first: number, en
   to.entryCount += count;
 }
 
-/** Puts texts with their offsets behind the first `at` of others; returns the array that has them all. */
+/**
+ * Appends byte strings and their offsets after the first `at` strings of `into`. Returns `into` or a larger copy of it.
+ */
 function copyRanges(
   into: Uint8Array<ArrayBuffer>,
   starts: Uint32Array,
@@ -201,7 +206,7 @@ function sumOf(sizes: Float64Array, first: number, end: number): number {
   return sum;
 }
 
-/** The arrays cut to their length. The builder is used up. */
+/** Trims the arrays to their final length and returns the index body. The builder must not be used afterwards. */
 export function build(builder: IndexBuilder): IndexBody {
   const { entryCount, blockCount, directoryCount } = builder;
   return {
@@ -231,7 +236,7 @@ function cut<A extends { readonly length: number; slice(start: number, end: numb
   return array.length === length ? array : array.slice(0, length);
 }
 
-/** Returns where the name begins. */
+/** Reserves space for the next entry's name and returns its offset. */
 function roomForName(builder: IndexBuilder, bytes: number): number {
   const at = builder.entryCount;
   roomForEntries(builder, at + 1);
@@ -253,7 +258,7 @@ function roomForEntries(builder: IndexBuilder, count: number): void {
 }
 
 function addNamed(builder: IndexBuilder, kind: EntryKind, targetBytes: number, size: number): void {
-  assert(builder.directoryCount > 0, "the root comes first");
+  assert(builder.directoryCount > 0, "the root directory is the first entry of an index");
   const at = builder.entryCount;
   builder.kinds[at] = kind;
   builder.sizes[at] = size;
@@ -269,7 +274,7 @@ function put(into: Uint8Array, start: number, text: ByteString): void {
 
 type Numbers = Uint8Array<ArrayBuffer> | Uint32Array<ArrayBuffer> | Float64Array<ArrayBuffer>;
 
-/** The same array while it is long enough, else one of twice the length with the same beginning. */
+/** Returns `array` if it holds `length` elements, and otherwise a copy that is at least twice as long. */
 export function grown<A extends Numbers>(array: A, length: number): A {
   return length <= array.length ? array : longer(array, Math.max(length, array.length * 2));
 }

@@ -1,4 +1,4 @@
-/** Parsed indexes that are held for serving and comparing, the least recently used first to go. */
+/** An LRU cache of parsed indexes, limited by memory use. Servers use it to serve blocks and to compare images. */
 import type { ImageId } from "../ids.ts";
 import type { PackedIndex } from "./packed.ts";
 
@@ -38,7 +38,7 @@ export function dropCached(cache: IndexCache, image: ImageId): void {
   cache.bytes -= bytesOfIndex(index);
 }
 
-/** Memory that it takes. */
+/** Estimates the memory that a parsed index uses, in bytes. */
 export function bytesOfIndex(index: PackedIndex): number {
   const { hashes, directories, directoryStarts, names, targets } = index;
   const texts = directories.length + directoryStarts.byteLength + names.length + targets.length;

@@ -1,4 +1,4 @@
-/** Where one tree is not what another is, entry by entry. */
+/** Compares two trees entry by entry and lists their differences. */
 import type { ByteString } from "../text.ts";
 import type { IndexBody } from "./builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "./packed.ts";
@@ -6,16 +6,18 @@ import { entryOf, kindOf, pathOf, sameContent } from "./view.ts";
 
 export type Difference = {
   readonly kind:
-    | "missing" // of what is expected
-    | "extra" // of what is not
-    | "type" // a file, a directory or a link where another of them is expected
-    | "mode" // the exec bit of a file
+    | "missing" // the entry exists only in the expected tree
+    | "extra" // the entry exists only in the actual tree
+    | "type" // the entry has a different type (file, directory or link)
+    | "mode" // the file's executable bit differs
     | "content"
-    | "target"; // of a link
+    | "target"; // the link's target differs
   readonly path: ByteString;
 };
 
-/** What has to change in `expected` to get `found`: in the order of `expected`, then what only `found` has. */
+/**
+ * Lists the differences between two trees, in the order of `expected`, followed by the entries that only `found` has.
+ */
 export function differencesBetween(expected: IndexBody, found: IndexBody): readonly Difference[] {
   const entries = new Map<ByteString, number>();
   for (let at = 0; at < found.entryCount; at++) entries.set(pathOf(found, at), at);

@@ -1,6 +1,8 @@
 /**
- * Changes of a tree that is known by its index alone: one after the other, each a whole or the first that cannot be. What
- * is put has its content elsewhere; the index that comes out is without it, to be overlaid with the tree that has it.
+ * Applies a sequence of edits (put, remove, rename and so on) to a tree of which we only have the index.
+ *
+ * Edits are applied in order, and the first invalid one fails the whole sequence. The content of files that are put is
+ * stored elsewhere, so the resulting index omits them and the caller overlays them afterwards.
  */
 import { unreachable } from "../assert.ts";
 import { type Result, accepted, refused } from "../result.ts";
@@ -24,29 +26,29 @@ import {
 import { kindOf } from "./view.ts";
 
 export type Edit =
-  /** A file or link of ours; over a file it keeps that one's exec bit, as `put-file` does. */
+  /** Adds a local file or link. Overwriting a file preserves its executable bit, as `put-file` does. */
   | { readonly kind: "put"; readonly path: ByteString; readonly executable: boolean }
   | { readonly kind: "make_directory"; readonly path: ByteString }
-  /** With all that is below. */
+  /** Removes an entry and, if it is a directory, everything in it. */
   | { readonly kind: "remove"; readonly path: ByteString }
   | { readonly kind: "rename" | "copy"; readonly from: ByteString; readonly to: ByteString }
   | { readonly kind: "set_exec"; readonly path: ByteString; readonly executable: boolean };
 
 export type EditRefusal =
   | "no_such_entry"
-  | "already_there" // a rename or copy would take something's place
+  | "already_there" // the destination of a rename or copy already exists
   | "is_a_directory"
   | "is_a_link"
-  | "not_a_directory" // a part of the path is a file or a link
+  | "not_a_directory" // a parent component of the path is a file or a link
   | "into_itself"
   | "is_the_root"
   | "path_too_long";
 
 export type Edited = {
   readonly base: IndexBody;
-  /** Entries of the index that no change has come near. */
+  /** Ranges of entries that were copied unchanged from the original index. */
   readonly runs: readonly Run[];
-  /** Where what was put has come to, by the number of its edit. */
+  /** The final path of each file that was put, with the position of its edit in the input list. */
   readonly puts: readonly {
     readonly edit: number;
     readonly path: ByteString;
@@ -54,7 +56,7 @@ export type Edited = {
   }[];
 };
 
-/** A refusal's detail is the number of the edit. */
+/** Applies `edits` in order. On failure, the error's detail is the position of the offending edit. */
 export function applyEdits(index: IndexBody, edits: readonly Edit[]): Result<Edited, EditRefusal> {
   const top = newFolder();
   const { part, rest } = splitTree(index, edits.flatMap(namedBy));
@@ -124,7 +126,7 @@ function find(top: Folder, parts: readonly string[]): Found | EditRefusal {
   return leaf === null && !parent.folders.has(name) ? "no_such_entry" : { parent, name, leaf };
 }
 
-/** The directory of a path, made where it is missing; and the path's last name. */
+/** Creates the parent directories of a path if necessary, and returns the parent and the last path component. */
 function place(top: Folder, parts: readonly string[]): { parent: Folder; name: string } | EditRefusal {
   const name = parts.at(-1);
   if (name === undefined) return "is_the_root";
@@ -211,7 +213,7 @@ function collect(folder: Folder, path: string, puts: Edited["puts"][number][]): 
   for (const [name, inner] of sorted(folder.folders)) collect(inner, `${path}/${name}`, puts);
 }
 
-/** A rename may make paths longer than an index can have. */
+/** Returns true if a path exceeds the limits of an index, which can happen after a directory is renamed. */
 function isTooLong(folder: Folder, path: string, depth = 0): boolean {
   if (depth > DEPTH_MAX) return true;
   for (const name of [...folder.leaves.keys(), ...folder.folders.keys()])

@@ -1,29 +1,33 @@
 /**
- * Blocks of one index with equal bytes: hard links, copies, runs of zeros. They travel once, and are then copied.
+ * Finds duplicate blocks within an index (hard links, copies, runs of zeros), so that each is transferred once and then
+ * copied locally.
  *
- * Each set of equal blocks is a ring in ascending order. One table of numbers holds the last member of each ring, so that a large
- * index takes one pass and no object for a block.
+ * Each set of duplicates forms a circular linked list in ascending order. A hash table in a typed array holds the last
+ * block of each list, so a large index needs only one pass and no per-block objects.
  */
 import type { PackedIndex } from "./packed.ts";
 import { firstBlockOf, sizeOf } from "./view.ts";
 
 const HASH_BYTES = 32;
-/** Hashes in an index may be chosen to collide in this table: a block that finds no place counts as different from all others. */
+/** Probe limit, because an attacker can choose hashes that collide. A block that exceeds it is treated as unique. */
 const PROBES_MAX = 256;
 
-/** For each block the next one with equal bytes; the last is followed by the first. Empty if all blocks differ. */
+/**
+ * Maps each block to its next duplicate, wrapping from the last to the first. Returns an empty array if all blocks are
+ * unique.
+ */
 export function ringsOf(index: PackedIndex): Uint32Array<ArrayBuffer> {
   const { blockCount, hashes, entryCount, blockBytes } = index;
   let next = new Uint32Array(0);
   const size = 2 ** Math.ceil(Math.log2(2 * blockCount + 1));
-  const lasts = new Uint32Array(size); // block numbers from 1 on
+  const lasts = new Uint32Array(size); // each slot holds a block number plus one, or 0 if empty
   const lengths = new Uint32Array(blockCount);
   for (let entry = 0; entry < entryCount; entry++) {
     const [first, end] = [firstBlockOf(index, entry), firstBlockOf(index, entry + 1)];
     for (let block = first; block < end; block++)
       lengths[block] = Math.min(blockBytes, sizeOf(index, entry) - (block - first) * blockBytes);
   }
-  // A signed index may give one hash to blocks of different lengths.
+  // Compare lengths too, because even a signed index may give the same hash to blocks of different lengths.
   const isEqual = (a: number, b: number): boolean => {
     if (lengths[a] !== lengths[b]) return false;
     for (let at = 0; at < HASH_BYTES; at++)

@@ -1,6 +1,8 @@
 /**
- * Names, paths and link targets in an index: every byte up to 0x20, from 0x7f, and the backslash stand as `\xHH` with
- * lowercase digits, and nothing else does. One value has one spelling.
+ * Escaping of names, paths and link targets in an index.
+ *
+ * Bytes up to 0x20, bytes from 0x7f and the backslash are written as `\xHH` with lowercase digits. No other byte may be
+ * escaped, so every value has exactly one encoding.
  */
 import type { ByteString } from "../text.ts";
 
@@ -22,14 +24,14 @@ export function escapeBytes(bytes: ByteString): string {
 
 const ESCAPED_BYTES = 4;
 
-/** Of the bytes from one place up to before another. */
+/** Returns the length of `bytes[from, to)` after escaping. */
 export function escapedLength(bytes: Uint8Array, from: number, to: number): number {
   let length = to - from;
   for (let at = from; at < to; at++) if (mustEscape(bytes[at] ?? 0)) length += ESCAPED_BYTES - 1;
   return length;
 }
 
-/** Writes them into a text; returns where they end there. */
+/** Writes the escaped form of `bytes[from, to)` into `text` at `start`, and returns the end offset. */
 export function putEscaped(
   bytes: Uint8Array,
   from: number,
@@ -52,12 +54,12 @@ export function putEscaped(
   return end;
 }
 
-/** The lowercase hex digit of a value below 16. */
+/** Returns the ASCII code of the lowercase hex digit for a value below 16. */
 export function digitOf(value: number): number {
   return value < 10 ? 0x30 + value : 0x57 + value;
 }
 
-/** The bytes that a field spells, or null when it is not spelt as the scanner would. */
+/** Unescapes a field of an index. Returns null if the field is not in canonical form. */
 export function unescapeBytes(field: Uint8Array): ByteString | null {
   let text = "";
   for (let at = 0; at < field.length; at++) {
@@ -78,7 +80,7 @@ export function unescapeBytes(field: Uint8Array): ByteString | null {
   return text as ByteString;
 }
 
-/** Value of a lowercase hex digit, or -1. */
+/** Returns the value of a lowercase hex digit, or -1 for any other byte. */
 export function hexDigit(byte: number | undefined): number {
   if (byte === undefined) return -1;
   if (byte >= 0x30 && byte <= 0x39) return byte - 0x30;

@@ -1,7 +1,8 @@
 /**
- * Where a block lies, as a request for it says: the path of a file and an offset. On the wire the path is text, and
- * names need not be: such a path is spelt as in the index, which our servers know, and those of 0.6.12 answer that
- * there is no such file.
+ * Location hints: the file path and offset with which a block request says where to find the block.
+ *
+ * The path must be valid UTF-8 on the wire, but file names need not be. Such a path is sent escaped as in the index.
+ * Our servers understand that, and ciruela 0.6.12 responds that the file does not exist.
  */
 import { escapeBytes, unescapeBytes } from "./escape.ts";
 import type { PackedIndex } from "./packed.ts";
@@ -12,7 +13,10 @@ export function printHintPath(path: ByteString): string {
   return textOfByteString(path) ?? escapeBytes(path);
 }
 
-/** The block that is there by the index, if it has that hash. The spelling of a path may be another file's name. */
+/**
+ * Returns the block at the hinted location if it has this hash. Tries `file` both literally and unescaped, as either
+ * may exist.
+ */
 export function findHinted(index: PackedIndex, file: string, offset: number, hash: string): number | null {
   if (offset % index.blockBytes !== 0) return null;
   for (const path of [byteStringOfText(file), unescapeBytes(utf8Encode(file))]) {

@@ -1,18 +1,23 @@
-/** Bounds of an index that comes from outside, each with its unit and reason. */
+/** Size limits for indexes, which are untrusted input. */
 
-/** Frame limit of a 0.6.12 server, 101 MiB: no index of its cluster is larger. */
+/**
+ * Maximum size of an index. It equals the frame limit of ciruela 0.6.12, so that implementation never has a larger one.
+ */
 export const INDEX_BYTES_MAX = 101 * 1024 * 1024;
-/** Entries; at about 70 bytes a line a larger index would not fit `INDEX_BYTES_MAX` anyway. */
+/** Maximum number of entries. At about 70 bytes per line, more would exceed `INDEX_BYTES_MAX` anyway. */
 export const ENTRIES_MAX = 2_000_000;
-/** Blocks of all files, some 53 GB: each takes a space and 64 digits. */
+/**
+ * Maximum number of blocks in an image (about 53 GB). Each block takes 65 bytes of the index: a space and 64 hex
+ * digits.
+ */
 export const BLOCKS_MAX = Math.floor(INDEX_BYTES_MAX / 65);
 /** NAME_MAX of Linux file systems. */
 export const NAME_BYTES_MAX = 255;
-/** PATH_MAX of Linux less a base directory in front. */
+/** Maximum path length: Linux's PATH_MAX, minus an allowance for the base directory's own path. */
 export const PATH_BYTES_MAX = 3_072;
-/** Directory levels: keeps recursive readers (`cp -r`, `find`) of the tree alive. */
+/** Maximum directory depth, so that recursive tools such as `cp -r` and `find` can handle the tree. */
 export const DEPTH_MAX = 256;
-/** PATH_MAX, which symlink(2) refuses to exceed. */
+/** Maximum length of a link target. symlink(2) rejects targets that exceed PATH_MAX. */
 export const TARGET_BYTES_MAX = 4_095;
-/** Sizes are numbers: exact up to here. */
+/** Maximum file size: the largest integer that a JavaScript number represents exactly. */
 export const FILE_BYTES_MAX = Number.MAX_SAFE_INTEGER;

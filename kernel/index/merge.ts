@@ -1,6 +1,8 @@
 /**
- * Three trees become one: what two sides have made of the same version. Entries are compared one by one, contents by their
- * hashes. A file's content and its exec bit are two things: one side may change the one, and the other side the other.
+ * Three-way merge of trees: combines the changes that two sides have made to the same base version.
+ *
+ * Entries are compared one by one, and file contents by their block hashes. A file's content and its executable bit are
+ * merged independently, so each side may change one of them without a conflict.
  */
 import type { ByteString } from "../text.ts";
 import {
@@ -17,35 +19,42 @@ import { entryOf, findDirectory, hashesOf, kindOf, ownNameOf, pathOf, sameConten
 
 export type Merged =
   | { readonly ok: true; readonly tree: IndexBody }
-  /** Paths that both sides have changed in different ways; also directories that one removed and the other put something in. */
+  /**
+   * Paths that the two sides changed differently, including directories that one side removed and the other added to.
+   */
   | { readonly ok: false; readonly conflicts: readonly ByteString[] };
 
-/** What one side has sent before, without an answer: it may have become the version that the other side has changed. */
+/** A tree that we uploaded earlier without getting a response. The other side's changes may be based on it. */
 export type SentTree = {
   readonly tree: IndexBody;
-  /** It did. */
+  /** True if this tree is known to have been committed on the servers. */
   readonly wasThere: boolean;
 };
 
-/** What one tree has at a path. */
+/** A reference to a file or link in an index. */
 type Leaf = { readonly index: IndexBody; readonly entry: number };
+/** The contents of one tree at a path: a file or link, a directory, or nothing. */
 type Spot = Leaf | "directory" | null;
-/** `executable` overrules that of the entry. */
+/** The file or link chosen by the merge. If set, `executable` overrides the entry's executable bit. */
 type Kept = Leaf & { readonly executable?: boolean };
 type Choice = Kept | "directory" | "conflict" | null;
-/** How far a tree is read: all but its present directory and the entries before `entry`. */
+/** A cursor that walks through one tree in index order. `entry` is the next entry to read. */
 type Head = {
   readonly index: IndexBody;
-  /** Path of the directory in the order of indexes, where a slash is the least of all bytes; null at the end. */
+  /**
+   * Sort key of the current directory: its path with slashes replaced by NUL, so that they sort first. Null at the end.
+   */
   key: string | null;
   entry: number;
-  /** Own name of that file or link; null when the directory has no more. */
+  /** Base name of the current file or link, or null if the directory has no more. */
   name: ByteString | null;
 };
 
 /**
- * Without `sent` the order of the two sides does not matter. All trees are of one kind.
- * @param sent  by the own side since `base`, the last one first
+ * Merges `own` and `theirs` against `base`. The merge is symmetric unless `sent` is given. All trees must have the same
+ * hash algorithm and block size.
+ *
+ * @param sent  the trees that our side has uploaded since `base`, newest first
  */
 export function mergeTrees(
   base: IndexBody,
@@ -61,7 +70,7 @@ export function mergeTrees(
   };
   const conflicts = new Set<ByteString>();
   const written = new Set<string>();
-  /** Of paths that are a directory in one tree, and a file or link in another. */
+  /** Decisions already made for paths that are a directory in one tree and a file or link in another. */
   const mixed = new Map<ByteString, Choice>();
   for (;;) {
     const key = least(heads.map((head) => head.key));
@@ -103,7 +112,7 @@ function headOf(index: IndexBody): Head {
   return { index, key: "", entry: 0, name: null };
 }
 
-/** From a directory to its first file or link. */
+/** Advances the cursor from a directory to its first file or link. */
 function enter(head: Head): void {
   head.entry += 1;
   head.name = nameAt(head);
@@ -113,13 +122,16 @@ function nameAt({ index, entry }: Head): ByteString | null {
   return entry < index.entryCount && kindOf(index, entry) !== KIND_DIRECTORY ? ownNameOf(index, entry) : null;
 }
 
-/** From the end of a directory to the next one. */
+/** Advances the cursor from the end of a directory to the next directory. */
 function leave(head: Head): void {
   const { index, entry } = head;
   head.key = entry < index.entryCount ? pathOf(index, entry).replaceAll("/", "\0") : null;
 }
 
-/** What a tree has at a path, which it is at or has not as a file or link. */
+/**
+ * Consumes and returns the cursor's file or link if `isAt`. Otherwise the tree has either a directory or nothing at
+ * `path`.
+ */
 function take(head: Head, isAt: boolean, path: ByteString): Spot {
   const { index, entry } = head;
   if (!isAt) return findDirectory(index, path) < 0 ? null : "directory";
@@ -137,8 +149,8 @@ function write(builder: IndexBuilder, name: ByteString, { index, entry, executab
 }
 
 /**
- * What both sides have begun with at a path: the last tree that was there, or a later one that the other side has here. Without such a
- * tree it is the version.
+ * Returns the common ancestor at a path. This is the entry of a newer sent tree if it equals theirs, otherwise that of
+ * the last sent tree known to be committed, and otherwise that of the base version.
  */
 function beforeIn(spots: readonly Spot[], sent: readonly SentTree[]): Spot {
   const [base = null, , theirs = null, ...trees] = spots;
@@ -149,7 +161,7 @@ function beforeIn(spots: readonly Spot[], sent: readonly SentTree[]): Spot {
   return last < 0 ? base : (trees[last] ?? null);
 }
 
-/** The one that was changed; or what both have made of it. */
+/** Merges one path: takes the side that changed, or combines a content change with a change of the executable bit. */
 function chosen(before: Spot, own: Spot, theirs: Spot): Choice {
   if (isSame(own, theirs) || isSame(before, theirs)) return own;
   if (isSame(before, own)) return theirs;

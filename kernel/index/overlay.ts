@@ -1,4 +1,7 @@
-/** One tree over another: what is in both comes from the upper one; and what a path would meet in a tree. */
+/**
+ * Overlays one tree on another, with the upper tree taking precedence, and checks whether a file can be written at a
+ * path.
+ */
 import { assert } from "../assert.ts";
 import type { ByteString } from "../text.ts";
 import { build, copyEntries, createBuilder, type IndexBody } from "./builder.ts";
@@ -7,17 +10,17 @@ import { compareEntries, type Copied, type Run } from "./runs.ts";
 import { findDirectory, findLeaf, kindOf, pathOf } from "./view.ts";
 
 /**
- * The entries of both, in index order. A file or link of the upper tree takes the place of one of the lower; where one
- * has a directory and the other has not, there is no answer: see `obstacleAt`. The lower tree is copied in runs.
+ * Returns the union of two trees. A file or link in `upper` replaces the entry at the same path in `lower`. A path must
+ * not be a directory in only one of the trees; check that with `obstacleAt`. The lower tree is copied in bulk ranges.
  */
 export function overlay(lower: IndexBody, upper: IndexBody): IndexBody {
   return overlaid(lower, upper).tree;
 }
 
-/** The same, with the runs that come from the lower tree. */
+/** Like `overlay`, but also returns the ranges of entries that were copied from the lower tree. */
 export function overlaid(lower: IndexBody, upper: IndexBody): Copied {
   const { hashName, blockBytes } = lower;
-  assert(upper.hashName === hashName && upper.blockBytes === blockBytes, "trees of one kind");
+  assert(upper.hashName === hashName && upper.blockBytes === blockBytes, "both trees have the same hash algorithm and block size");
   const builder = createBuilder(hashName, blockBytes, false, {
     entries: lower.entryCount + upper.entryCount,
     directories: lower.directoryStarts.length + upper.directoryStarts.length,
@@ -32,8 +35,8 @@ export function overlaid(lower: IndexBody, upper: IndexBody): Copied {
   for (let entry = 0; entry < upper.entryCount; entry++) {
     const path = pathOf(upper, entry);
     if (kindOf(upper, entry) === KIND_DIRECTORY)
-      assert(findLeaf(lower, path) < 0, "a directory takes no file's place");
-    else assert(findDirectory(lower, path) < 0, "a file takes no directory's place");
+      assert(findLeaf(lower, path) < 0, "a directory does not replace a file");
+    else assert(findDirectory(lower, path) < 0, "a file does not replace a directory");
     const place = placeOf(lower, copied, upper, entry);
     copyUpTo(place);
     copyEntries(builder, upper, entry, entry + 1);
@@ -44,7 +47,7 @@ export function overlaid(lower: IndexBody, upper: IndexBody): Copied {
   return { tree: build(builder), runs };
 }
 
-/** The first entry, from one on, that does not stand before an entry of another tree. */
+/** Binary search: returns the first entry at or after `from` that does not sort before `entry` of the `other` tree. */
 function placeOf(index: IndexBody, from: number, other: IndexBody, entry: number): number {
   let [low, high] = [from, index.entryCount];
   while (low < high) {
@@ -55,7 +58,7 @@ function placeOf(index: IndexBody, from: number, other: IndexBody, entry: number
   return low;
 }
 
-/** Why a file cannot be written at a path of a tree; null when it can, whether it is there or not. */
+/** Returns the reason why a file cannot be created or overwritten at `path`, or null if it can. */
 export function obstacleAt(
   index: IndexBody,
   path: ByteString,

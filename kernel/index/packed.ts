@@ -1,19 +1,22 @@
 /**
- * A parsed index as flat arrays: transferable between threads without a copy, 32 bytes a block hash, and no object
- * per entry, so that an image of 100 GB (3.3 million blocks) stays within 150 MB. A path is kept as its directory and its
- * own name: with the whole path for each entry, an index of a few MB could take gigabytes.
+ * The in-memory form of an index: a struct of typed arrays.
  *
- * Entries stand in index order: `/` first, each directory followed by its files and links, then its sub-directories.
+ * The arrays can be transferred between threads without copying. With no per-entry objects and 32 bytes per block hash,
+ * the index of a 100 GB image (3.3 million blocks) fits into 150 MB. A path is stored as a directory number and a base
+ * name, because full paths could expand an index of a few megabytes to gigabytes.
+ *
+ * Entries are in index order: `/` first, and each directory followed by its files and links and then by its
+ * subdirectories.
  */
 import type { ImageId } from "../ids.ts";
 import type { ByteString } from "../text.ts";
 
 export const BLOCK_BYTES = 32_768;
 
-/** Of a block's weak sum: `sum_blocks` in `storage/call.ts`. */
+/** Size of a block's weak checksum (see `sum_blocks` in `storage/call.ts`). */
 export const SUM_BYTES = 8;
 
-/** Of the time when an entry was changed: milliseconds since 1970, the least significant byte first. */
+/** Size of an encoded modification time: milliseconds since the Unix epoch, little-endian. */
 export const TIME_BYTES = 8;
 
 export const KIND_DIRECTORY = 0;
@@ -28,7 +31,7 @@ export type PackedIndex = {
   readonly image: ImageId;
   readonly hashName: HashName;
   readonly blockBytes: number;
-  /** Bytes of the index text itself. */
+  /** Size of the serialised index, in bytes. */
   readonly textBytes: number;
   readonly entryCount: number;
   readonly blockCount: number;
@@ -36,29 +39,34 @@ export type PackedIndex = {
   readonly totalBytes: number;
   /** `EntryKind` of each entry. */
   readonly kinds: Uint8Array<ArrayBuffer>;
-  /** Unescaped absolute paths of the directories, one after the other; nothing for the root. */
+  /** The unescaped absolute paths of all directories, concatenated. The root's path is empty. */
   readonly directories: Uint8Array<ArrayBuffer>;
-  /** Offsets into `directories`, one more than there are directories. */
+  /** Start offset of each path in `directories`, plus a final end offset. */
   readonly directoryStarts: Uint32Array<ArrayBuffer>;
-  /** The number, among the directories, of the one that each entry stands in; a directory's is its own. */
+  /** The number of each entry's parent directory. For a directory entry, its own number. */
   readonly directoryOf: Uint32Array<ArrayBuffer>;
-  /** Unescaped own names of files and links, one after the other. */
+  /** The unescaped base names of all files and links, concatenated. */
   readonly names: Uint8Array<ArrayBuffer>;
-  /** entryCount + 1 offsets into `names`; equal neighbours for directories. */
+  /** Start offset of each entry's name in `names`, plus a final end offset. Directories have empty names. */
   readonly nameStarts: Uint32Array<ArrayBuffer>;
-  /** Unescaped link targets, one after the other. */
+  /** The unescaped targets of all links, concatenated. */
   readonly targets: Uint8Array<ArrayBuffer>;
-  /** entryCount + 1 offsets into `targets`; equal neighbours for what is no link. */
+  /**
+   * Start offset of each entry's link target in `targets`, plus a final end offset. Only links have non-empty targets.
+   */
   readonly targetStarts: Uint32Array<ArrayBuffer>;
-  /** Bytes of each file, 0 for directories and links. */
+  /** The size of each file in bytes, and 0 for directories and links. */
   readonly sizes: Float64Array<ArrayBuffer>;
-  /** entryCount + 1 block numbers: entry i has the blocks from firstBlocks[i] up to firstBlocks[i + 1]. */
+  /**
+   * The first block number of each entry, plus a final end: entry `i` has blocks
+   * `[firstBlocks[i], firstBlocks[i + 1])`.
+   */
   readonly firstBlocks: Uint32Array<ArrayBuffer>;
-  /** 32 bytes a block. */
+  /** The hashes of all blocks, concatenated, at 32 bytes each. */
   readonly hashes: Uint8Array<ArrayBuffer>;
 };
 
-/** What an entry says, unpacked one at a time. */
+/** A single index entry, unpacked into an object. */
 export type Entry =
   | { readonly kind: "directory"; readonly path: ByteString }
   | { readonly kind: "file"; readonly path: ByteString; readonly executable: boolean; readonly size: number }

@@ -1,10 +1,14 @@
 /**
- * Parses an index that is mostly like another one, whose text and parsed form are there. Equal lines are found by their bytes, and
- * their entries are copied in runs; only other lines are read.
+ * Incremental index parser: parses an index quickly by reusing a similar one for which we have both the text and the
+ * parsed form.
  *
- * It accepts what the strict parser accepts, and no more. That parser reads each line that is not copied and the first line of each
- * run, so it checks order and doubled names wherever two parts meet. Inside a run the older index has passed these checks. What concerns
- * lines far apart is checked at the end: a name that is both a file and a directory, and the bounds of the whole.
+ * Identical lines are found by comparing bytes, and their entries are copied in bulk. Only the remaining lines are
+ * parsed.
+ *
+ * This parser must accept exactly what the strict parser accepts. The strict parser reads every line that is not copied
+ * and the first line of each copied range, so it checks ordering and duplicates at every boundary. Within a range, the
+ * older index has already passed those checks. Non-local rules are checked at the end: the size limits, and that no
+ * name is both a file and a directory.
  */
 import type { ByteString } from "../text.ts";
 import { build, copyEntries, type IndexBody, type IndexBuilder } from "./builder.ts";
@@ -14,19 +18,24 @@ import { type Cursor, type DigestBytes, openIndex, parseLine, parseRoot, type Wa
 import { compareEntries, type Run } from "./runs.ts";
 import { directoryPathOf, findDirectory, findLeaf, pathOf } from "./view.ts";
 
-/** An index and the very text that it was parsed from. */
+/** A previously parsed index, together with the exact text that it was parsed from. */
 export type Older = { readonly text: Uint8Array; readonly index: IndexBody };
 export type Verified = Older & { readonly index: PackedIndex };
 
-/** `runs`: as `equalRuns` finds them. */
+/** The parsed index, and the ranges it shares with the older one (the same that `equalRuns` would return). */
 export type Alike = { readonly index: PackedIndex; readonly runs: readonly Run[] };
 
 const LF = 0x0a;
 const FOOTER_BYTES = 65;
-/** With more new names than these and a quarter of the older index, the strict parser is as fast. */
+/**
+ * Give up when new paths exceed this number plus a quarter of the older index, because a full parse is then as fast.
+ */
 const NEW_NAMES_FEW = 64;
 
-/** Null where the text is wrong, and where the two have little in common: then the strict parser has the answer. */
+/**
+ * Parses `text` by reusing `before`. Returns null if it is invalid or too different; the caller must then use the
+ * strict parser.
+ */
 export function parseAlike(text: Uint8Array, want: Wanted, digest: DigestBytes, before: Older): Alike | null {
   const opened = openIndex(text, want, digest);
   if (!opened.ok) return null;
@@ -39,7 +48,7 @@ export function parseAlike(text: Uint8Array, want: Wanted, digest: DigestBytes, 
   return parsed.added.some((entry) => isInConflict(index, entry)) ? null : { index, runs: parsed.runs };
 }
 
-/** `added`: entries whose paths the older index lacks. */
+/** The ranges shared with the older index, and (in `added`) the entries whose paths are new. */
 type Lines = { readonly runs: readonly Run[]; readonly added: readonly number[] };
 
 function parseLines(body: Uint8Array, builder: IndexBuilder, { text, index: old }: Older): Lines | null {
@@ -50,7 +59,7 @@ function parseLines(body: Uint8Array, builder: IndexBuilder, { text, index: old 
   const runs: Run[] = [];
   const added: number[] = [];
   let cursor = root.value;
-  let [other, entry] = [0, 0]; // a line of the older text, and its entry
+  let [other, entry] = [0, 0]; // offset of a line in the older text, and its entry number
   for (let at = 0; at < body.length; ) {
     const end = body.indexOf(LF, at);
     if (end < 0 || (at > 0 && parseLine(body, at, end, cursor, builder) !== null)) return null;
@@ -82,7 +91,7 @@ function viewOf({ buffer, byteOffset, length }: Uint8Array): DataView {
   return new DataView(buffer, byteOffset, length);
 }
 
-/** How many bytes are equal from these places on. */
+/** Returns the length of the common prefix of `a` from offset `at` and `b` from offset `other`. */
 function equalBytesAt(a: DataView, at: number, b: DataView, other: number): number {
   const most = Math.min(a.byteLength - at, b.byteLength - other);
   let count = 0;
@@ -91,7 +100,10 @@ function equalBytesAt(a: DataView, at: number, b: DataView, other: number): numb
   return count;
 }
 
-/** After directories were copied. No directory has the number -1: what a new one meets there is found at the end. */
+/**
+ * Rebuilds the parser's cursor after directories were copied. The placeholder -1 defers name conflict checks to the
+ * end.
+ */
 function cursorAtEnd(builder: IndexBuilder): Cursor {
   const path = directoryPathOf(builder, builder.directoryCount - 1);
   const directory = path.split("/").slice(1) as ByteString[];

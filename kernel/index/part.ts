@@ -1,13 +1,18 @@
-/** The part of a tree that some changes can touch, and the rest. A change then costs by its own size, and the rest is copied in runs. */
+/**
+ * Splits a tree into the part that a set of edits can affect and the remainder. The cost of editing then depends on the
+ * size of the edits, because the remainder is copied in bulk.
+ */
 import { build, copyEntries, createBuilder, type IndexBody } from "./builder.ts";
 import type { Copied, Run } from "./runs.ts";
 import { partsOf } from "./tree.ts";
 import { endBelow, entryOfDirectory, findDirectory, findLeaf } from "./view.ts";
 
-/** `isWhole`: with all that is below it. */
+/** A path that an edit refers to. If `isWhole` is true, the edit also affects everything below it. */
 export type Named = { readonly path: string; readonly isWhole: boolean };
 
-/** Both have the directories on the way to each path. All else is in one of them. */
+/**
+ * Splits `index`. Both halves contain the ancestor directories of each named path; every other entry is in exactly one.
+ */
 export function splitTree(
   index: IndexBody,
   named: readonly Named[],

@@ -1,20 +1,20 @@
-/** Blocks of an index as ranges of files: what a disk is asked for, without the index. */
+/** Converts block numbers to byte ranges of files, so that a disk request does not need the index. */
 import type { ByteString } from "../text.ts";
 import type { HashName, PackedIndex } from "./packed.ts";
 import { firstBlockOf, pathOf, placeOfBlock, sizeOf } from "./view.ts";
 
-/** Whole blocks of a file; its last one may be shorter. */
+/** A block-aligned byte range of a file. Only the file's last block may be shorter than the block size. */
 export type Piece = { readonly file: ByteString; readonly offset: number; readonly length: number };
 
 export type Pieces = {
   readonly pieces: readonly Piece[];
-  /** 32 bytes a block, piece after piece. */
+  /** The 32-byte hashes of all the blocks in `pieces`, in order. */
   readonly hashes: Uint8Array;
   readonly blockBytes: number;
   readonly hashName: HashName;
 };
 
-/** The blocks numbered `from` up to before `end`. */
+/** Returns the file ranges and hashes of blocks `[from, end)`. */
 export function piecesOf(index: PackedIndex, from: number, end: number): Pieces {
   const { blockBytes, hashName } = index;
   const pieces: Piece[] = [];

@@ -1,4 +1,4 @@
-/** An index as text, byte for byte as the scanner of 0.6.12 writes it. */
+/** Serialises an index to text that is byte-for-byte identical to the output of ciruela 0.6.12. */
 import { assert } from "../assert.ts";
 import type { ImageId } from "../ids.ts";
 import { utf8Encode } from "../text.ts";
@@ -11,18 +11,21 @@ import { firstBlockOf, kindOf, sizeOf } from "./view.ts";
 const HASH_BYTES = 32;
 const HASH_DIGITS = 2 * HASH_BYTES;
 const [SPACE, NEWLINE, SLASH, ZERO] = [0x20, 0x0a, 0x2f, 0x30];
-const [FILE, EXECUTABLE, LINK] = [0x66, 0x78, 0x73]; // f, x and s
-/** The two digits of each byte, the first in the lower half. */
+const [FILE, EXECUTABLE, LINK] = [0x66, 0x78, 0x73]; // the ASCII codes of "f", "x" and "s"
+/** Lookup table of the two hex digits of each byte value, with the first digit in the low byte. */
 const DIGITS = Uint16Array.from({ length: 256 }, (_, byte) => digitOf(byte >> 4) | (digitOf(byte & 15) << 8));
 
 export function printHeader(hashName: HashName, blockBytes: number): string {
   return `DIRSIGNATURE.v1 ${hashName} block_size=${blockBytes}\n`;
 }
 
-/** The text of another index, with entries that both have: their lines are copied. */
+/** The text of an older index and the ranges it shares with this one. Shared lines are copied instead of formatted. */
 export type Printed = { readonly text: Uint8Array; readonly runs: readonly Run[] };
 
-/** With room for the id; `body` is a part of the text. It is written in place: as lines it would take ten times the room. */
+/**
+ * Serialises an index, leaving the footer blank for `seal`. Writes into one buffer, since strings would take ten times
+ * the memory.
+ */
 export function printUnsealed(
   index: IndexBody,
   older?: Printed,
@@ -43,19 +46,20 @@ export function printUnsealed(
     if (!("first" in part)) text.set(part, at);
     at = "first" in part ? putLines(index, part, text, at) : at + part.length;
   }
-  assert(at === end, "an index is as long as its lines");
+  assert(at === end, "the serialised index has the precomputed length");
   return { text, body: text.subarray(header.length, end) };
 }
 
+/** Writes the image ID into the footer of a serialised index. */
 export function seal(text: Uint8Array, image: ImageId): void {
   text.set(utf8Encode(`${image}\n`), text.length - HASH_DIGITS - 1);
 }
 
-/** Entries to print and lines to copy, in turns. */
+/** Splits the output into alternating parts: ranges of entries to format, and lines to copy from the older text. */
 function partsOf(index: IndexBody, older: Printed | undefined): readonly (Gap | Uint8Array)[] {
   const parts: (Gap | Uint8Array)[] = [];
   const { text = new Uint8Array(), runs = [] } = older ?? {};
-  let [first, line, place] = [0, -1, 0]; // the header is no entry
+  let [first, line, place] = [0, -1, 0]; // start at line -1, because the header line is not an entry
   for (const { before, after, count } of runs) {
     const start = behindLines(text, place, before - line);
     place = behindLines(text, start, count);
@@ -83,7 +87,7 @@ function lengthOfLines(index: IndexBody, { first, end }: Gap): number {
     if (kind === KIND_LINK) length += "   s \n".length;
     else if (kind !== KIND_DIRECTORY) length += "   f \n".length + digitsOf(sizeOf(index, at));
     else if (at === 0)
-      length += "/\n".length; // the root has no bytes among the directories
+      length += "/\n".length; // the root's stored path is empty, but it is printed as "/"
     else {
       const own = directoryOf[at] ?? 0;
       length +=
@@ -99,7 +103,7 @@ function digitsOf(size: number): number {
   return digits;
 }
 
-/** Returns where it ends. */
+/** Writes the lines of a range of entries into `text` at `start`, and returns the end offset. */
 function putLines(index: IndexBody, lines: Gap, text: Uint8Array, start: number): number {
   const { directories, directoryStarts, directoryOf, names, nameStarts, targets, targetStarts } = index;
   const words = new DataView(text.buffer, text.byteOffset, text.length);
@@ -134,7 +138,7 @@ function putSizeAndHashes(index: IndexBody, at: number, text: DataView, start: n
   const size = sizeOf(index, at);
   const first = firstBlockOf(index, at);
   const last = firstBlockOf(index, at + 1);
-  assert(last - first === blocksOf(size, index.blockBytes), "a file has the blocks of its size");
+  assert(last - first === blocksOf(size, index.blockBytes), "a file's block count matches its size");
   let end = start + digitsOf(size);
   for (let digit = end - 1, rest = size; digit >= start; digit--, rest = Math.floor(rest / 10))
     text.setUint8(digit, ZERO + (rest % 10));

@@ -1,18 +1,20 @@
 /**
- * What a server of 0.6.12 requests of an image that takes the place of another one: it keeps a file only if the version before has
- * the same one at the same path, with the same exec bit. Servers of ours find blocks anywhere in that version.
+ * Predicts which blocks a ciruela 0.6.12 server will request when an image replaces another.
+ *
+ * It only reuses a file if the previous version has an identical one at the same path, with the same executable bit.
+ * Our servers can reuse blocks from anywhere in the previous version.
  */
 import type { IndexBody } from "./builder.ts";
 import { equalRuns, gapsOf, type Run } from "./runs.ts";
 import { findFile, firstBlockOf, hashOfBlock, kindOf, pathOf, sameContent, sizeOf } from "./view.ts";
 
-/** A file that is requested, and those of its blocks that the version before has, with their numbers there. */
+/** A file that will be requested, and which of its blocks exist in the previous version (as block number `before`). */
 export type Requested = {
   readonly entry: number;
   readonly blocks: readonly { readonly block: number; readonly before: number }[];
 };
 
-/** @param runs  entries that are known to be equal */
+/** Returns the files that ciruela 0.6.12 will request. `runs` are the ranges of entries known to be unchanged. */
 export function requestedOf(
   tree: IndexBody,
   before: IndexBody,

@@ -1,23 +1,28 @@
 /**
- * What two indexes have in common, as runs of equal entries. Two entries are equal if they have the same path, kind, content and
- * target; two directories are equal if they have the same path, whatever is in them. One changed file of a million gives two runs.
+ * Finds the ranges of consecutive entries that two indexes have in common.
+ *
+ * Files and links are equal if they have the same path, kind, content and target. Directories are equal if they have
+ * the same path, whatever they contain. Changing one file out of a million yields two ranges.
  */
 import type { IndexBody } from "./builder.ts";
 import { KIND_DIRECTORY } from "./packed.ts";
 import { compareOwnNames } from "./view.ts";
 
-/** `count` entries, from the number `before` on in the older index and from `after` on in the newer one. */
+/**
+ * A range of `count` equal entries, starting at entry `before` in the older index and at entry `after` in the newer
+ * one.
+ */
 export type Run = { readonly before: number; readonly after: number; readonly count: number };
 
-/** A tree, and the runs that it has from the tree that it was made of. Other entries may be equal too. */
+/** A derived tree, and the ranges that were copied from its source. Entries outside those ranges may be equal too. */
 export type Copied = { readonly tree: IndexBody; readonly runs: readonly Run[] };
 
-/** The entries from `first` up to before `end`. */
+/** A half-open range `[first, end)` of entry or block numbers. */
 export type Gap = { readonly first: number; readonly end: number };
 
 const SLASH = 0x2f;
 
-/** All equal entries, in index order; no run continues the one before it. Indexes with other hashes or blocks have no run. */
+/** Returns all maximal ranges of equal entries, in order. Returns none if the hash algorithms or block sizes differ. */
 export function equalRuns(before: IndexBody, after: IndexBody): readonly Run[] {
   if (before.hashName !== after.hashName || before.blockBytes !== after.blockBytes) return [];
   const runs: { before: number; after: number; count: number }[] = [];
@@ -30,7 +35,7 @@ export function equalRuns(before: IndexBody, after: IndexBody): readonly Run[] {
       newFolder = after.directoryOf[own] ?? 0;
       folderOrder = compareFolders(before, oldFolder, after, newFolder);
     }
-    // A directory has no own name here, so it stands before its files.
+    // A directory's stored base name is empty, so it sorts before its files.
     const order = folderOrder === 0 ? compareOwnNames(before, old, after, own) : folderOrder;
     if (order === 0 && isEqual(before, oldHashes, old, after, newHashes, own)) {
       if (last.before + last.count === old && last.after + last.count === own) last.count += 1;
@@ -42,7 +47,7 @@ export function equalRuns(before: IndexBody, after: IndexBody): readonly Run[] {
   return runs;
 }
 
-/** The runs from a first index to a third, of those from the first to a second and from that to the third. */
+/** Composes ranges: given those common to indexes A and B, and to B and C, returns those common to A and C. */
 export function chainedRuns(earlier: readonly Run[], later: readonly Run[]): readonly Run[] {
   const runs: Run[] = [];
   for (let [nth, other] = [0, 0]; nth < earlier.length && other < later.length; ) {
@@ -61,7 +66,10 @@ export function chainedRuns(earlier: readonly Run[], later: readonly Run[]): rea
   return runs;
 }
 
-/** What no run covers on one side: removed and changed entries `before`, added and changed ones `after`. */
+/**
+ * Returns the entries that no range covers: removed or changed ones for `before`, and added or changed ones for
+ * `after`.
+ */
 export function gapsOf(runs: readonly Run[], side: "before" | "after", entryCount: number): readonly Gap[] {
   const gaps: Gap[] = [];
   let first = 0;
@@ -73,7 +81,7 @@ export function gapsOf(runs: readonly Run[], side: "before" | "after", entryCoun
   return gaps;
 }
 
-/** The number in the older index of an entry of the newer one; -1 if it is new or changed. */
+/** Maps an entry of the newer index to its number in the older one. Returns -1 if the entry is new or changed. */
 export function entryBefore(runs: readonly Run[], entry: number): number {
   let [low, high] = [0, runs.length - 1];
   while (low <= high) {
@@ -86,7 +94,7 @@ export function entryBefore(runs: readonly Run[], entry: number): number {
   return -1;
 }
 
-/** Index order of two entries. */
+/** Compares two entries in index order. */
 export function compareEntries(a: IndexBody, entry: number, b: IndexBody, other: number): number {
   const order = compareFolders(a, a.directoryOf[entry] ?? 0, b, b.directoryOf[other] ?? 0);
   return order === 0 ? compareOwnNames(a, entry, b, other) : order;
@@ -118,7 +126,7 @@ function isEqual(
   return true;
 }
 
-/** Index order of two directories, by their numbers: a slash is less than any byte of a name. */
+/** Compares two directories, given by number, in index order. A slash sorts before every other byte. */
 function compareFolders(a: IndexBody, own: number, b: IndexBody, other: number): number {
   const start = a.directoryStarts[own] ?? 0;
   const from = b.directoryStarts[other] ?? 0;

@@ -1,34 +1,40 @@
 /**
- * An index travels as its difference to a text that the asking side has. That side cuts its text into sections and sends a sum of each.
- * The other side cuts its own text by the same rule, and answers with the bytes of sections that are new, and where the others are.
+ * Delta transfer of indexes, using content-defined chunking.
  *
- * Sections end where the bytes say so: a line that is added or removed moves no border elsewhere. The answering side needs no older
- * version. What is put together counts by the digest of the whole, so a wrong sum costs one more question and nothing else.
+ * The requester splits an older index text into sections and sends a checksum of each. The responder splits the new
+ * text by the same rule, and replies with the bytes of new sections and the offsets of the sections that the requester
+ * already has. The responder does not need the older version.
  *
- * Source: docs/compatibility.md, "An index as its difference", has both formats.
+ * Section boundaries depend only on nearby bytes, so adding or removing a line does not move boundaries elsewhere. The
+ * reassembled text is verified by its hash, so a checksum collision only costs one more request.
+ *
+ * `docs/compatibility.md` specifies both formats, under "An index as its difference".
  */
 import { INDEX_BYTES_MAX } from "./limits.ts";
 
-/** Sections have 2^bits bytes in the mean: from a line up to 16 KiB. */
+/** The mean section size is 2^bits bytes, and ranges from about one line to 16 KiB. */
 const BITS_MIN = 5;
 const BITS_MAX = 14;
-/** Sums of much shorter sections than a text needs would cost its owner more than they save. */
+/**
+ * Reject checksums whose sections are more than 2^3 times smaller than ideal, since they cost the responder more than
+ * they save.
+ */
 const BITS_FEWER_MAX = 3;
 const SECTION_BYTES_MAX = 0xffff;
-/** A border depends on so many bytes before it. */
+/** Size of the rolling hash window: a section boundary depends on this many preceding bytes. */
 const WINDOW_BYTES = 32;
-/** The id, which no other index has. */
+/** Size of the footer, which is excluded from sections because its image ID never matches another index. */
 const FOOTER_BYTES = 65;
 const SUM_BYTES = 8;
-/** Of the largest index, if all its sections are as short as they may be. */
+/** Maximum size of a checksum list: that of the largest index, if all its sections have the minimum length. */
 export const SECTION_SUMS_BYTES_MAX = 1 + Math.ceil(INDEX_BYTES_MAX / 2 ** (BITS_MAX - 1)) * SUM_BYTES;
 
 const STEP_BYTES = 8;
-/** In the place of an offset: the bytes follow. */
+/** Offset value that marks a literal step, whose bytes follow in the delta. */
 const NEW = 0xffffffff;
 const [GOLDEN, MIXER] = [0x9e3779b1, 0x85ebca6b];
 
-/** The number of bits, then 8 bytes for each section. */
+/** Computes the checksum list of a text: one byte for the section size in bits, then 8 bytes per section. */
 export function sumsOfSections(text: Uint8Array): Uint8Array<ArrayBuffer> {
   const bits = bitsFor(text.length);
   const view = viewOf(text);
@@ -40,7 +46,10 @@ export function sumsOfSections(text: Uint8Array): Uint8Array<ArrayBuffer> {
   return sums;
 }
 
-/** What makes this text of the one that has the sums. Null where they are of no use: the whole text is shorter, or they are none. */
+/**
+ * Computes the delta from the text described by `sums` to `text`. Returns null if `sums` is invalid or the delta saves
+ * nothing.
+ */
 export function differenceOf(text: Uint8Array, sums: Uint8Array): Uint8Array<ArrayBuffer> | null {
   const bits = sums[0] ?? 0;
   const isSound = sums.length % SUM_BYTES === 1 && sums.length <= SECTION_SUMS_BYTES_MAX && bits <= BITS_MAX;
@@ -63,8 +72,8 @@ export function differenceOf(text: Uint8Array, sums: Uint8Array): Uint8Array<Arr
 }
 
 /**
- * The text that a difference makes of another one; null if it is no difference to that. It comes from the network: all of it is checked
- * before memory is reserved, and it may take no more bytes from the older text than that has.
+ * Applies a delta to the older text, or returns null if the delta is invalid. The delta is untrusted, so it is fully
+ * validated before memory is allocated, and it may not copy more bytes than the older text has.
  */
 export function applyDifference(before: Uint8Array, difference: Uint8Array): Uint8Array<ArrayBuffer> | null {
   const bytes = eachPart(before, difference, () => {});
@@ -76,14 +85,15 @@ export function applyDifference(before: Uint8Array, difference: Uint8Array): Uin
   return text;
 }
 
-/** Returns the length of all parts, or null at a step that is wrong. */
+/** Calls `take` for each step of a delta. Returns the total output length, or null if a step is invalid. */
 function eachPart(
   before: Uint8Array,
   difference: Uint8Array,
   take: (from: Uint8Array, offset: number, length: number, at: number) => void,
 ): number | null {
   const view = viewOf(difference);
-  const stepsMax = 2 * (before.length / 2 ** (BITS_MIN - 1)) + 3; // new bytes stand between two old sections
+  // At worst, literal steps alternate with copied sections.
+  const stepsMax = 2 * (before.length / 2 ** (BITS_MIN - 1)) + 3;
   let [bytes, copied] = [0, 0];
   for (let at = 0, steps = 1; at < difference.length; steps++) {
     if (at + STEP_BYTES > difference.length || steps > stepsMax) return null;
@@ -100,7 +110,7 @@ function eachPart(
   return bytes;
 }
 
-/** `offset`: in the new text, or in the older one. */
+/** One delta instruction. `offset` refers to the new text if `isNew` is true, and otherwise to the older text. */
 type Step = { readonly isNew: boolean; readonly offset: number; length: number };
 
 function stepsOf(text: Uint8Array, bits: number, sums: DataView): readonly Step[] {
@@ -129,17 +139,20 @@ function stepsOf(text: Uint8Array, bits: number, sums: DataView): readonly Step[
   return steps;
 }
 
-/** A text: numbers that a stranger has chosen could all fall into one bucket of a map. */
+/** Returns a checksum as a string key, because attacker-chosen numeric keys could all collide in a `Map`. */
 function keyOf(sums: DataView, at: number): string {
   return `${sums.getInt32(at, true)} ${sums.getInt32(at + 4, true)}`;
 }
 
-/** Sums and a changed section take about as many bytes when a section has twice the root of the text's length. */
+/**
+ * Chooses a section size of about twice the square root of the text length, which balances checksums against resent
+ * bytes.
+ */
 function bitsFor(textBytes: number): number {
   return Math.max(BITS_MIN, Math.min(BITS_MAX, 1 + ((32 - Math.clz32(textBytes)) >> 1)));
 }
 
-/** Of all before the footer. */
+/** Returns the end offsets of all sections. The footer is not part of any section. */
 function endsOf(text: Uint8Array, bits: number): readonly number[] {
   const ends: number[] = [];
   const length = text.length - FOOTER_BYTES;
@@ -148,7 +161,10 @@ function endsOf(text: Uint8Array, bits: number): readonly number[] {
   return ends;
 }
 
-/** A section has half of the mean at least. From there on it ends behind one of as many bytes. */
+/**
+ * Finds the end of a section. Sections have at least half the mean size, and the rolling hash adds another half on
+ * average.
+ */
 function endOf(text: Uint8Array, from: number, most: number, bits: number): number {
   const least = from + (1 << (bits - 1));
   const shift = 33 - bits;
@@ -160,7 +176,7 @@ function endOf(text: Uint8Array, from: number, most: number, bits: number): numb
   return most;
 }
 
-/** Six bytes that tell sections apart, and the length. */
+/** Writes a section's checksum: a 6-byte hash followed by a 2-byte length. */
 function putSum(text: DataView, from: number, end: number, into: DataView, place: number): void {
   let one = 0;
   let other = 0;

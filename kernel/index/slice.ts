@@ -1,10 +1,10 @@
-/** A run of entries as an index body of its own, to be digested elsewhere. */
+/** Extracts a range of entries as a standalone index body, so that another thread can hash its files. */
 import type { IndexBody } from "./builder.ts";
 import { firstBlockOf, sizeOf } from "./view.ts";
 
 /**
- * The entries from `from` up to before `to`, numbered from 0. The hashes stay behind: they are what is asked for. The
- * arrays are copies of the length needed, so that nothing else travels with them.
+ * Copies entries `[from, to)` and renumbers them from 0. Block hashes are omitted, because the receiver computes them.
+ * The arrays are exact-size copies, so that transferring them does not take the rest of the index along.
  */
 export function sliceOf(index: IndexBody, from: number, to: number): IndexBody {
   const firstBlock = firstBlockOf(index, from);

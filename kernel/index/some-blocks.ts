@@ -1,9 +1,9 @@
-/** Some blocks of an index that are asked for, read or written together. */
+/** Helpers for batches of blocks that are requested, read or written together. */
 import type { PackedIndex } from "./packed.ts";
 import { type BlockPlace, pathOf } from "./view.ts";
 import type { ByteString } from "../text.ts";
 
-/** Where each of them is, as requests of the disk say it. */
+/** Converts block locations to the parallel arrays of files, offsets and lengths that disk requests use. */
 export function placesOf(
   index: PackedIndex,
   parts: readonly { readonly place: BlockPlace }[],
@@ -25,7 +25,7 @@ export function placesOf(
   };
 }
 
-/** Of each 32 bytes. */
+/** Returns the concatenated 32-byte hashes of the given blocks. */
 export function hashesOfBlocks(index: PackedIndex, blocks: readonly number[]): Uint8Array {
   const hashes = new Uint8Array(blocks.length * 32);
   for (const [at, block] of blocks.entries())
@@ -33,7 +33,7 @@ export function hashesOfBlocks(index: PackedIndex, blocks: readonly number[]): U
   return hashes;
 }
 
-/** How many blocks of these lengths some bytes begin with. */
+/** Returns how many of the blocks with these lengths fit completely into the first `bytes` bytes. */
 export function wholeBlocks(lengths: readonly number[], bytes: number): number {
   let end = 0;
   const lacking = lengths.findIndex((length) => {
@@ -43,7 +43,7 @@ export function wholeBlocks(lengths: readonly number[], bytes: number): number {
   return lacking < 0 ? lengths.length : lacking;
 }
 
-/** One bit for each number, the least significant first. */
+/** Encodes ascending numbers as a bitmap, least significant bit first. */
 export function bitsOf(numbers: readonly number[]): Uint8Array {
   const bits = new Uint8Array(((numbers.at(-1) ?? -1) >> 3) + 1);
   for (const at of numbers) bits[at >> 3] = (bits[at >> 3] ?? 0) | (1 << (at & 7));

@@ -1,12 +1,16 @@
 /**
- * Names that are no text. An index holds paths of any bytes, but a server of 0.6.12 asks for a block by a path in UTF-8:
- * it ends when it cannot write one, and again at each start, since it takes up the same image.
+ * Detects file names that are not valid UTF-8.
+ *
+ * An index allows any bytes in a path, but ciruela 0.6.12 requests blocks by a UTF-8 path. It crashes if it cannot
+ * encode one, and crashes again on every restart because it resumes the same image.
  */
 import { type ByteString, textOfByteString } from "../text.ts";
 import type { IndexBody } from "./builder.ts";
 import { pathOf, sizeOf } from "./view.ts";
 
-/** The path of the first file with content that is not UTF-8, or null. Links and empty files have no blocks. */
+/**
+ * Returns the first non-empty file whose path is not UTF-8, or null. Links and empty files have no blocks and are safe.
+ */
 export function fileWithoutText(index: IndexBody): ByteString | null {
   if (isAscii(index.names) && isAscii(index.directories)) return null;
   for (let entry = 0; entry < index.entryCount; entry++) {
@@ -17,7 +21,7 @@ export function fileWithoutText(index: IndexBody): ByteString | null {
   return null;
 }
 
-/** Four bytes a step: the main thread of a server looks at all names of each version. */
+/** Checks four bytes at a time, because the server's main thread scans every name of every version. */
 function isAscii({ buffer, byteOffset, length }: Uint8Array): boolean {
   const view = new DataView(buffer, byteOffset, length);
   let [at, bits] = [0, 0];

@@ -1,4 +1,4 @@
-/** A tree whose entries come from one or several indexes, to be changed and written out again in index order. */
+/** A mutable tree whose entries come from one or more indexes. It can be edited and then written out as a new index. */
 import { assert } from "../assert.ts";
 import type { ByteString } from "../text.ts";
 import { addDirectory, addFile, addLink, build, createBuilder, type IndexBody } from "./builder.ts";
@@ -6,14 +6,14 @@ import { KIND_DIRECTORY } from "./packed.ts";
 import { entryOf, hashesOf, kindOf, pathOf } from "./view.ts";
 
 export type Leaf =
-  /** `executable` overrules that of the entry. */
+  /** A file or link from an index. Unless null, `executable` overrides the entry's executable bit. */
   | {
       readonly kind: "indexed";
       readonly index: IndexBody;
       readonly entry: number;
       readonly executable: boolean | null;
     }
-  /** Its content is elsewhere: it is left out of what is written. */
+  /** A local file, whose content is stored elsewhere. It is omitted when the tree is written out. */
   | { readonly kind: "local"; readonly number: number; readonly executable: boolean };
 export type Folder = { readonly leaves: Map<string, Leaf>; readonly folders: Map<string, Folder> };
 
@@ -21,7 +21,10 @@ export function newFolder(): Folder {
   return { leaves: new Map(), folders: new Map() };
 }
 
-/** Puts all entries of an index into a tree, over what is there; a directory and something else never meet. */
+/**
+ * Inserts all entries of an index into a tree, overwriting existing files. A directory must not collide with a file or
+ * link.
+ */
 export function putIndex(top: Folder, index: IndexBody): void {
   for (let entry = 0; entry < index.entryCount; entry++) {
     const parts = partsOf(pathOf(index, entry));
@@ -30,18 +33,18 @@ export function putIndex(top: Folder, index: IndexBody): void {
       continue;
     }
     const name = parts.pop();
-    assert(name !== undefined, "only the root has no name");
+    assert(name !== undefined, "only the root has an empty path");
     const folder = makeFolder(top, parts);
-    assert(!folder.folders.has(name), "a file takes no directory's place");
+    assert(!folder.folders.has(name), "a file does not replace a directory");
     folder.leaves.set(name, { kind: "indexed", index, entry, executable: null });
   }
 }
 
-/** The directory that these names lead to; what is missing is made. */
+/** Returns the directory at the given path components, creating it and its parents if necessary. */
 export function makeFolder(top: Folder, parts: readonly string[]): Folder {
   let folder = top;
   for (const part of parts) {
-    assert(!folder.leaves.has(part), "a directory takes no file's place");
+    assert(!folder.leaves.has(part), "a directory does not replace a file");
     const inner = folder.folders.get(part) ?? newFolder();
     folder.folders.set(part, inner);
     folder = inner;
@@ -53,7 +56,10 @@ export function partsOf(path: string): string[] {
   return path.split("/").filter((part) => part !== "");
 }
 
-/** All that comes from indexes, which are of one kind. */
+/**
+ * Writes the tree out as an index, omitting local files. All source indexes must have the same hash algorithm and block
+ * size.
+ */
 export function indexOfTree(top: Folder, { hashName, blockBytes }: IndexBody): IndexBody {
   const builder = createBuilder(hashName, blockBytes);
   const copies: { readonly hashes: Uint8Array; readonly first: number }[] = [];
@@ -62,7 +68,7 @@ export function indexOfTree(top: Folder, { hashName, blockBytes }: IndexBody): I
     addDirectory(builder, (path === "" ? "/" : path) as ByteString);
     for (const [name, leaf] of sorted(folder.leaves)) {
       if (leaf.kind === "local") continue;
-      assert(leaf.index.hashName === hashName && leaf.index.blockBytes === blockBytes, "trees of one kind");
+      assert(leaf.index.hashName === hashName && leaf.index.blockBytes === blockBytes, "all source indexes have the same hash algorithm and block size");
       const entry = entryOf(leaf.index, leaf.entry);
       const own = name as ByteString;
       if (entry.kind === "link") addLink(builder, own, entry.target);

@@ -1,4 +1,4 @@
-/** Reads single facts out of a `PackedIndex`. */
+/** Accessors and lookups for a `PackedIndex`. Entries, directories and blocks are identified by their numbers. */
 import { assert } from "../assert.ts";
 import { type ByteString, byteString, equalBytes, toHex } from "../text.ts";
 import type { BlockHash } from "../ids.ts";
@@ -21,17 +21,17 @@ export function pathOf(index: IndexBody, entry: number): ByteString {
   return directory === "" ? ("/" as ByteString) : directory;
 }
 
-/** By its number among the directories; empty for the root. */
+/** Returns the path of the directory with the given directory number. The root's path is empty. */
 export function directoryPathOf({ directories, directoryStarts }: IndexBody, own: number): ByteString {
   return byteString(directories.subarray(directoryStarts[own], directoryStarts[own + 1]));
 }
 
-/** The last name of a file's or link's path. */
+/** Returns the base name of a file or link. */
 export function ownNameOf(index: IndexBody, entry: number): ByteString {
   return byteString(index.names.subarray(index.nameStarts[entry], index.nameStarts[entry + 1]));
 }
 
-/** Order of the bytes of two own names. */
+/** Compares the base names of two entries in byte order. */
 export function compareOwnNames(a: IndexBody, entry: number, b: IndexBody, other: number): number {
   const [start, from] = [a.nameStarts[entry] ?? 0, b.nameStarts[other] ?? 0];
   const length = (a.nameStarts[entry + 1] ?? 0) - start;
@@ -58,29 +58,29 @@ export function entryOf(index: IndexBody, entry: number): Entry {
   return { kind: "file", path, executable: kind === KIND_EXECUTABLE, size: sizeOf(index, entry) };
 }
 
-/** Files and links: with none of them, a tree is empty or has only empty directories. */
+/** Returns the number of files and links in the index, not counting directories. */
 export function fileCount(index: IndexBody): number {
   return index.entryCount - (index.directoryStarts.length - 1);
 }
 
-/** First block of an entry; the end of its blocks is the first block of the next. */
+/** Returns the number of an entry's first block. Its blocks end where those of the next entry begin. */
 export function firstBlockOf(index: IndexBody, entry: number): number {
   return index.firstBlocks[entry] ?? 0;
 }
 
-/** Hashes of all blocks of an entry, 32 bytes each. */
+/** Returns the concatenated 32-byte hashes of an entry's blocks. */
 export function hashesOf(index: IndexBody, entry: number): Uint8Array {
   return index.hashes.subarray(firstBlockOf(index, entry) * 32, firstBlockOf(index, entry + 1) * 32);
 }
 
-/** Equal bytes in two files of trees that have one block size. */
+/** Returns true if two files have the same content. Both indexes must use the same block size. */
 export function sameContent(a: IndexBody, entry: number, b: IndexBody, other: number): boolean {
   return sizeOf(a, entry) === sizeOf(b, other) && equalBytes(hashesOf(a, entry), hashesOf(b, other));
 }
 
 export type BlockPlace = { readonly entry: number; readonly offset: number; readonly length: number };
 
-/** Where a block belongs: the file, the byte offset in it, and the bytes of the block. */
+/** Returns the location of a block: its file, its byte offset in that file, and its length. */
 export function placeOfBlock(index: IndexBody, block: number): BlockPlace {
   assert(block >= 0 && block < index.blockCount, "a block number is below blockCount");
   let low = 0;
@@ -98,26 +98,26 @@ export function hashOfBlock(index: IndexBody, block: number): BlockHash {
   return toHex(index.hashes.subarray(block * 32, block * 32 + 32)) as BlockHash;
 }
 
-/** The number of the file (not directory, not link) with this absolute path, or -1. */
+/** Returns the entry number of the regular file at this absolute path, or -1 if there is none. */
 export function findFile(index: IndexBody, path: ByteString): number {
   const entry = findLeaf(index, path);
   return index.kinds[entry] === KIND_LINK ? -1 : entry;
 }
 
-/** The same of a file or a link. */
+/** Returns the entry number of the file or link at this absolute path, or -1 if there is none. */
 export function findLeaf(index: IndexBody, path: string): number {
   const slash = path.lastIndexOf("/");
   const directory = slash < 0 ? -1 : findDirectory(index, path.slice(0, slash));
   return directory < 0 ? -1 : findName(index, directory, path.slice(slash + 1));
 }
 
-/** The same by the number of a directory, and a name in it. */
+/** Returns the entry number of the file or link called `name` in the given directory, or -1 if there is none. */
 export function findName(index: IndexBody, directory: number, name: string): number {
   let low = 0;
   let high = name === "" ? -1 : index.entryCount - 1;
   while (low <= high) {
     const middle = (low + high) >> 1;
-    // Of one directory's entries it is itself the first, and has no name here.
+    // Entries are sorted by directory number and then by name. The directory itself comes first, with an empty name.
     const order = (index.directoryOf[middle] ?? 0) - directory || compareName(index, middle, name);
     if (order === 0) return middle;
     if (order < 0) low = middle + 1;
@@ -126,7 +126,7 @@ export function findName(index: IndexBody, directory: number, name: string): num
   return -1;
 }
 
-/** Order of an own name and another one. */
+/** Compares an entry's base name with `name` in byte order. */
 export function compareName({ names, nameStarts }: IndexBody, entry: number, name: string): number {
   const start = nameStarts[entry] ?? 0;
   const length = (nameStarts[entry + 1] ?? 0) - start;
@@ -137,7 +137,7 @@ export function compareName({ names, nameStarts }: IndexBody, entry: number, nam
   return length - name.length;
 }
 
-/** The number among the directories of the one with this path, without a final slash; or -1. */
+/** Returns the directory number for `path`, which has no trailing slash, or -1 if there is no such directory. */
 export function findDirectory(index: IndexBody, path: string): number {
   let low = 0;
   let high = index.directoryStarts.length - 2;
@@ -151,7 +151,7 @@ export function findDirectory(index: IndexBody, path: string): number {
   return -1;
 }
 
-/** The entry of a directory, by its number; the end of the index for the number behind the last one. */
+/** Converts a directory number to its entry number. Returns `entryCount` for the number after the last directory. */
 export function entryOfDirectory({ directoryOf, entryCount }: IndexBody, directory: number): number {
   let [low, high] = [0, entryCount];
   while (low < high) {
@@ -162,10 +162,14 @@ export function entryOfDirectory({ directoryOf, entryCount }: IndexBody, directo
   return low;
 }
 
-/** The entry behind all that is in a directory. @param from  behind its own entry, and not behind the answer */
+/**
+ * Returns the number of the first entry after a directory's subtree.
+ *
+ * @param from  where to start searching: after the directory's own entry, and not after the result
+ */
 export function endBelow(index: IndexBody, directory: number, from: number): number {
   let [low, high] = [from, index.entryCount];
-  // The first look settles it for a directory without others in it.
+  // Probe `from` first, which ends the search at once for a directory that has no subdirectories.
   for (let middle = from; low < high; middle = (low + high) >> 1) {
     if (isWithin(index, directory, index.directoryOf[middle] ?? 0)) low = middle + 1;
     else high = middle;
@@ -184,7 +188,7 @@ function isWithin({ directories, directoryStarts }: IndexBody, outer: number, in
   return true;
 }
 
-/** In index order what is below a directory stands before its next sibling: a slash is less than any byte of a name. */
+/** Compares paths in index order. A slash sorts before every other byte, so a subtree precedes its next sibling. */
 function compareDirectory({ directories, directoryStarts }: IndexBody, own: number, path: string): number {
   const start = directoryStarts[own] ?? 0;
   const length = (directoryStarts[own + 1] ?? 0) - start;

@@ -1,4 +1,7 @@
-/** What comes over connections: requests, answers and announcements. Each goes to the room that it is about. */
+/**
+ * Decodes incoming frames and routes each request, response or notification to its module. Also cleans up when a
+ * connection closes.
+ */
 import { unreachable } from "../assert.ts";
 import { forgetSentIndex } from "../downloads/state.ts";
 import { newsCame } from "../reconcile/offers.ts";
@@ -34,7 +37,8 @@ export function connClosed(node: NodeState, conn: ConnId): void {
   for (const tag of tags) tagFailed(node, tag, "lost");
   for (const download of node.downloads.running.values()) {
     if (images.includes(download.promised.image)) {
-      download.toldMask = null; // whether a client feeds it is told with that
+      // Force a progress message, which also tells peers whether a client is still supplying blocks.
+      download.toldMask = null;
       fetchOuts(node, [{ kind: "progress", download }]);
       fetchOuts(node, sourcesChanged(download, fetchView(node)));
     }
@@ -43,9 +47,9 @@ export function connClosed(node: NodeState, conn: ConnId): void {
 }
 
 export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
-  // A server that is about to end takes no more frames: it may have reported already that nothing is on its way.
+  // Ignore frames during shutdown, because the server may already have reported that no work is in flight.
   if (node.life.phase !== "running" || !isOpen(node.links, conn)) return;
-  if (isResponse(bytes) && !awaitsAnswer(node.links, conn)) return; // it would cost as much as an index
+  if (isResponse(bytes) && !awaitsAnswer(node.links, conn)) return; // decoding it could cost as much as an index
   const decoded = decodeFrame(bytes);
   if (!decoded.ok) {
     trace(node, "frame_refused", { code: decoded.code, detail: decoded.detail });
@@ -83,7 +87,7 @@ export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
 
 function notified(node: NodeState, conn: ConnId, notification: Notification): void {
   if (notification.type === "Follow") {
-    if (!seesAll(node, proofOf(node.links, conn))) return; // a client of a closed cluster
+    if (!seesAll(node, proofOf(node.links, conn))) return; // clients of a closed cluster may not subscribe
     followed(node, conn, notification);
     return newsCame(node, conn, notification);
   }

@@ -1,6 +1,9 @@
 /**
- * What has happened to an image or a directory is said once, here; the table says which rooms hear of it, in this order. A new
- * room, such as one for hooks after a swap, joins by its name in the table.
+ * Domain events: notifies the server's modules when an image is committed, aborted, superseded, removed or re-signed,
+ * or a directory is dropped.
+ *
+ * `HEARS` lists the handlers of each event. They run synchronously, and their order matters. To make a module react to
+ * an event, add its handler to that table.
  */
 import { unreachable } from "../assert.ts";
 import {
@@ -53,20 +56,20 @@ import { refreshMounts } from "../problems/mounts.ts";
 import { type NodeState, trace } from "./state.ts";
 
 export type Fact =
-  /** The image of a download is visible. */
+  /** A download was committed, and its image is now live. */
   | { readonly kind: "committed"; readonly download: Download }
   | { readonly kind: "given_up"; readonly download: Download; readonly reason: string }
-  /** Another version takes the place of a download. */
+  /** A newer version superseded a running download. */
   | { readonly kind: "superseded"; readonly download: Download; readonly by: Rank }
   | { readonly kind: "removed"; readonly removal: Removal }
-  /** A stored image, or one that is being downloaded, has further signatures. */
+  /** A stored image, or an image being downloaded, received additional signatures. */
   | {
       readonly kind: "resigned";
       readonly path: VPath;
       readonly version: Version;
       readonly at: "committed" | "promised";
     }
-  /** A directory is not served any more. */
+  /** A directory is no longer served. */
   | { readonly kind: "directory_gone"; readonly directory: DirectoryConfig };
 
 type Of<Kind extends Fact["kind"]> = Extract<Fact, { kind: Kind }>;
@@ -98,7 +101,7 @@ export function happened<Kind extends Fact["kind"]>(node: NodeState, fact: Of<Ki
   for (const hears of HEARS[fact.kind]) hears(node, fact);
 }
 
-/** Clients that still wait for other servers hear that these will not take the version before any more. */
+/** Notifies clients that are still waiting for the replaced version that the remaining servers will not receive it. */
 function overtaken(node: NodeState, { download: { path, promised } }: Of<"committed">): void {
   const { committed } = getEntry(node.catalog, path);
   if (committed !== null && committed.image !== promised.image)
@@ -138,7 +141,7 @@ function downloads(
   if (kind === "given_up") avoid(node.downloads, download, fact.reason, node.now);
 }
 
-/** What an upload to a path that is not configured is refused with. */
+/** Reason code for uploads to a path that is not configured. */
 const GONE = "no_config";
 
 function dropDownload(node: NodeState, download: Download): void {
@@ -147,14 +150,18 @@ function dropDownload(node: NodeState, download: Download): void {
   heirEnded(node, download, false);
   endFollowing(node, download, false);
   problem(node, `download ${path}`, null);
-  // A commit that runs or has failed may have got to any step: a recovery finds out, when there is one.
+  // Keep the stage if a commit is running or has failed. It may have stopped at any step, which the next recovery will
+  // sort out.
   const request = { kind: "abort", place: placeOf(download), stage: promised.stage } as const;
   if (commitOf(download) === null) cleanUp(node, "abort", request);
   trace(node, "download_aborted", { path, image: promised.image, reason: GONE });
   tellAborted(node, path, promised.image, GONE);
 }
 
-/** Before the hooks and the catalog: what is known of the version that was replaced is known there. */
+/**
+ * Updates the retained versions. Must run before the hook and catalog handlers, which discard the replaced version's
+ * details.
+ */
 function history(
   node: NodeState,
   fact: Of<"committed" | "given_up" | "superseded" | "removed" | "directory_gone">,
@@ -163,7 +170,8 @@ function history(
     case "committed":
       return keepReplaced(node, fact.download);
     case "given_up":
-      // These causes may be temporary. The complete tree stays, so that it can be released again without its uploader.
+      // These failures may be temporary. Retain the complete tree, so that it can be released again without its
+      // uploader.
       if (fact.reason === CANARY_FAILED) keepUnreleased(node, fact.download);
       if (fact.reason === CHECK_REFUSED || fact.reason === CHECK_FAILED) keepAfterCheck(node, fact.download);
       return;
@@ -216,8 +224,8 @@ function catalog(
 }
 
 /**
- * An image that was not on the disk at the start is here again. Or nothing fetches it: from now on it counts as never here, since
- * it would keep out what others have.
+ * Updates an image that was missing from the disk at startup. Either it was restored, or its download was aborted. In
+ * that case it is removed from the catalog, because its entry would block the versions that peers have.
  */
 function missing(node: NodeState, { kind, download: { path } }: Of<"committed" | "given_up">): void {
   if (kind === "committed") missingOver(node, path);
@@ -254,7 +262,8 @@ function problems(
     case "committed":
     case "removed": {
       const { path, directory } = fact.kind === "committed" ? fact.download : fact.removal;
-      // A suspicion that has come during the commit of a large image may be about a file that the commit has not read.
+      // Scrub again if damage was suspected during the commit, because a commit that recycles a tree does not verify
+      // every file.
       if (node.scrub.damaged.has(path) && node.chores.lineages.has(path)) scrubFirst(node.scrub, [path]);
       scrubForget(node.scrub, path);
       forgetLack(node, path);
@@ -284,7 +293,7 @@ function chores(
   }
   if (fact.kind === "directory_gone") {
     forgetLineages(node, ({ key }) => key === fact.directory.key);
-    // The directory is looked at anew once they are gone.
+    // Delete the old trees now, because the directory cannot be scanned again until they are gone.
     endGrace(node, ({ path }) => keyOf(path) === fact.directory.key);
     return;
   }
@@ -326,7 +335,7 @@ function receipts(node: NodeState, fact: Of<"committed" | "given_up" | "supersed
   tellAborted(node, path, promised.image, reason);
 }
 
-/** What a client hears whose version has given way to another one. */
+/** Returns the reason code that is sent to a client whose version was replaced by version `by`. */
 function whyReplaced(node: NodeState, path: VPath, version: Rank, by: Rank): string {
   const hasFailed = (canaryOf(node, path, version)?.failed ?? null) !== null;
   if (hasFailed) return CANARY_FAILED;
@@ -349,8 +358,8 @@ function reconcile(node: NodeState, fact: Of<"removed" | "directory_gone">): voi
   if (fact.kind === "directory_gone") return forgetBasesOf(node.reconcile, fact.directory.key);
   const { path, directory } = fact.removal;
   const base = parentOf(path);
-  // Listings that were already reconciled may now offer something: another image that conflicted with the removed one, or the
-  // removed image itself, if the keep list came to name it during the removal.
+  // Listings that were already reconciled may now offer something new: another image that conflicted with the removed
+  // one, or the removed image itself if it was added to the keep list during the removal.
   const mayWantPath = directory.appendOnly || isListed(node.retention, path);
   if (mayWantPath && base !== null) forgetContained(node.reconcile, base);
 }

@@ -1,4 +1,7 @@
-/** Between gossip and the rest of the node: what we have to say, and what follows from what others say. */
+/**
+ * Connects gossip to the rest of the server: collects the state to gossip, and routes incoming datagrams to their
+ * modules.
+ */
 import { unreachable } from "../assert.ts";
 import { basesOf, getEntry, offered } from "../catalog/catalog.ts";
 import type { Event } from "../event.ts";
@@ -51,11 +54,11 @@ import { isStalled } from "../standstill/paths.ts";
 import { packetOf } from "../trust/incoming.ts";
 import { type NodeState, trace } from "./state.ts";
 
-/** Packets that one packet brings about: its sender's address may be made up. */
+/** Maximum number of replies to one packet. This limits amplification, since the sender address may be spoofed. */
 const TOLD_AT_ONCE_MAX = 8;
 const NO_FEATURES: Features = [];
 
-/** The image that others may hear of; null also while a hook has not ended. */
+/** Returns the image to advertise as complete at a path. Null if there is none, or if its hook is still pending. */
 function completeAt(node: NodeState, path: VPath): ImageId | null {
   const image = offered(getEntry(node.catalog, path));
   return image === null || isOwing(node, path, image) ? null : image;
@@ -77,7 +80,7 @@ export function newsOf(node: NodeState): News {
   const complete: (readonly [VPath, ImageId])[] = [];
   for (const path of wantedElsewhere(node.gossip.view)) {
     const image = completeAt(node, path);
-    // Of a command that has failed only a `Complete` can tell.
+    // Omit images whose `after` hook failed, because only a `Complete` message can carry the failure.
     if (image !== null && reportOf(node, path, image)?.after !== "failed") complete.push([path, image]);
   }
   return {
@@ -121,14 +124,15 @@ function packetCame(node: NodeState, from: Address, bytes: Uint8Array): void {
   if (place !== null && packet.ask !== undefined) answerPlace(node.gossip.view, place, packet.ask, node.out);
   if (place !== null && packet.answers !== undefined) answersHeard(place, packet.answers);
   if (peer !== null && packet.config !== undefined) configDigestHeard(node, peer, packet.config);
-  // Without them it speaks none any more: another program may have taken its place.
+  // A packet without features resets the peer's features, since the peer may now be running a different release.
   if (peer !== null && packet.message.type === "BaseDirs") {
     if (packet.features === undefined && peer.features?.length !== 0) forgetDialect(node, peer.address);
     peer.features = packet.features ?? NO_FEATURES;
     peer.zone = packet.zone ?? null;
   }
   gossiped(node, packet.message, at, peer);
-  // The sender's idea of our configuration is wrong: it is told, at a bounded rate, and with what it has just told of its own.
+  // The sender has an outdated digest of our configuration, so send it ours (rate-limited). This comes last, to reflect
+  // the packet just processed.
   if (
     place !== null &&
     packet.yourConfig !== node.directories.digest &&
@@ -145,7 +149,9 @@ function packetCame(node: NodeState, from: Address, bytes: Uint8Array): void {
     );
 }
 
-/** Dropped, unless it shows that its sender is a listed server: then the next ones count. */
+/**
+ * Handles a datagram from an unlisted address. It is dropped, but may prove that the address belongs to a listed peer.
+ */
 function unlisted(node: NodeState, from: Address, bytes: Uint8Array): void {
   const { config } = node;
   const { view } = node.gossip;
@@ -171,7 +177,8 @@ function unlisted(node: NodeState, from: Address, bytes: Uint8Array): void {
 function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: Peer | null): void {
   switch (message.type) {
     case "BaseDirs": {
-      if (peer !== null && message === node.gossip.agreed && isSilent(peer)) return; // nearly always, in a cluster at rest
+      // Fast path: the usual case in an idle cluster.
+      if (peer !== null && message === node.gossip.agreed && isSilent(peer)) return;
       let agrees = isAtRest(message);
       for (const [base, digest] of message.baseDirs) {
         if (ownDigest(node, base) === digest) continue;
@@ -189,10 +196,12 @@ function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: 
       replaceRecord(node.gossip.view, peer, message);
       for (const [path, { image }] of peer.inProgress) trackDownload(node, peer, path, image);
       for (const [path, image] of message.complete) {
-        // What its hooks have said comes with a `Complete`, in a moment: else a client would hear that it has checked nothing.
+        // Wait for the peer's `Complete` message, which carries its hook results. Otherwise the client would think that
+        // no hooks ran.
         const isEarly = known.get(path) !== image && speaksFeature(peer, "hooks");
         if (isEarly && !isLarge(node.gossip.view)) continue;
-        // Peers repeat it in each round; the acknowledgement helps only a peer that believes that a client waits for it here.
+        // Peers repeat this in every round. In a large cluster, acknowledge it only if the peer may think that a client
+        // is waiting here.
         if (!isLarge(node.gossip.view) || mayBeAwaited(node.watch, path, node.now.mono))
           answerComplete(node, peer, path, image, {});
         else forwardReceipt(node, peer, path, image, {});
@@ -243,7 +252,10 @@ function addWatches(node: NodeState, path: VPath, machines: readonly MachineId[]
   for (const machine of machines) watchHeard(node.gossip.view, machine, path);
 }
 
-/** A peer waits for paths that are here already: some are said at once, all of them by the rounds that follow. */
+/**
+ * Notifies a peer of complete images that its clients are waiting for. A few are sent now, and the rest in later gossip
+ * rounds.
+ */
 function tellPresent(node: NodeState, peer: Peer): void {
   let told = 0;
   for (const path of [...peer.watching].toSorted(compareVPath)) {
@@ -260,8 +272,9 @@ function hasNoSlice(mask: number): boolean {
 }
 
 /**
- * Tells a peer that has no block yet that all blocks are here, so that it need not ask around. A server with a part of them
- * stays quiet: all beginners would ask the few first ones, and a large image spreads best when each server has another part.
+ * Notifies a peer that has no blocks yet that this server has all of them, which saves it from probing for a source. A
+ * server with only some blocks stays silent. Otherwise all new downloads would crowd onto the first few servers,
+ * whereas a large image spreads best when each server has a different part.
  */
 function offer(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
   if (completeAt(node, path) === image)
@@ -280,7 +293,7 @@ function offer(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
 
 function answerComplete(node: NodeState, peer: Peer, path: VPath, image: ImageId, said: Said): void {
   if (levelOf(path) < 1) return;
-  // A peer that hears no acknowledgement says it again, and by then has run the command once more.
+  // Acknowledge only a forwarded receipt. Otherwise the peer repeats its message, by which time it has rerun the hook.
   if (!forwardReceipt(node, peer, path, image, said)) return;
   sendTo(node.gossip.view, peer, { type: "CompleteAck", path }, node.out);
 }

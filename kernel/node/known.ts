@@ -1,4 +1,7 @@
-/** Names of fields by which the states of two equal servers are compared: the simulator does so after each event. */
+/**
+ * Lists the state fields that need special treatment when the simulator compares two server states, as it does after
+ * every event. Fields are matched by name at any depth.
+ */
 import type { BaseDir, Catalog } from "../catalog/catalog.ts";
 import type { GossipState } from "../gossip/state.ts";
 import type { RoundState } from "../gossip/rounds.ts";
@@ -19,7 +22,7 @@ type Field =
 
 const fields = (...names: readonly Field[]): ReadonlySet<string> => new Set(names);
 
-/** Maps and sets without an order: a machine that chooses among their members has to sort them first. */
+/** Maps and sets whose iteration order must not matter. Code that chooses among their elements must sort them first. */
 export const UNORDERED = fields(
   "listed",
   "hosts",
@@ -36,7 +39,9 @@ export const UNORDERED = fields(
   "dirty",
 );
 
-/** Given once and never changed, or made of the rest and of what came. */
+/**
+ * Fields that are left out of state comparisons, because they are constant or derived from other state and from inputs.
+ */
 export const DERIVED = fields(
   "agreed",
   "arrived",

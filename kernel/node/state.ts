@@ -1,4 +1,7 @@
-/** What a server knows: a part for each room, which alone changes it; all may read it. */
+/**
+ * The complete state of a server, with one part per module. Any module may read any part, but only the owning module
+ * may modify it.
+ */
 import type { CanaryState } from "../canary/state.ts";
 import type { Catalog, Promised } from "../catalog/catalog.ts";
 import type { ChoresState, ChoresWaiting } from "../chores/state.ts";
@@ -30,11 +33,11 @@ import type { TrustState, TrustWaiting } from "../trust/state.ts";
 import type { Listing } from "../wire/signed-state.ts";
 
 export type NodeState = {
-  /** Replaced as a whole when the operator changes it. */
+  /** The server's configuration. It is replaced as a whole on reload. */
   config: Config;
-  /** The time of the event that `step` handles. */
+  /** The time of the event that `step` is handling. */
   now: Now;
-  /** The effects of that event so far, in order; empty between two events. */
+  /** Effects produced by the current event so far, in order. Empty between events. */
   out: Effect[];
   readonly life: Life;
   readonly catalog: Catalog;
@@ -58,23 +61,23 @@ export type NodeState = {
   readonly standstill: StandstillState;
 };
 
-/** Between the start of a server and its end: what it draws, and all that it waits for. */
+/** Per-process state: the random generator, outstanding operations, lifecycle phase and timers. */
 export type Life = {
   readonly prng: Prng;
   readonly operations: Operations<Waiting>;
   phase: "starting" | "running" | "stopping" | "failed";
   isStarted: boolean;
   startedAt: MonoMs;
-  /** As it was in the last round: status pages have no other one. */
+  /** The clock reading at the last gossip round. Status pages use it as the current time. */
   clock: Now;
   sweepAt: MonoMs;
   pollAt: MonoMs;
 };
 
-/** What waits for an answer over a link. */
+/** Identifies the purpose of an outstanding RPC request, so that its response can be routed. */
 export type Tag = DownloadTag | LegacyPushTag | { readonly kind: "listing"; readonly key: string };
 
-/** What waits for the disk, a verification, a digest or a page. */
+/** The context of an outstanding disk request, signature verification, hash computation or HTTP request. */
 export type Waiting =
   | DirectoriesWaiting
   | DownloadWaiting
@@ -113,11 +116,12 @@ export function createLife(prng: Prng, now: Now): Life {
   };
 }
 
-/** Peers are asked for their base directories at once. */
+/** Schedules a poll of peers' base directories for the next gossip round. */
 export function pollSoon(life: Life, now: Now): void {
   life.pollAt = now.mono;
 }
 
+/** Ensures that the next periodic sweep runs no later than `at`. */
 export function sweepBy(life: Life, at: number): void {
   life.sweepAt = Math.min(life.sweepAt, at) as MonoMs;
 }
@@ -126,12 +130,14 @@ export function enter(life: Life, phase: Life["phase"]): void {
   life.phase = phase;
 }
 
+/** Issues a disk request. `waiting` is handed back with its result. */
 export function disk(node: NodeState, waiting: Waiting, request: DiskRequest): void {
   const op = operation(node.life.operations, waiting);
   diskAsked(node.standstill.disks, op, request);
   node.out.push({ kind: "disk", op, request });
 }
 
+/** Emits a structured log event. */
 export function trace<Event extends LogEvent>(
   { out }: NodeState,
   mark: Event,

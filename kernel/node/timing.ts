@@ -1,4 +1,7 @@
-/** What a server does by the clock: rounds, about one a second, and sweeps while something is on its way. */
+/**
+ * A server's timers: the gossip round, which drives all periodic work about once per second, and a faster sweep that
+ * runs while requests, downloads or deletions are outstanding.
+ */
 import { collectIndexes } from "../chores/indexes.ts";
 import { beginRound, expireDeleted } from "../gossip/state.ts";
 import { tellCanaries } from "../canary/canary.ts";
@@ -41,7 +44,7 @@ import { lookAtTrust } from "../trust/problems.ts";
 import { endExpired } from "../trust/revoked.ts";
 import { tagFailed } from "./connections.ts";
 
-/** The earliest moment at which a `wake` is useful. */
+/** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
 export function wakeAt(node: NodeState): MonoMs {
   if (!node.life.isStarted) return node.life.startedAt;
   if (node.life.phase === "starting" && !isLooking(node))

@@ -1,10 +1,13 @@
 /**
- * Whether the clock of this server agrees with those of its peers. Every answer over HTTP says what the clock of the other
- * end shows; a few peers are asked besides, so that there is always more than one to compare with.
+ * Detects whether this server's clock is skewed relative to its peers.
  *
- *   unknown -> asked -> known for ten minutes -> unknown
+ * Every HTTP response carries the sender's time. We also probe a few peers, so that there is always more than one
+ * sample.
  *
- * One that is off finds most of its peers off, and by as much. A single peer decides nothing, since it may be the one.
+ *   no sample -> probed -> sample valid for ten minutes -> no sample
+ *
+ * We report a problem only if a majority of the sampled peers differ from us in the same direction. A single peer
+ * decides nothing, because its own clock may be the wrong one.
  */
 import { peersOf } from "../gossip/view.ts";
 import type { Address, MonoMs, UnixMs } from "../ids.ts";
@@ -14,17 +17,19 @@ import { rfc3339 } from "../rfc3339.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 
-/** Clocks that are compared: most of five are as good as most of a thousand. */
+/** Number of peer clocks to sample. A majority of five is as informative as a majority of a thousand. */
 const PEERS_MAX = 5;
 const PEERS_MIN = 2;
 const LASTING_MS = 600_000;
 const ASK_MS = 2_000;
-/** Signatures may be five minutes ahead: an operator knows of it before they are refused. */
+/**
+ * The skew that is reported. Signatures may be five minutes ahead, so the operator is warned before any is rejected.
+ */
 const APART_MS = 60_000;
-/** The shortest page that servers of 0.6.12 have too. */
+/** The page that clock probes fetch. It is the smallest one that 0.6.12 also serves. */
 const PAGE = "/configs/";
 
-/** The answer of a peer has come, whatever it was asked for. */
+/** Records the time in a peer's HTTP response, whichever page was requested. */
 export function clockRead(node: NodeState, address: Address, date: UnixMs | undefined): void {
   const machine = node.gossip.view.listed.get(address)?.occupant?.machine;
   const { read } = node.peers.clocks;
@@ -34,7 +39,7 @@ export function clockRead(node: NodeState, address: Address, date: UnixMs | unde
   compare(node);
 }
 
-/** Once a round. */
+/** Expires old clock samples, and probes another peer if more are needed. Called once per gossip round. */
 export function lookAtClocks(node: NodeState): void {
   const { clocks } = node.peers;
   const { view } = node.gossip;
@@ -63,7 +68,7 @@ function compare(node: NodeState): void {
     clocks.told = null;
     return problem(node, "clocks of peers", null);
   }
-  if (clocks.told !== null && Math.abs(clocks.told - middle) < APART_MS) return; // the same, with other times
+  if (clocks.told !== null && Math.abs(clocks.told - middle) < APART_MS) return; // the same skew is already reported
   clocks.told = middle;
   const [own, theirs] = [node.now.wall, node.now.wall + middle].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
   const what = `this server's clock shows ${own}, but ${apart.length} of ${ahead.length} peers show about ${theirs}`;

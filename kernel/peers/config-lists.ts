@@ -1,9 +1,11 @@
 /**
- * What peers are configured for. A list that fits into a packet comes in one; of a longer one a server of ours tells the
- * digest, and the list is read from its status page, once for all peers that are configured alike.
+ * Learns which directories each peer is configured for.
  *
- *   digest heard -> our own, or another peer's: known
- *                -> any other: asked for in the next round -> known, or told again by the peer
+ * A list that fits into a packet arrives by gossip. For a longer list, a peer sends only its digest (0.6.12 does not do
+ * this), and we fetch the list from its `/configs/` page. One fetch serves all peers with the same digest.
+ *
+ *   digest received -> equals ours or another peer's: list known
+ *                   -> otherwise: fetched in the next round -> list known, or the peer sends the digest again
  */
 import { type Peer, peersOf } from "../gossip/view.ts";
 import { type Address, type Digest, type VPath, parseVPath } from "../ids.ts";
@@ -13,19 +15,22 @@ import { compareText } from "../text.ts";
 import { digestOfConfigList } from "../wire/state-file.ts";
 import type { NodeState } from "../node/state.ts";
 
-/** Lists that are on their way at once. */
+/** Maximum number of config lists that are fetched concurrently. */
 const ASKED_MAX = 8;
-/** Ten thousand directories with names of any length. */
+/** Size limit for a `/configs/` page, enough for ten thousand directories with names of maximum length. */
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 
 export function configListHeard(node: NodeState, peer: Peer, paths: readonly VPath[]): void {
-  // Most peers are configured as we are: of a thousand, each has the same.
+  // Share our own set if the peer's list is identical, as it usually is. This saves memory in a large cluster.
   const isOwn = isOwnConfig(node, paths);
   peer.configs = isOwn ? node.directories.paths : configsOf(node, paths);
-  peer.configDigest = isOwn ? node.directories.digest : digestOfConfigList(paths); // of all: what is asked is whether it arrived
+  // The digest covers the untruncated list, so that it matches the peer's.
+  peer.configDigest = isOwn ? node.directories.digest : digestOfConfigList(paths);
 }
 
-/** Of a peer's list all that is here, too, which our own configuration bounds; the rest is of use to status pages alone. */
+/**
+ * Truncates a peer's list. Keeps every directory that we also serve, but limits the rest, which only status pages use.
+ */
 function configsOf(
   { config, directories: { paths: own } }: NodeState,
   paths: readonly VPath[],
@@ -52,7 +57,10 @@ export function configDigestHeard(node: NodeState, peer: Peer, digest: Digest): 
   node.peers.configNews.set(peer.address, { digest, isAsked });
 }
 
-/** Once a round, because a forged datagram must not cause a request. */
+/**
+ * Fetches unknown config lists. This runs once per gossip round, so that a forged datagram cannot trigger a request
+ * directly.
+ */
 export function askForConfigs(node: NodeState): void {
   const { configNews } = node.peers;
   if (configNews.size === 0) return;
@@ -65,7 +73,7 @@ export function askForConfigs(node: NodeState): void {
     if (asked.has(digest)) continue;
     const peer = node.gossip.view.listed.get(address)?.occupant ?? null;
     configNews.delete(address);
-    if (peer !== null) configDigestHeard(node, peer, digest); // another peer may have told it since
+    if (peer !== null) configDigestHeard(node, peer, digest); // another peer may have supplied the list since
     if (!configNews.has(address)) continue;
     configNews.set(address, { digest, isAsked: true });
     asked.add(digest);
@@ -74,7 +82,10 @@ export function askForConfigs(node: NodeState): void {
   }
 }
 
-/** Without an answer the peer tells its digest again, since we go on saying that we do not know its list. */
+/**
+ * Handles a peer's `/configs/` page. A failure needs no retry: the peer resends its digest while we report its list as
+ * unknown.
+ */
 export function readConfigs(node: NodeState, address: Address, body: Uint8Array | null): void {
   node.peers.configNews.delete(address);
   const peer = node.gossip.view.listed.get(address)?.occupant ?? null;

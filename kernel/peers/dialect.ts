@@ -1,10 +1,12 @@
 /**
- * Which listed servers run our program, as their status pages show. A server of 0.6.12 ends at an image with a file whose path is
- * not UTF-8, and again at each start. So such an image is taken only after all listed servers have shown that they are ours, and
- * its index is given only to those that have. A server may go back to 0.6.12: each connection from or to its machine that begins or
- * ends is a reason to ask it again.
+ * Detects from their status pages which listed servers run this implementation rather than 0.6.12.
  *
- * 0.6.12 ends because it cannot encode such a path as the hint of a block request.
+ * A 0.6.12 server crashes on an image with a file name that is not UTF-8, because it cannot encode the name as the hint
+ * of a block request, and it crashes again at every start. We therefore accept such an image only once all listed
+ * servers are known to be newer, and send its index only to such servers.
+ *
+ * A server can be downgraded at any time. Any connection with its host that opens or closes therefore invalidates the
+ * result.
  */
 import { type Address, type ConnId, type MonoMs, type VPath, hostOf } from "../ids.ts";
 import { operation } from "../operations.ts";
@@ -14,18 +16,21 @@ import type { NodeState } from "../node/state.ts";
 
 const ASKED_MAX = 32;
 const AGAIN_MS = 1_000;
-/** An answer counts so long at least: else clients that connect from there all the time would keep each image out. */
+/**
+ * Minimum lifetime of a probe result. Without it, clients that keep connecting from a peer's host could block images
+ * forever.
+ */
 const FRESH_MS = 5_000;
-/** Answers of servers that are in no list; beyond that all of them are asked anew. */
+/** Maximum number of cached results for unlisted servers. At the limit, all of those results are discarded. */
 const UNLISTED_MAX = 256;
 
-/** Whether every listed server can hold names of any bytes. */
+/** Returns true if every listed server is known to support file names that are not UTF-8. */
 export function allTakeBytes(node: NodeState): boolean {
   for (const address of node.gossip.view.listed.keys()) if (!isShown(node, address)) return false;
   return true;
 }
 
-/** The listed servers that have not shown that they are ours, sorted. */
+/** Returns the sorted addresses of the listed servers that may be running 0.6.12. */
 function unshown(node: NodeState): readonly Address[] {
   return [...node.gossip.view.listed.keys()]
     .filter((address) => !isShown(node, address))
@@ -39,14 +44,19 @@ function isShown(node: NodeState, address: Address): boolean {
   return dialect.askedAt >= dialect.doubtedAt || node.life.clock.mono - dialect.askedAt < FRESH_MS;
 }
 
-/** A connection with a program on that machine has begun or ended: another program may be the server there now. */
+/**
+ * Invalidates the results for a host after a connection with it opens or closes, because its server may have been
+ * replaced.
+ */
 export function doubtDialects({ peers: { dialects }, now }: NodeState, place: Address | undefined): void {
   if (dialects.size === 0 || place === undefined) return;
   const host = hostOf(place);
   for (const [address, dialect] of dialects) if (hostOf(address) === host) dialect.doubtedAt = now.mono;
 }
 
-/** A packet of a listed server says no more that it speaks features: 0.6.12 has taken its place, or all are switched off. */
+/**
+ * Forgets a server's result when its gossip stops offering features: it was downgraded, or has disabled all of them.
+ */
 export function forgetDialect({ peers: { dialects } }: NodeState, address: Address): void {
   dialects.delete(address);
 }
@@ -55,7 +65,7 @@ function isOwn({ peers, gossip }: NodeState, address: Address): boolean {
   return peers.ownAddresses.has(address) || gossip.view.selfTold.has(address);
 }
 
-/** An image has such a name: asks those that have not shown what they are. */
+/** Probes every listed server that may be running 0.6.12. Called when an image has a file name that is not UTF-8. */
 export function askDialects(node: NodeState): void {
   for (const address of unshown(node)) askDialect(node, address);
 }
@@ -82,18 +92,18 @@ export function readDialect(node: NodeState, address: Address, body: Uint8Array 
   dialect.isAsked = false;
   const page = pageOf(body);
   if (page !== null) dialect.isOurs = isOfOurs(page);
-  askDialects(node); // of a large cluster the next ones
+  askDialects(node); // in a large cluster, probe the next servers
 }
 
-/** Of those that are in no list, or not any more. */
+/** Discards the results for servers that are not, or are no longer, in the peer list. */
 export function forgetDialects({ peers: { dialects }, gossip: { view } }: NodeState): void {
   for (const address of dialects.keys()) if (!view.listed.has(address)) dialects.delete(address);
 }
 
 /**
- * Whether a server that asks for an index may get names of any bytes: it has shown since it connected that it is ours, so
- * that 0.6.12 is known that was put in its place. If not, it is asked, and its next question finds the answer. A server that
- * is in no list is asked at the port that all have.
+ * Returns true if the server on this connection may be sent an index with non-UTF-8 names. It must have been probed
+ * since it connected, so that a downgrade is noticed. Otherwise we probe it now, in time for its next request. An
+ * unlisted server is probed on our own port.
  */
 export function takesBytes(node: NodeState, conn: ConnId): boolean {
   const line = node.links.conns.get(conn);
@@ -113,7 +123,7 @@ function hasShownSince({ peers: { dialects } }: NodeState, address: Address, at:
   return dialect?.isOurs === true && dialect.askedAt >= at;
 }
 
-/** For the operator: why an image with such a name does not come. */
+/** Returns the message that tells the operator why an image with a non-UTF-8 file name is not accepted. */
 export function wordsOfNoText(node: NodeState, path: VPath, file: string): string {
   // The peer may have identified itself since the stage was refused.
   const [first = "a server listed in peers.txt", ...others] = unshown(node);

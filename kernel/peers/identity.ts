@@ -1,9 +1,11 @@
 /**
- * Finds the machine id of the server at a known address. A datagram's sender can be made up, so another machine id in one is
- * only a reason to ask there over TCP; a server that was reinstalled confirms its new id. Our own id comes from ourselves,
- * where our address is listed, or from a copy of this machine.
+ * Verifies the machine ID of the server at a listed address.
  *
- * The question is the page `/status/`, because 0.6.12 has that as well.
+ * The sender of a datagram can be forged, so an unexpected machine ID in one only prompts us to check over TCP. A
+ * reinstalled server then confirms its new ID. A datagram with our own ID comes either from ourselves, if our address
+ * is listed, or from a clone of this machine.
+ *
+ * The check fetches `/status/`, which 0.6.12 also serves.
  */
 import { type ListedAddress, heardSelf, identityAnswered, mayAskIdentity } from "../gossip/view.ts";
 import type { Address } from "../ids.ts";
@@ -11,7 +13,9 @@ import { operation } from "../operations.ts";
 import { machineIn, pageOf } from "../page.ts";
 import { type NodeState, trace } from "../node/state.ts";
 
-/** A packet from there names another machine than the one that we know there, or one that we know elsewhere. */
+/**
+ * Requests a server's identity over TCP after a packet from its address carried an unexpected or relocated machine ID.
+ */
 export function askIdentity(node: NodeState, place: ListedAddress): void {
   if (!mayAskIdentity(node.gossip.view, place, node.now.mono)) return;
   const { address } = place;
@@ -30,7 +34,10 @@ export function readIdentity(node: NodeState, address: Address, body: Uint8Array
   if (before !== null && machine !== null) trace(node, "peer_id_changed", { address, before, machine });
 }
 
-/** A datagram of this server has come back to it, or another server has its machine id. Once a minute that is found out. */
+/**
+ * Handles a datagram with our own machine ID. At most once a minute, checks whether it came from ourselves or from a
+ * clone.
+ */
 export function ownDatagramHeard(node: NodeState, from: Address): void {
   const { view } = node.gossip;
   const place = view.listed.get(from);

@@ -1,12 +1,14 @@
 /**
- * Tracks the downloads of 0.6.12 peers, and tells those peers which images this server no longer has.
+ * Tracks the downloads of 0.6.12 peers, and notifies those peers of images that this server no longer has.
  *
- * 0.6.12 cannot cancel a download, and rejects every other upload to the path while one runs. If the cluster drops the image (a stopped
- * release, a failed canary, a refused check, a newer upload), the peer gives up only when it has had no block for two minutes and the
- * latest packet of every other server lists the image as deleted or stalled. Otherwise it keeps trying for an hour.
+ * 0.6.12 cannot cancel a download, and rejects every other upload to the path while one runs. The cluster may drop the
+ * image because of a stopped release, a failed canary, a refused check or a newer upload. The peer then gives up only
+ * when it has received no block for two minutes and the latest packet of every other server lists the image as deleted
+ * or stalled. Otherwise it keeps trying for an hour.
  *
- * The report is derived from what the peer is downloading, not from our own history, so it is also right after a restart and on a server
- * that never had the image. `legacy-push.ts` updates the peer once its download has ended.
+ * The list of deleted images is derived from the peer's downloads, not from our own history, so it is also correct
+ * after a restart and on a server that never had the image. `legacy-push.ts` updates the peer once its download has
+ * ended.
  */
 import { setNewest } from "../bounded.ts";
 import { getEntry } from "../catalog/catalog.ts";
@@ -18,13 +20,15 @@ import type { ImageId, VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import type { LegacyDownload } from "./state.ts";
 
-/** How long a download is tracked after it was last reported: 0.6.12 ignores a digest that it has compared for this long. */
+/** How long a download is tracked after its last report. 0.6.12 ignores a digest for this long after comparing it. */
 const TRACKING_MS = 300_000;
 const TRACKED_MAX = 1_024;
-/** 0.6.12 gives up after 120 s if it is going to. It is not when a server is down, or another 0.6.12 does not report the image. */
+/**
+ * When a peer counts as stuck. 0.6.12 gives up after 120 s, unless a server is down or another 0.6.12 omits the image.
+ */
 const STRANDED_MS = 150_000;
 
-/** A peer that offers no feature is treated as 0.6.12. */
+/** Returns true if the peer offers no protocol features, in which case we treat it as 0.6.12. */
 export function isLegacy({ features }: Peer): boolean {
   return features === null || features.length === 0;
 }
@@ -44,7 +48,10 @@ export function trackDownload(node: NodeState, peer: Peer, path: VPath, image: I
   setNewest(node.peers.legacyDownloads, key, tracked, TRACKED_MAX);
 }
 
-/** Called once per round, before the round's packets are built. */
+/**
+ * Expires tracked downloads and notes which images we no longer have. Must run before each gossip round's packets are
+ * built.
+ */
 export function updateLegacyDownloads(node: NodeState): void {
   for (const [key, tracked] of node.peers.legacyDownloads) {
     const peer = peerOf(node, tracked);
@@ -60,7 +67,7 @@ export function peerOf({ gossip }: NodeState, { address }: LegacyDownload): Peer
   return gossip.view.listed.get(address)?.occupant ?? null;
 }
 
-/** The images that gossip and `/deleted/` report as deleted. An image that was uploaded again is left out. */
+/** Returns the images that gossip and `/deleted/` report as deleted, excluding any that have been uploaded again. */
 export function deletedImages(node: NodeState): Pick<News, "awaited" | "awaiting" | "deleted"> {
   const dropped = droppedDownloads(node).filter(({ path, image }) => !hasImage(node, path, image));
   const awaited = new Map(dropped.map(({ path, image }) => [`${path} ${image}`, [path, image] as const]));
@@ -75,7 +82,10 @@ export function deletedImages(node: NodeState): Pick<News, "awaited" | "awaiting
   return { awaited: [...awaited.values()], awaiting: [...awaiting], deleted };
 }
 
-/** Whether a peer is still downloading a dropped image long after it should have given up. Only its blocks can release the peer then. */
+/**
+ * Returns true if a 0.6.12 peer is stuck downloading a dropped image. Only serving it the blocks can then unblock the
+ * peer.
+ */
 export function isStrandedOn(node: NodeState, path: VPath, image: ImageId): boolean {
   return droppedDownloads(node).some(
     (tracked) =>
@@ -89,7 +99,7 @@ function droppedDownloads({ peers }: NodeState): readonly LegacyDownload[] {
   return [...peers.legacyDownloads.values()].filter(({ droppedAt }) => droppedAt !== null);
 }
 
-/** Whether this server is downloading the image, or has an intact copy at the path. */
+/** Returns true if this server is downloading the image, or has an intact copy at the path. */
 function hasImage({ catalog, scrub }: NodeState, path: VPath, image: ImageId): boolean {
   const { committed, promised } = getEntry(catalog, path);
   if (promised?.image === image) return true;

@@ -22,14 +22,16 @@ import type { LegacyDownload, LegacyPushTag } from "./state.ts";
 /** An idle peer usually starts to download a new version by itself within this time. */
 const PUSH_DELAY_MS = 2_000;
 const RETRY_MS = 5_000;
-/** Rejections that mean the peer's state changed after its listing. Any other rejection is final. */
+/** Rejections that mean the peer's state changed after we fetched its listing. Any other rejection is final. */
 const TRANSIENT: readonly (string | null)[] = [
   "already_uploading_different_version",
   "replace_doesnt_match_index",
   "already_exists",
 ];
 
-/** Called once per round. A request that fails needs no handling: the push starts again when `pushAt` passes. */
+/**
+ * Starts the pushes that are due, once per gossip round. A failed request needs no handling: it is retried at `pushAt`.
+ */
 export function pushToLegacyPeers(node: NodeState): void {
   for (const [key, tracked] of node.peers.legacyDownloads) {
     const peer = peerOf(node, tracked);
@@ -48,7 +50,8 @@ export function pushAnswered(node: NodeState, conn: ConnId, tag: LegacyPushTag, 
   if (tag.version === null) return listingAnswered(node, tracked, tag, response);
   if (response.type !== "ReplaceDir" && response.type !== "AppendDir") return;
   if (response.accepted || !TRANSIENT.includes(response.reason)) tracked.pushed = tag.version;
-  // The peer treats an uploading connection as a client, and would gossip its watch of the path until it closes.
+  // Close the connection: the peer treats an uploader as a client, and would gossip a watch on the path while it stays
+  // open.
   if (!awaitsAnswer(node.links, conn)) node.out.push({ kind: "close", conn });
 }
 
@@ -69,7 +72,8 @@ function listingAnswered(
     tracked.pushed = version;
     return;
   }
-  // The same image is pushed too: with its newer signature the peer does not take the dropped image from another 0.6.12.
+  // Push even if the image is the same: the newer signature stops the peer from taking the dropped image from another
+  // 0.6.12.
   const upload = { path, image, timestamp, signatures };
   const push: Request =
     theirs === null
@@ -78,14 +82,17 @@ function listingAnswered(
   request(node, tracked, push, { ...tag, version });
 }
 
-/** The peer's last download was of another image than ours, or it aborted that download. */
+/**
+ * Returns true if the peer's last download was aborted or was of a different image, and it has not had our version
+ * since.
+ */
 function mayBeBehind(node: NodeState, peer: Peer, { path, image, pushed }: LegacyDownload): boolean {
   const ours = settledVersion(node, path);
   if (ours === null || (pushed !== null && compareVersions(pushed, ours) >= 0)) return false;
   return ours.image !== image || peer.deleted.some((each) => each[0] === path && each[1] === image);
 }
 
-/** The committed version, unless a download, a repair or a removal is in progress at the path. */
+/** Returns the committed version, or null while a download, a repair or a removal is in progress at the path. */
 function settledVersion({ catalog }: NodeState, path: VPath): Version | null {
   return resting(catalog, path) === null ? null : getEntry(catalog, path).committed;
 }

@@ -6,15 +6,23 @@ import { accepted, refused, type Result } from "../result.ts";
 import type { PublicKey } from "../signature/public-key.ts";
 
 export type RelayPlan = {
-  /** `self`: a load balancer has passed the request to the very server that it is about. */
+  /** The target's address, or `self` if a load balancer has passed the request to the target server itself. */
   readonly address: Address | "self";
   readonly paths: readonly string[];
-  /** True: over TLS, with the cluster key. False: in plaintext, and never with the cluster key, even if the target asks for it. */
+  /**
+   * If true, use TLS with the cluster key. If false, use plaintext and never present the key, even if the target asks
+   * for it.
+   */
   readonly isDelegated: boolean;
   readonly timeoutMs: number;
 };
 
-/** @param userKeys  the keys that the requester has proved over TLS, possibly none; null for a request in plaintext */
+/**
+ * Validates a relay request, and determines its target and credentials.
+ *
+ * @param userKeys the keys that the requester has authenticated with over TLS, possibly none. Null for a plaintext
+ *   request.
+ */
 export function planRelay(
   node: NodeState,
   userKeys: readonly PublicKey[] | null,

@@ -1,17 +1,20 @@
 /**
- * Listed servers that are not heard. In a large cluster a peer speaks to each of the others seldom: so one that was silent
- * for a minute is greeted, which every server answers, and only then asked over TCP.
+ * Failure detector: diagnoses listed servers that send no gossip or do not respond over TCP, and reports them as
+ * problems.
  *
- *   heard -> silent for a minute -> greeted -> asked for its status page -> three times no answer: it is down
- *     ^                                              `-> three answers, and no datagram: UDP does not come through
- *     `- by any packet
+ * In a large cluster each peer contacts us only rarely. A peer that has been silent for a minute is therefore first
+ * pinged over UDP, which every server responds to, and only then probed over TCP.
  *
- *   heard -> does not answer over TCP -> asked for its status page -> three times no answer, and packets come: TCP is closed
+ *   seen -> silent for a minute -> pinged -> status page requested -> three failures: the server is down
+ *     ^                                             `-> three responses but no datagram: UDP is blocked
+ *     `- on any packet
  *
- * One cause is one problem. If the same is wrong with all servers, this one is cut off (`network`), and a server whose datagrams are
- * dropped for their key has `key of ADDRESS` alone.
+ *   seen -> a TCP request fails -> status page requested -> three failures while packets arrive: TCP is blocked
  *
- * An IPv4 and an IPv6 address of one name are one server, which is heard at one of them.
+ * Each cause is reported as one problem. If all peers show the same fault, we report that this server is isolated
+ * (`network`). A peer whose datagrams are dropped because of its cluster key is reported only as `key of ADDRESS`.
+ *
+ * The IPv4 and IPv6 addresses of one name count as one server, which needs to be seen at only one of them.
  */
 import type { About } from "../about.ts";
 import { type Contact, contactWords } from "../contact.ts";
@@ -29,26 +32,29 @@ import { problem } from "../problems/state.ts";
 
 const TRIES = 3;
 const AGAIN_MS = 5_000;
-const FIRST_MS = 3_000; // servers that start together hear each other by then
-/** A server that was never heard may have another address, which its page tells: so it is asked before a minute has passed. */
+const FIRST_MS = 3_000; // lets servers that start together see each other
+/**
+ * Probe interval in the first minute for a peer that we have never seen. Its status page may reveal that it uses
+ * another address.
+ */
 const EARLY_MS = 20_000;
-/** Once the operator knows. */
+/** Probe interval once the problem has been reported to the operator. */
 const LATER_MS = 60_000;
-/** Known peers that are greeted in a round: more would be felt in a cluster of thousands, which takes longer. */
+/** Maximum number of known peers pinged per round. More would add noticeable load in a cluster of thousands. */
 const GREETINGS_MAX = 2;
-/** Addresses that are looked at in a round; of more each has its turn in another one. */
+/** Number of addresses examined per round, on average. A longer peer list is examined only every few rounds. */
 const LOOKS_MAX = 500;
-/** So many servers with the same fault, and none without it, point to this one. */
+/** Number of peers that must show the same fault, with none working, before we blame this server instead. */
 const WITNESSES = 2;
 
-/** Once a round. */
+/** Pings and probes silent peers, and updates their problems. Called once per gossip round. */
 export function lookForSilence(node: NodeState): void {
   const { listed } = node.gossip.view;
   const rounds = Math.ceil(listed.size / LOOKS_MAX);
   if (rounds > 1 && node.gossip.rounds.turn % rounds !== 0) return;
   for (const [address, { until }] of node.links.failures)
     if (node.now.mono < until) answerLacks(node, address);
-  // Nearly all are heard, and nothing was ever asked of them.
+  // Filter before sorting, because nearly all peers are healthy and have no probe state.
   const quiet = [...listed.values()]
     .filter((place) => place.silence !== null || !isHeard(node, place))
     .toSorted((a, b) => compareText(a.address, b.address));
@@ -56,11 +62,11 @@ export function lookForSilence(node: NodeState): void {
   let passedOver: string | null = null;
   const servers: ReadonlySet<ListedAddress> = quiet.length === 0 ? new Set() : addressesOfServers(node);
   const unmet = new Set([...servers].flatMap((each) => (serverAt(node, each) === null ? [each.name] : [])));
-  // Addresses that the last round passed over come first.
+  // Start with the addresses that the previous round skipped.
   const from = quiet.findIndex(({ address }) => address >= node.peers.silentFrom);
   for (const place of [...quiet.slice(Math.max(0, from)), ...quiet.slice(0, Math.max(0, from))]) {
     const of = isHeard(node, place) ? "tcp" : "udp";
-    // Nothing is asked of a second address, but where that may be the only one at which a server answers.
+    // Do not probe a server's secondary address, unless it may be the only one at which that server responds.
     const isOver = !servers.has(place) && (serverAt(node, place) !== null || !unmet.has(place.name));
     if (isOver || place.silence?.of !== of) silenceOver(node, place);
     if (isOver || (of === "tcp" && place.silence === null)) continue;
@@ -85,7 +91,7 @@ export function lookForSilence(node: NodeState): void {
 
 function tellCauses(node: NodeState, quiet: readonly ListedAddress[]): void {
   const { peers, problems } = node;
-  // A server that was excused for its key says nothing of the network.
+  // Ignore peers whose silence is explained by their cluster key, because they say nothing about the network.
   const isOfKey = (address: Address): boolean => peers.excused.has(address) && !problems.list.has("network");
   const silences = quiet.flatMap(({ address, silence }) =>
     silence === null || isOfKey(address) ? [] : [silence],
@@ -101,7 +107,7 @@ function tellCauses(node: NodeState, quiet: readonly ListedAddress[]): void {
       peers.excused.add(address);
       problem(node, about, null);
     } else if (before.has(address)) {
-      // The answers so far have shown a cause that is over.
+      // The earlier explanation no longer applies, so discard the probe results and start again.
       Object.assign(silence, { unanswered: 0, answered: 0, found: null, told: null, askAt: node.now.mono });
     } else if (!place.isLeft && !problems.list.has(about))
       problem(node, about, wordsOf(node, place, silence.told));
@@ -109,18 +115,22 @@ function tellCauses(node: NodeState, quiet: readonly ListedAddress[]): void {
   problem(node, "network", own?.what ?? null);
 }
 
-/** `explains`: servers with this finding are not to blame. Null where a single other server may be the cause as well. */
+/**
+ * A fault of this server. Peers with the diagnosis `explains` are not reported; it is null if one peer could be the
+ * cause.
+ */
 type OwnFault = { readonly what: string; readonly explains: Contact | null };
 
 function ownFault(node: NodeState, silences: readonly Silence[]): OwnFault | null {
   const { lastHeardAt } = node.gossip.view;
   const heardAt = lastHeardAt ?? node.life.startedAt;
-  // In a large cluster some server has always been silent for a minute: its questions begin as soon as the port is closed.
+  // A large cluster always has a peer that is nearly due for probing, so a report can come soon after our own port is
+  // closed.
   const isDeaf = silences.some(
     ({ told, since }) => told !== null && (since > heardAt || !isRecent(node, heardAt)),
   );
   if (isDeaf) {
-    if (node.trust.doubted.size > 0) return null; // datagrams that are dropped for their key have passed the firewall
+    if (node.trust.doubted.size > 0) return null; // datagrams rejected for their key prove that the port is open
     const running = silences.filter(({ answered }) => answered > 0);
     return {
       what: wordsOfNobody(node, lastHeardAt),
@@ -138,13 +148,13 @@ function ownFault(node: NodeState, silences: readonly Silence[]): OwnFault | nul
   };
 }
 
-/** What tells the server at an address from others; null: none was ever met there. */
+/** Returns the identity of the server at an address, or null if none has ever been seen there. */
 function serverAt(node: NodeState, place: ListedAddress): string | null {
   if (isOwnPlace(node, place)) return node.config.machine;
   return node.gossip.view.twins.get(place.address) ?? place.occupant?.machine ?? place.lastMachine;
 }
 
-/** One address of each other server: where it was heard last, or at which one may be that was never met. */
+/** Returns one address for each other server: where it was last seen or, if it was never seen, where it may be. */
 function addressesOfServers(node: NodeState): ReadonlySet<ListedAddress> {
   const met = new Map<string, ListedAddress>();
   const places = [...node.gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
@@ -158,8 +168,8 @@ function addressesOfServers(node: NodeState): ReadonlySet<ListedAddress> {
 }
 
 /**
- * A listed address did not answer over TCP. When its datagrams come, that is asked again until it is certain. A few other servers
- * are asked too: their answers show on which side the port is closed.
+ * Starts TCP probes after a request failed to a peer whose datagrams still arrive. A few other peers are probed too,
+ * because their responses show on which side the port is closed.
  */
 export function answerLacks(node: NodeState, address: Address): void {
   const { listed } = node.gossip.view;
@@ -194,7 +204,7 @@ export function isOwnPlace({ gossip, peers, config }: NodeState, place: ListedAd
   if (gossip.view.twins.has(address)) return false;
   if (gossip.view.selfTold.has(address) || peers.ownAddresses.has(address) || lastMachine === config.machine)
     return true;
-  // Behind a translation of addresses a server may not reach itself.
+  // Fall back on the host name, because a server behind NAT may be unable to reach its own address.
   return lastMachine === null && name === config.hostname;
 }
 
@@ -214,12 +224,13 @@ function silenceOver(node: NodeState, place: ListedAddress): void {
 }
 
 function tell(node: NodeState, place: ListedAddress, silence: Silence, isServer: boolean): void {
-  // A server that has died is still heard for a while: of a closed port speaks only a packet that came after the question.
+  // A server that has just died still counts as seen. Only a packet after the failed probe proves that just TCP is
+  // blocked.
   const isSure = silence.of === "udp" || (place.heardAt ?? 0) > silence.failedAt;
   const what = isServer ? (isSure ? silence.found : silence.told) : null;
   if (what === silence.told) return;
   silence.told = what;
-  problem(node, aboutPeer(place.address), null); // the end of the round tells the new finding
+  problem(node, aboutPeer(place.address), null); // the new diagnosis is reported at the end of the round
 }
 
 function ask(node: NodeState, place: ListedAddress, silence: Silence): void {
@@ -230,15 +241,15 @@ function ask(node: NodeState, place: ListedAddress, silence: Silence): void {
   const again = silence.told !== null ? LATER_MS : isEarly ? EARLY_MS : AGAIN_MS;
   silence.askAt = (node.now.mono + again) as MonoMs;
   const { address } = place;
-  // A server that hears this datagram answers it: if only its answers over TCP come, datagrams are lost.
-  // Of a closed port in a small cluster the next round speaks as well.
+  // Also ping the peer over UDP: if only its TCP responses arrive, datagrams are being lost. When we are diagnosing TCP
+  // in a small cluster, the regular gossip of the next round serves the same purpose.
   const isGreeted = place.occupant !== null && (silence.of === "udp" || isLarge(node.gossip.view));
   if (isGreeted) askPlace(node.gossip.view, place, node.now.mono, node.life.prng, node.out);
   node.out.push({
     kind: "http_get",
     op: operation(node.life.operations, { kind: "silent", address }),
     address,
-    // Where large packets are lost, a short page shows that the port is open.
+    // Prefer a short page, which shows that the port is open even if large packets are being lost.
     path: silence.of === "tcp" && place.occupant?.features != null ? "/livez" : "/status/",
   });
 }
@@ -259,7 +270,7 @@ export function readSilent(node: NodeState, address: Address, body: Uint8Array |
   else if (silence.answered >= TRIES) silence.found = "tcp_only";
 }
 
-/** The list has changed: problems of addresses that it names no more end, and names without an address become problems. */
+/** Handles a new peer list: clears the problems of removed addresses, and reports names that did not resolve. */
 export function namesTold(
   node: NodeState,
   { peers, troubles = [] }: Extract<Event, { kind: "peers_resolved" }>,
@@ -306,7 +317,9 @@ function wordsOfNobody(node: NodeState, heardAt: MonoMs | null): string {
   return `no UDP traffic has arrived from any other server ${since}: check that UDP port ${port} on this server is open in both directions, and that the other servers list it in their peers.txt`;
 }
 
-/** Silent addresses of the list, sorted: never heard, or not for a while and without an answer. */
+/**
+ * Returns the sorted peers that were never seen, or that have been reported as a problem because their gossip stopped.
+ */
 export function silentPlaces(node: NodeState): readonly ListedAddress[] {
   return [...addressesOfServers(node)]
     .filter(
@@ -317,7 +330,7 @@ export function silentPlaces(node: NodeState): readonly ListedAddress[] {
     .toSorted((a, b) => compareText(a.address, b.address));
 }
 
-/** RFC 3339 of a moment of the other clock. */
+/** Converts a monotonic time to a wall-clock time in RFC 3339 format. */
 export function wallTime({ life: { clock } }: Pick<NodeState, "life">, at: MonoMs): string {
   return rfc3339(Math.round(clock.wall - (clock.mono - at)));
 }

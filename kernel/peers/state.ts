@@ -1,25 +1,31 @@
-/** What a server has asked listed servers, or heard of them, besides what gossip says. */
+/**
+ * The state of the membership module: the results of this server's TCP probes of its peers, which complement gossip.
+ */
 import type { Rank } from "../catalog/version.ts";
 import type { Address, Digest, ImageId, MachineId, MonoMs, Now, VPath } from "../ids.ts";
 
 export type PeersState = {
-  /** Of this start alone: by it a server knows its own status page. */
+  /** A random ID for this process, shown as "run" on the status page. It lets the server recognise its own page. */
   readonly run: string;
-  /** Addresses of the peer list at which this server itself has answered. */
+  /** The addresses in the peer list that lead to this server itself. */
   readonly ownAddresses: Set<Address>;
-  /** Of listed addresses whose machine id is in doubt: the starts of servers that their status pages have named. */
+  /** The process last seen on the status page of each listed address whose machine ID we have had to verify. */
   readonly runs: Map<Address, Run>;
   readonly clocks: PeerClocks;
-  /** Of the peer list, by what was asked there; nothing is asked before a name needs it. */
+  /** Whether each peer runs 0.6.12. Peers are probed only when an image has a file name that is not UTF-8. */
   readonly dialects: Map<Address, Dialect>;
-  /** Digests of config lists that are not known here, by the address of the peer; each is asked for on its page. */
+  /**
+   * The digests of config lists that we do not have, by peer address. Each list is fetched from the peer's status page.
+   */
   readonly configNews: Map<Address, { readonly digest: Digest; readonly isAsked: boolean }>;
-  /** Questions to silent servers that have no answer yet, and the address from which on known ones are greeted next. */
+  /**
+   * The number of failure detector probes in flight, followed by the address at which the next round of pings starts.
+   */
   silentAsks: number;
   silentFrom: string;
-  /** Silent servers whose cause another problem tells. */
+  /** Silent peers that are not reported individually, because another problem already explains their silence. */
   readonly excused: Set<Address>;
-  /** When a page of another server has come last. */
+  /** When a status page last arrived from any other server. */
   pageAt: MonoMs;
   /** Recent downloads of 0.6.12 peers, keyed by address and path. */
   readonly legacyDownloads: Map<string, LegacyDownload>;
@@ -30,9 +36,9 @@ export type LegacyDownload = {
   readonly address: Address;
   readonly path: VPath;
   image: ImageId;
-  /** When the peer last reported it as running. */
+  /** When the peer last reported the download as running. */
   seenAt: MonoMs;
-  /** Since when this server has neither a copy nor a download of the image; null while it has. */
+  /** Since when this server has had neither a copy nor a download of the image. Null while it has either. */
   droppedAt: MonoMs | null;
   /** Earliest time for the next attempt to push our version. */
   pushAt: MonoMs;
@@ -40,48 +46,54 @@ export type LegacyDownload = {
   pushed: Rank | null;
 };
 
-/** `version` is the version being pushed; null for the listing request that precedes the push. */
+/**
+ * Identifies a request to a 0.6.12 peer. `version` is the version being pushed, or null for the preceding listing
+ * request.
+ */
 export type LegacyPushTag = {
   readonly kind: "legacy_push";
   readonly key: string;
   readonly version: Rank | null;
 };
 
-/** A start of a server, by the random text on its status page, and from when to when that was read there. */
+/**
+ * One process of a server, identified by the "run" field of its status page, and the period during which we observed
+ * it.
+ */
 export type Run = {
   readonly machine: MachineId;
-  /** Empty of 0.6.12, which has none. */
+  /** The random process ID. Empty for 0.6.12, which reports none. */
   readonly text: string;
   readonly since: MonoMs;
   readonly until: MonoMs;
 };
 
-/** Whether a listed server has shown that it is ours. */
+/** The result of probing whether a server runs this implementation or 0.6.12. */
 export type Dialect = {
-  /** Null before the first answer. */
+  /** True for this implementation, false for 0.6.12, and null until the first response. */
   isOurs: boolean | null;
-  /** Of the last question; a server may be exchanged for another one behind its address. */
+  /** When the last probe was sent. The result can go stale, because the server at an address may be replaced. */
   askedAt: MonoMs;
   isAsked: boolean;
-  /** When a connection with its machine has begun or ended last. */
+  /** When a connection with the server's host last opened or closed, which invalidates earlier probes. */
   doubtedAt: MonoMs;
 };
 
-/** What the clocks of a few peers show. */
+/** Clock samples from a few peers, for detecting skew. */
 export type PeerClocks = {
-  /** What each showed when our monotonic clock was at zero. */
+  /** For each sampled peer, the offset of its wall clock from our monotonic clock, and when the sample was taken. */
   readonly read: Map<MachineId, { readonly zero: number; readonly at: MonoMs }>;
   askAt: MonoMs;
-  /** By how much this server was off when that was told last; null while it is not. */
+  /** The skew in milliseconds that was last reported as a problem, or null while there is none. */
   told: number | null;
 };
 
-/** A status page that a listed server is asked for, by the reason. */
+/** An outstanding request for a peer's status page. `kind` is its purpose, where "dialect" means version detection. */
 export type PeersWaiting = {
   readonly kind:
     | "identity"
     | "dialect"
-    /** No packet comes from there, or no answer over TCP. */
+    /** A failure detector probe of a peer that sends no packets or does not respond over TCP. */
     | "silent"
     | "clock"
     | "configs";

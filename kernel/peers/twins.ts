@@ -1,12 +1,15 @@
 /**
- * Servers that share a machine id, as copies of a virtual machine do. A server may also have several addresses, or start again at
- * another one. Only the random text `run` of its status page tells: two runs that are there at one time are two servers.
+ * Detects servers that share a machine ID, as clones of a virtual machine do.
  *
- *   an id at two addresses -> both pages are read -> one run: one server
- *                                               `-> two runs -> the first page is read again, and still has its own: twins
+ * One ID at two addresses can also be a single server that has several addresses or has restarted at a new one. Only
+ * the random process ID on the status page (the "run" field) distinguishes the cases: two processes that exist at the
+ * same time are two servers.
  *
- * Each of them counts as a server by its address. Peers would hear one of them where the other was a moment ago, and neither hears
- * the other, since it takes its datagrams for its own.
+ *   one ID at two addresses -> fetch both status pages -> same process: one server
+ *                                                     `-> two processes -> refetch the first -> unchanged: duplicates
+ *
+ * Each duplicate is then tracked by its address. Otherwise peers would see one server jumping between addresses. The
+ * duplicates ignore each other, because each takes the other's datagrams for its own.
  */
 import { askPlace } from "../gossip/second-address.ts";
 import { type ListedAddress, setTwin } from "../gossip/view.ts";
@@ -18,16 +21,17 @@ import { problem } from "../problems/state.ts";
 import { askIdentity } from "./identity.ts";
 import type { Run } from "./state.ts";
 
-/** Two addresses of one server are compared again after this time. */
+/** Two addresses that belong to the same server are compared again after this time. */
 const LASTING_MS = 600_000;
 const TOLD_MAX = 4;
 
-/** A packet has come from a listed address at which its machine was not heard before it. */
+/** Checks for a duplicate ID when a machine's packet arrives from a different listed address than its previous one. */
 export function machineMoved(node: NodeState, place: ListedAddress, machine: MachineId): void {
   const { view } = node.gossip;
   const former = view.listed.get(view.peers.get(machine)?.address ?? place.address);
   if (former === undefined || former === place || former.heardAt === null) return;
-  if (node.now.mono - former.heardAt >= node.config.limits.silentAfterMs) return; // it is not there any more
+  // The previous address has gone silent.
+  if (node.now.mono - former.heardAt >= node.config.limits.silentAfterMs) return;
   const [there, here] = [former, place].map(({ address }) => node.peers.runs.get(address));
   const isCompared = there !== undefined && there.machine === machine && here?.text === there.text;
   if (isCompared && node.now.mono - Math.min(there.until, here.until) < LASTING_MS) return;
@@ -36,7 +40,7 @@ export function machineMoved(node: NodeState, place: ListedAddress, machine: Mac
   askIdentity(node, place);
 }
 
-/** A listed address was asked for its status page. */
+/** Records the process ID on a peer's status page, and marks duplicates if another process has the same machine ID. */
 export function runRead(node: NodeState, address: Address, body: Uint8Array | null): void {
   const { peers, gossip, config } = node;
   const place = gossip.view.listed.get(address);
@@ -48,7 +52,7 @@ export function runRead(node: NodeState, address: Address, body: Uint8Array | nu
     peers.ownAddresses.add(address);
     return setTwin(gossip.view, place, null);
   }
-  // A datagram with our id came from where another server is heard: its sender was made up.
+  // A datagram with our ID came from an address where we see a different server, so its sender was forged.
   if (machine === config.machine && place.occupant !== null) return;
   peers.ownAddresses.delete(address);
   place.lastMachine = machine;
@@ -61,7 +65,7 @@ export function runRead(node: NodeState, address: Address, body: Uint8Array | nu
   if (machine === config.machine) {
     place.heardAt = node.now.mono;
     if (isKnown) return;
-    askPlace(gossip.view, place, node.now.mono, node.life.prng, node.out); // so that it finds this one
+    askPlace(gossip.view, place, node.now.mono, node.life.prng, node.out); // so that the clone detects us too
     return tellTwins(node);
   }
   for (const [other, each] of peers.runs) {
@@ -71,7 +75,7 @@ export function runRead(node: NodeState, address: Address, body: Uint8Array | nu
       setTwin(gossip.view, there, nameOf(each));
       setTwin(gossip.view, place, nameOf(run));
     } else if (!gossip.view.twins.has(other)) {
-      there.identityAskedAt = null; // at once: it may have started again since its page was read
+      there.identityAskedAt = null; // recheck now: it may have restarted since
       askIdentity(node, there);
     }
   }
@@ -85,7 +89,9 @@ function areAtOneTime(a: Run, b: Run): boolean {
   return a.since <= b.until && b.since <= a.until;
 }
 
-/** Once a round. One of them may have another id by now, or be off; then it is a listed server that is silent. */
+/**
+ * Rechecks the known duplicates once per gossip round. One may have a new ID by now, or be down and so count as silent.
+ */
 export function lookAtTwins(node: NodeState): void {
   const { runs } = node.peers;
   const { view } = node.gossip;
@@ -107,7 +113,7 @@ function isAlone({ gossip: { view }, config }: NodeState, { address, lastMachine
   return lastMachine !== config.machine && ![...view.twins].some(isOther);
 }
 
-/** Of each server one address, and of those that were heard in the last minute. */
+/** Updates the `machine id` problem, which names one address for each recently seen server with a duplicate ID. */
 function tellTwins({ config, gossip: { view }, peers, problems, now }: NodeState): void {
   const [own = config.hostname] = [...peers.ownAddresses].toSorted(compareText);
   const byMachine = new Map<MachineId | null, Map<string, string>>();

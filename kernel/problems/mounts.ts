@@ -1,8 +1,8 @@
 /**
- * Reports volumes that are mounted inside a version of an image. The server leaves them alone, but a mount stays with its version,
- * so the volume disappears from the image's path at the next upload.
+ * Reports volumes that are mounted inside an image's tree. The server does not touch them, but a mount stays with its
+ * version, so the volume disappears from the image's path at the next upload.
  *
- * The problem lasts until the volume is unmounted, and follows its tree when that is renamed for deletion.
+ * The problem lasts until the volume is unmounted, even if its tree is renamed for deletion.
  */
 import type { About } from "../about.ts";
 import { getEntry } from "../catalog/catalog.ts";
@@ -34,7 +34,10 @@ export function reportMounts(node: NodeState, places: readonly Space[]): void {
   for (const [about, mounts] of found) problem(node, about, describeMounts(mounts));
 }
 
-/** Call after a tree of an image may have been renamed, so that the problem does not name a stale path until the next measurement. */
+/**
+ * Re-reads the mount points after an image's tree may have been renamed, so that the problem does not show a stale
+ * path.
+ */
 export function refreshMounts(node: NodeState, path: VPath): void {
   if (node.problems.list.has(`${ABOUT}${path}`)) node.out.push({ kind: "measure_space" });
 }
@@ -47,7 +50,10 @@ function describeMounts(mounts: readonly string[]): string {
   return `a volume is mounted at ${mounts.slice(0, NAMED_MAX).join(", ")}${more}; ${effect}: ${remedy}`;
 }
 
-/** The image whose current or replaced version contains a mount point. Null for a base directory and the directories above it. */
+/**
+ * Returns the path of the image whose live or replaced tree contains a mount point. Null if the mount is at or above a
+ * base directory.
+ */
 function imageAround(node: NodeState, { key, numLevels }: DirectoryConfig, mount: ByteString): VPath | null {
   const names = mount.split("/").slice(1, numLevels + 1) as ByteString[];
   const text = names.length < numLevels ? null : textOfByteString(names.join("/") as ByteString);
@@ -62,7 +68,7 @@ function imageAround(node: NodeState, { key, numLevels }: DirectoryConfig, mount
   );
   const owner = kept ?? node.chores.oldTrees.find((old) => isTree(old.path, old.stage))?.path;
   if (owner !== undefined) return owner;
-  // `PREFIX.NAME.TAG`: a directory of another program that an upload has replaced, or a tree that is being deleted.
+  // `PREFIX.NAME.TAG` is either a foreign directory that an upload moved aside, or a tree that is being deleted.
   const prefix = [FOREIGN, TRASH].find((each) => tree.startsWith(each));
   if (prefix === undefined) return null;
   const name = nameOf(path).slice(prefix.length);

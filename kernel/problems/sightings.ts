@@ -1,8 +1,8 @@
 /**
- * Problems without an event that ends them: a peer has an image that does not come here, and does not report when it has it no
- * more. Such a problem lasts as long as it is seen.
+ * Problems that expire unless they are observed again. No event marks their end: for example, a peer has an image that
+ * we cannot store, and does not notify us when it removes that image.
  *
- *   seen -> told -> seen again, which renews it -> not seen for `lastingMs`, or ended by the code that has fixed it
+ *   observed -> reported -> observed again, which renews it -> not observed for `lastingMs`, or cleared explicitly
  */
 import type { About } from "../about.ts";
 import type { Limits } from "../config.ts";
@@ -10,13 +10,17 @@ import type { MonoMs } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "./state.ts";
 
-/** Of one kind: a disk that is away would fill the list with thousands, and so would a peer that makes up names. */
+/**
+ * Maximum number of expiring problems of one kind. A missing disk, or a peer that invents names, could otherwise create
+ * thousands.
+ */
 const SIGHTINGS_MAX = 100;
 
 /**
- * Of several things that are one problem the first is told, until it is not seen any more: otherwise each would be news.
+ * Reports or renews an expiring problem. If several causes share a subject, the first message is kept until it is no
+ * longer observed, so that the log does not flap between them.
  *
- * @returns since when it is seen; null when there is no place for it
+ * @returns When the problem was first observed, or null if there are too many problems to record it.
  */
 export function tellSeen(node: NodeState, about: About, what: string): MonoMs | null {
   if (!node.problems.sightings.hasPlace(about, SIGHTINGS_MAX)) return null;
@@ -34,19 +38,23 @@ export function tellSeen(node: NodeState, about: About, what: string): MonoMs | 
 }
 
 /**
- * A listing that was read rests first. Then its base directory is named again: by gossip, or, where there are too many for
- * that, when a peer is asked for all of them, of which one answer may be lost.
+ * Returns how long an unobserved problem lasts. A reconciled listing is not fetched again for `containedMs`. Its base
+ * directory is then announced again, by gossip or, if there are too many for gossip, by the periodic poll. We allow for
+ * one lost poll response.
  */
 function lastingMs({ containedMs, listingIntervalMs }: Limits): number {
   return containedMs + 2 * listingIntervalMs;
 }
 
-/** It was mended, or is to be judged anew. Under the same name there may be a problem of another kind, which stays. */
+/**
+ * Clears an expiring problem that was fixed or must be re-evaluated. A non-expiring problem with the same subject is
+ * kept.
+ */
 export function endSeen(node: NodeState, about: About): void {
   if (node.problems.sightings.has(about)) problem(node, about, null);
 }
 
-/** Once a round. */
+/** Clears the problems that have not been observed recently. Called once per gossip round. */
 export function endUnseen(node: NodeState): void {
   for (const [about, { until }] of node.problems.sightings)
     if (until <= node.now.mono) problem(node, about, null);

@@ -1,4 +1,4 @@
-/** Problems that an operator should know about, and what the log says of them. */
+/** The current problems that need an operator's attention, and which of them have been logged. */
 import type { MonoMs, Now } from "../ids.ts";
 import { type About, ByAbout } from "../about.ts";
 import type { StartCheck } from "../storage/start-checks.ts";
@@ -6,13 +6,16 @@ import type { StartCheck } from "../storage/start-checks.ts";
 export type ProblemsState = {
   readonly list: ByAbout<string>;
   readonly telling: Telling;
-  /** Of the problems those that last as long as they are seen. */
+  /** Expiry times of the problems that last only while they keep being observed. */
   readonly sightings: ByAbout<Sighting>;
-  /** The findings that each `start:` problem consists of. An entry whose problem has ended is stale. */
+  /** The findings that make up each `start:` problem. An entry is stale if its problem has been cleared. */
   readonly startFindings: Map<About, readonly StartFinding[]>;
 };
 
-/** `check` detects that the cause is gone. It has failed `failures` times, and runs again at `dueAt`. */
+/**
+ * An issue found at startup. `check` tests whether it is fixed; it has failed `failures` times and runs again at
+ * `dueAt`.
+ */
 export type StartFinding = {
   readonly text: string;
   readonly check: StartCheck | null;
@@ -20,25 +23,28 @@ export type StartFinding = {
   readonly dueAt: MonoMs;
 };
 
-/** `toldUntil`: of several things that are one problem, how long the one that is told counts as seen. */
+/**
+ * Lifetime of an expiring problem. `toldUntil` is when its current message expires, after which another cause may
+ * replace it.
+ */
 export type Sighting = { readonly since: MonoMs; readonly until: MonoMs; readonly toldUntil: MonoMs };
 
-/** Problems in the log. */
+/** Tracks which problems have been written to the log. */
 export type Telling = {
-  /** Problems that have come, changed or gone since the log was told last. */
+  /** Problems that were raised, changed or cleared since they were last logged. */
   readonly changed: Set<About>;
   readonly told: Map<About, Told>;
-  /** Of those told the ones that are gone, in the order in which they went. */
+  /** Logged problems that were cleared but are not yet logged as resolved, oldest first. */
   readonly gone: Map<About, MonoMs>;
 };
 
 type Told = {
   readonly since: Now;
-  /** Without their numbers. */
+  /** Messages already logged for this problem, with their numbers masked. */
   readonly texts: string[];
 };
 
-/** Of one kind. */
+/** Maximum number of problems of one kind. */
 const PROBLEMS_MAX = 1_000;
 
 export function createProblems(): ProblemsState {
@@ -50,7 +56,7 @@ export function createProblems(): ProblemsState {
   };
 }
 
-/** It lasts until it is ended with null. The log hears of both, from `telling.ts`. */
+/** Raises or updates a problem, or clears it if `what` is null. Changes are logged by `problems/telling.ts`. */
 export function problem(
   { problems }: { readonly problems: ProblemsState },
   about: About,

@@ -1,30 +1,38 @@
 /**
- * Problems in the log: one line when a problem begins, and one when it has ended.
+ * Logs one line when a problem is raised and one when it is resolved, while suppressing flapping.
  *
- *   begins -> told -> gone -> gone for `GONE_MS`: told as ended
- *               ^-------'  back before that
+ *   raised -> logged -> cleared -> stays cleared for `GONE_MS`: logged as resolved
+ *               ^----------'  raised again before that
  *
- * While it lasts, another text is news; the same one with another number, or one of before, is not.
+ * A new message for an ongoing problem is logged too, unless it was logged before or differs only in its numbers.
  */
 import type { About } from "../about.ts";
 import { rfc3339 } from "../rfc3339.ts";
 import { type NodeState, trace } from "../node/state.ts";
 import { problem } from "./state.ts";
 
-/** A disk at its limit has room and has none several times a minute. */
+/**
+ * How long a problem must stay cleared before it is logged as resolved. A nearly full disk can flap several times a
+ * minute.
+ */
 const GONE_MS = 10_000;
-/** Of one problem: a text that is another one each time would fill the log. */
+/** Maximum number of messages logged per problem, so that a constantly changing message cannot flood the log. */
 const TEXTS_MAX = 8;
-/** Beyond that the oldest are told as ended at once. */
+/**
+ * Maximum number of cleared problems awaiting their log line. Beyond it, the oldest are logged as resolved immediately.
+ */
 const GONE_MAX = 1_000;
 
-/** An operator has changed something: each answer to that is news, also one of before. */
+/**
+ * Sets a problem and logs it even if the message is a repeat. Used after an operator's change, which always deserves
+ * feedback.
+ */
 export function problemAnew(node: NodeState, about: About, what: string | null): void {
   node.problems.telling.told.get(about)?.texts.splice(0);
   problem(node, about, what);
 }
 
-/** After each event. */
+/** Logs the problems that were raised or changed. Called after every event. */
 export function tellProblems(node: NodeState): void {
   const { list, telling } = node.problems;
   const { changed, told, gone } = telling;
@@ -48,7 +56,7 @@ export function tellProblems(node: NodeState): void {
   tellEnded(node);
 }
 
-/** Also once a round, when nothing happens. */
+/** Logs problems as resolved once they have stayed cleared for long enough. Also called once per gossip round. */
 export function tellEnded(node: NodeState): void {
   const { told, gone } = node.problems.telling;
   for (const [about, at] of gone) {
@@ -61,7 +69,7 @@ export function tellEnded(node: NodeState): void {
   }
 }
 
-/** Numbers that are words of their own, with a unit or without; those of paths, addresses and lines stay. */
+/** Masks standalone numbers, with or without a unit. Numbers within paths, addresses and line references are kept. */
 function withoutNumbers(text: string): string {
   return text.replace(/(?<![^\s(])\d+(?:\.\d+)?(?=[a-zA-Z%]{0,3}(?![^\s),;:]))/g, "0");
 }

@@ -1,4 +1,7 @@
-/** Texts of problems, and when they end: those of an image end when it is replaced or removed. */
+/**
+ * Builds the messages of problems about images and directories, and clears those problems when the image is replaced or
+ * removed, or the directory is no longer served.
+ */
 import type { About } from "../about.ts";
 import { endMissing, getEntry, headOf } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
@@ -19,7 +22,7 @@ export function aboutImages(key: string): About {
   return `images of ${key}`;
 }
 
-/** An image that was missing at the start has been fetched again, or given up. */
+/** Records that an image missing at startup was restored or abandoned. Returns false if the image was not missing. */
 export function missingOver(node: NodeState, path: VPath): boolean {
   if (!endMissing(node.catalog, path)) return false;
   const key = keyOf(path);
@@ -28,7 +31,7 @@ export function missingOver(node: NodeState, path: VPath): boolean {
   return true;
 }
 
-/** All findings of a start about one part, such as a path or a directory, are one problem. */
+/** Reports a startup finding. All findings about the same path or directory are combined into one problem. */
 export function tellStart(
   node: NodeState,
   part: string,
@@ -43,11 +46,11 @@ export function tellStart(
   setStartFindings(node, about, [...before, { text, check, failures: 0, dueAt }]);
 }
 const FIRST_CHECK_MS = 1_000;
-/** Per part. The next start finds the others. */
+/** Maximum number of startup findings per path or directory. The next startup finds any others. */
 const START_FINDINGS_MAX = 1_000;
 const START_CHARACTERS_MAX = 1_000;
 
-/** Rewrites a start-up problem from its findings, or ends it if there are none. */
+/** Rebuilds a startup problem's message from its findings, or clears the problem if there are none. */
 export function setStartFindings(node: NodeState, about: About, findings: readonly StartFinding[]): void {
   let what: string | null = null;
   for (const { text } of findings) {
@@ -64,22 +67,22 @@ function aboutStart(part: string): About {
   return `start: ${part}`;
 }
 
-/** The name of a directory of images in the findings of a start. */
+/** Returns the label under which startup findings about a root directory are reported. */
 export function partOfRoot(root: RootName): string {
   return `directory ${root}`;
 }
 
-/** Ends the findings of the start about a path. */
+/** Clears the startup problem of a path. */
 export function startMended(node: NodeState, path: VPath): void {
   problem(node, aboutStart(path), null);
 }
 
-/** Ends the findings of the start about a directory: an image was stored there, or it is no longer served. */
+/** Clears the startup problem of a root directory, after an image was stored there or it is no longer served. */
 export function directoryMended(node: NodeState, root: RootName): void {
   problem(node, aboutStart(partOfRoot(root)), null);
 }
 
-/** Once a round: ends problems of removals that are no longer wanted. */
+/** Clears the problems of failed removals that are no longer needed. Called once per gossip round. */
 export function removalsOver(node: NodeState): void {
   const { catalog } = node;
   for (const about of node.problems.list.keys()) {
@@ -91,7 +94,7 @@ export function removalsOver(node: NodeState): void {
 }
 const REMOVAL = "removal of ";
 
-/** A peer sends a list of images that cannot be parsed. */
+/** Reports that a peer sent a listing that cannot be parsed. */
 export function listingUnreadable(
   node: NodeState,
   base: VPath,
@@ -101,7 +104,7 @@ export function listingUnreadable(
   tellSeen(node, `listing of ${base}`, what);
 }
 
-/** A peer has images of this directory at paths of another length. */
+/** Reports that a peer uses a different `num-levels` for this directory. */
 export function levelsDiffer(
   node: NodeState,
   { key, numLevels }: DirectoryConfig,
@@ -112,7 +115,7 @@ export function levelsDiffer(
   tellSeen(node, `num-levels of ${key}`, what);
 }
 
-/** Forgets the damage found in a directory, except at the paths for which `isKept` holds. */
+/** Forgets the damage that scrubbing found in a directory, except at the paths for which `isKept` returns true. */
 export function forgetDamage(
   node: NodeState,
   key: string,
@@ -125,7 +128,10 @@ export function forgetDamage(
       problem(node, about, null);
 }
 
-/** A directory is no longer served: its problems end. Damage outlasts a rescan, so `forgetDamage` ends it separately. */
+/**
+ * Clears the problems of a directory that is no longer served. Damage must survive a rescan, so `forgetDamage` clears
+ * it separately.
+ */
 export function keyForgotten(node: NodeState, key: string): void {
   const own = [`download /${key}/`, `removal of /${key}/`, `start: /${key}/`, `listing of /${key}/`];
   const ofKey: readonly About[] = [
@@ -140,7 +146,7 @@ export function keyForgotten(node: NodeState, key: string): void {
     if (own.some((each) => about.startsWith(each))) problem(node, about, null);
 }
 
-/** Refusals of the disk that last until an operator acts. A full disk is a problem of its own. */
+/** Disk errors that persist until an operator intervenes. A full disk is reported separately. */
 const OBSTACLES: readonly string[] = [
   "already_exists",
   "missing",
@@ -154,8 +160,8 @@ const OBSTACLES: readonly string[] = [
 ] satisfies (keyof typeof DISK_WORDS)[];
 
 /**
- * Peers offer an image several times a second, and the disk would refuse it each time. So the next try waits for as long as
- * the disk has refused it, within bounds.
+ * Reports that the disk rejected a peer's version, and backs off. Peers offer an image several times per second, and
+ * each attempt would fail. The backoff equals the duration of the failure so far, within limits.
  */
 export function offerRefused(node: NodeState, { path, version }: Upload, code: string): void {
   if (!OBSTACLES.includes(code)) return;
@@ -165,31 +171,42 @@ export function offerRefused(node: NodeState, { path, version }: Upload, code: s
   const about: About = `download ${path}`;
   const why = wordsOfDisk({ code, detail: "" });
   const what = `other servers have this version, but this server cannot store it: ${why}; the server retries automatically`;
-  if (node.problems.list.get(about) !== what) problem(node, about, null); // only the last answer of a disk is true
+  // Replace the message: only the latest error applies.
+  if (node.problems.list.get(about) !== what) problem(node, about, null);
   const since = tellSeen(node, about, what);
   avoid(since === null ? REST_MS_MAX : Math.min(Math.max(REST_MS, node.now.mono - since), REST_MS_MAX));
 }
 const REST_MS = 1_000;
-/** The longest wait after an operator has fixed the cause. */
+/** Maximum retry backoff, which is also the longest delay after an operator has fixed the cause. */
 const REST_MS_MAX = 120_000;
 
-/** If the image is stored already, only a further signature was refused, which is no problem. */
+/**
+ * Returns true if the image is already stored or pending, so that only an extra signature was rejected, which is
+ * harmless.
+ */
 function isHere({ catalog }: NodeState, path: VPath, { image }: Upload["version"]): boolean {
   return headOf(getEntry(catalog, path))?.image === image;
 }
 
-/** One problem for a directory: a peer can list unsigned images under any number of names. */
+/**
+ * Reports a peer's version that has no valid signature. It is one problem per directory, since a peer can list any
+ * number of names.
+ */
 export function offerUnsigned(node: NodeState, { path, version }: Upload): void {
   if (isHere(node, path, version)) return;
   const about: About = `upload-keys of ${keyOf(path)}`;
-  if (node.problems.list.has(about) && !node.problems.sightings.has(about)) return; // it lacks a key, which may be the one
+  // A missing key file is already reported and may be the cause.
+  if (node.problems.list.has(about) && !node.problems.sightings.has(about)) return;
   const signed = rfc3339(version.timestamp).slice(0, 16).replace("T", " ");
   const what = `${path}: another server has a version signed on ${signed} UTC, but not by any key that was valid on this server at that time`;
   const retired = `if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: ${lineOfRetired(version.timestamp, node.now)}`;
   tellSeen(node, about, `${what}: ${retired}; otherwise give all servers the same keys and upload-keys`);
 }
 
-/** The key stays valid for images signed before this date, which means its midnight: the next one is the earliest. */
+/**
+ * Returns an example `retired-keys` line. The expiry date denotes midnight, so the next midnight is the earliest that
+ * covers the signature.
+ */
 function lineOfRetired(timestamp: number, { wall }: Now): string {
   const midnight = (Math.floor(Math.max(timestamp, wall) / DAY_MS) + 1) * DAY_MS;
   return `expiry-time="${rfc3339(midnight).slice(0, 10).replaceAll("-", "")}Z" ssh-ed25519 AAAA...`;

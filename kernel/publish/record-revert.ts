@@ -1,13 +1,14 @@
 /**
- * Makes the database agree with the catalog again after a write of an upload record or a state has failed.
+ * Restores the database to match the catalog after a failed write of an upload record or state file.
  *
- *   write fails -> upload refused, catalog unchanged -> `revert_records`, with backoff until it succeeds
+ *   write fails -> upload rejected, catalog unchanged -> `revert_records`, with backoff until it succeeds
  *
- * A failed write may have been applied in part or in full: a sync can fail after its rename. If that stayed, a running download
- * could not commit without its upload record, and the signature of a refused upload would keep out versions that the catalog accepts.
+ * A failed write may have been applied partly or fully, since a sync can fail after the rename. Left in place, it could
+ * prevent a running download from committing, because its upload record was overwritten. The signature of a rejected
+ * upload could also block versions that the catalog accepts.
  *
- * Each attempt is built from the catalog at that moment. It must not start while a write is in flight whose result the catalog
- * does not have yet, or it would undo that write. Later writes queue behind it on the lock of the path.
+ * Each attempt is built from the current catalog. It must not start while a write is in flight that the catalog does
+ * not reflect yet, or it would undo that write. Later writes queue behind it on the path's lock.
  */
 import { planOf } from "../canary/plans.ts";
 import { getEntry } from "../catalog/catalog.ts";
@@ -20,18 +21,20 @@ import { disk, type NodeState, trace } from "../node/state.ts";
 import type { DiskRequest, DiskResult, Place } from "../storage/request.ts";
 import type { DiskFailure, PendingRevert } from "./state.ts";
 
-/** Beyond this many paths, the next start reconciles the catalog with the database. */
+/** Maximum number of paths with a pending revert. Any others are reconciled with the database at the next startup. */
 const PENDING_REVERTS_MAX = 10_000;
-/** Refused stages and images that are remembered for one path. */
+/** Maximum number of rejected stages, and of re-signed images, remembered per path. */
 const REFUSED_MAX = 64;
-/** Refusals that a storage program makes before its first write. */
+/** Error codes that a storage routine returns before writing anything, so that there is nothing to revert. */
 const CODES_WITHOUT_WRITE: readonly string[] = [
   "already_exists",
   "older_than_present",
   "images_of_other_levels",
 ];
 
-/** The upload record of a new download, or further signatures of an image that is committed or being downloaded. */
+/**
+ * The write that failed: a new download's upload record, or additional signatures of a committed or downloading image.
+ */
 export type FailedWrite = { readonly stage: string } | { readonly resignedImage: ImageId };
 
 export function scheduleRevert(
@@ -63,7 +66,7 @@ function remember<Item>(items: Item[], item: Item): void {
   if (items.length > REFUSED_MAX) items.shift();
 }
 
-/** Runs once a round. */
+/** Retries the pending reverts whose backoff has expired. Called once per gossip round. */
 export function retryReverts(node: NodeState): void {
   for (const [path, revert] of node.publish.reverts) startRevert(node, path, revert);
 }
@@ -72,7 +75,7 @@ function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void 
   if (revert.isRunning || revert.retryAt > node.now.mono || isWriteInFlight(node, path)) return;
   const directory = directoryFor(node.config, path);
   if (typeof directory === "string") {
-    // If the directory is configured again, its catalog entries are loaded from the database.
+    // The directory is no longer served. If it returns, its catalog entries are loaded from the database anyway.
     node.publish.reverts.delete(path);
     return;
   }
@@ -132,8 +135,9 @@ export function revertFinished(node: NodeState, path: VPath, result: DiskResult)
 }
 
 /**
- * A commit that does not find its upload record reports `stage_incomplete`, and a few of those abort the download. While a revert
- * is pending, the cause is the disk error, after which a download keeps retrying. Returns the result with that cause.
+ * Replaces a commit's `stage_incomplete` error with the underlying disk error while a revert is pending. A commit
+ * returns `stage_incomplete` if its upload record is missing, and a few of those abort the download, whereas a disk
+ * error is retried indefinitely.
  */
 export function attributeToPendingRevert(node: NodeState, path: VPath, result: DiskResult): DiskResult {
   const revert = result.ok || result.code !== "stage_incomplete" ? undefined : node.publish.reverts.get(path);

@@ -1,4 +1,4 @@
-/** The uploads that a server has received and not yet answered. */
+/** State of admission: the uploads that a server has received but not yet accepted or rejected. */
 import type { CanaryPlan } from "../canary-plan.ts";
 import type { Promised } from "../catalog/catalog.ts";
 import type { Version, UploadMode } from "../catalog/version.ts";
@@ -7,7 +7,7 @@ import type { Address, ConnId, ImageId, MonoMs, VPath } from "../ids.ts";
 import type { PublicKey } from "../signature/public-key.ts";
 import type { DiskResult } from "../storage/request.ts";
 
-/** The sender of an upload: a client, which gets an answer, or reconciliation, which goes on with its listing. */
+/** The origin of an upload: a client's request, which needs a response, or an entry in a peer's listing. */
 export type Origin =
   | {
       readonly kind: "client";
@@ -22,56 +22,56 @@ export type Upload = {
   readonly path: VPath;
   readonly mode: UploadMode;
   readonly version: Version;
-  /** Some servers try it first. */
+  /** The canary plan, if the version is to be released to some servers first. */
   readonly canary?: CanaryPlan;
 };
 
-/** The number of a pending upload, by which verifications and the disk answer. */
+/** Identifies an upload during admission, so that verification and disk results can be matched to it. */
 export type Ticket = number;
 
 export type PendingUpload = Upload & {
   readonly ticket: Ticket;
   readonly directory: DirectoryConfig;
-  /** Its signatures are checked with these, some at a time; the checks with the first `tried` have begun. */
+  /** Candidate signing keys, which are tried in batches. The first `tried` have been submitted for verification. */
   readonly keys: readonly PublicKey[];
   tried: number;
-  /** Keys of the checks that run. */
+  /** The batch of keys that is currently being verified. */
   trying: readonly PublicKey[];
-  /** Its valid signatures, each with the keys that it is valid for. */
+  /** The upload's valid signatures, each with the keys that verify it. */
   readonly verified: { readonly signature: Uint8Array; readonly by: readonly PublicKey[] }[];
 };
 
-/** The change that an accepted upload makes. */
+/** The change that is persisted when an upload is accepted. */
 export type Storing =
-  /** A new upload record: its download takes the place of that of `superseded`. */
+  /** A new upload record. Its download replaces the download of `superseded`, if any. */
   | { readonly kind: "promised"; readonly promised: Promised; readonly superseded: Promised | null }
-  /** The image is here or on its way: at most its signatures change. */
+  /** The image is already committed or downloading, so at most its signatures change. */
   | { readonly kind: "signatures"; readonly version: Version; readonly at: "committed" | "promised" };
 
 export type DiskFailure = Extract<DiskResult, { readonly ok: false }>;
 
-/** A path whose files in the database may differ from the catalog after a failed write: see `record-revert.ts`. */
+/** A path whose database files may differ from the catalog after a failed write (see `record-revert.ts`). */
 export type PendingRevert = {
-  /** Stages of refused uploads, whose upload records may be on the disk. */
+  /** Stages of rejected uploads whose upload records may have reached the disk. */
   readonly refusedStages: string[];
-  /** Images for which a refused signature may be on the disk. */
+  /** Images for which a rejected signature may have reached the disk. */
   readonly resignedImages: ImageId[];
-  /** The latest disk error at this path; null if the write succeeded and the upload was refused afterwards. */
+  /** The latest disk error at this path. Null if the write succeeded but the upload was rejected afterwards. */
   failure: DiskFailure | null;
   attempts: number;
   retryAt: MonoMs;
   isRunning: boolean;
-  /** Another write has failed since the running attempt was built. */
+  /** True if another write has failed since the running revert was issued, so that it must be repeated. */
   isOutdated: boolean;
 };
 
 export type PublishState = {
   readonly uploads: Map<Ticket, PendingUpload>;
-  /** The verified uploads of each path; only the first is judged and stored. */
+  /** Queue of verified uploads for each path. Only the upload at the head is evaluated and stored. */
   readonly turns: Map<VPath, Ticket[]>;
   readonly storing: Map<Ticket, Storing>;
   readonly reverts: Map<VPath, PendingRevert>;
-  /** Keys that have signed uploads, the last one first. */
+  /** Keys that recently signed uploads, most recent first. */
   signers: readonly PublicKey[];
   nextTicket: Ticket;
 };

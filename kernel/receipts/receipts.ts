@@ -1,4 +1,4 @@
-/** Notifications to clients: an image is complete here or at a peer, or was given up. */
+/** Sends receipts to clients: notifications that an image was committed or aborted, on this server or on a peer. */
 import { getEntry, headOf } from "../catalog/catalog.ts";
 import type { Peer } from "../gossip/view.ts";
 import { isOwing, reportOf } from "../hooks/owed.ts";
@@ -24,7 +24,10 @@ function tell(node: NodeState, conn: ConnId, told: Told, hooks: HookReport | nul
   send(node.links, conn, { kind: "notification", notification }, node.out);
 }
 
-/** For these reasons the problem `download PATH` states the details: the size that does not fit, or the file without a source. */
+/**
+ * Abort reasons for which the `download PATH` problem has details worth sending, such as the size needed or the
+ * unavailable file.
+ */
 const EXPLAINED: readonly string[] = ["no_space", "cluster_abort_no_file_source", "cant_fetch_index"];
 
 export function tellAborted(node: NodeState, path: VPath, image: ImageId, reason: string): void {
@@ -36,7 +39,7 @@ export function tellAborted(node: NodeState, path: VPath, image: ImageId, reason
   }
 }
 
-/** An image whose hooks have not ended is not received yet. */
+/** Sends receipts for a committed image to the waiting clients, unless its `after` hook is still pending. */
 export function sendReceipts(node: NodeState, path: VPath, image: ImageId): void {
   if (isOwing(node, path, image)) return;
   const hooks = reportOf(node, path, image);
@@ -44,12 +47,12 @@ export function sendReceipts(node: NodeState, path: VPath, image: ImageId): void
     tell(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image) }, hooks);
 }
 
-/** What a peer says of the hooks of an image that it has. */
+/** The hook results that a peer includes in its `Complete` message. */
 export type Said = Pick<Extract<GossipMessage, { type: "Complete" }>, "hooks" | "timestamp">;
 
 /**
- * False when a client has signed the image again since a command has failed for it there: the peer has not run it once more, or has not
- * said how that ended.
+ * Forwards a peer's receipt to the waiting clients. Returns false if it is stale for one of them: the client re-signed
+ * the image after a hook failed on the peer, and the peer has not yet reported the rerun.
  */
 export function forwardReceipt(
   node: NodeState,
@@ -66,7 +69,7 @@ export function forwardReceipt(
       continue;
     }
     const isFirst = isNews(node.watch, conn, path, image, machine);
-    // What it said first may have been the shorter message.
+    // Forward a second receipt if it adds hook results, which the peer's first message may have lacked.
     const isMore = hooks !== undefined && isNews(node.watch, conn, path, image, `hooks of ${machine}`);
     if (!isFirst && !(isMore && speaks(node.links, conn, "hooks"))) continue;
     const receipt = { image, path, machine, hostname, forwarded: true } as const;
@@ -75,7 +78,10 @@ export function forwardReceipt(
   return isForAll;
 }
 
-/** Hooks of a peer have kept an image out. Signed again since, it is another version, and may be taken there. */
+/**
+ * Notifies clients that a peer's hook rejected an image. Ignored if the image was re-signed since, as the peer may now
+ * accept it.
+ */
 export function forwardRefusal(
   node: NodeState,
   peer: Peer,

@@ -1,9 +1,9 @@
 /**
- * Connections that are told that an image is complete. A connection watches the paths that it has uploaded to, and declares
- * images whose blocks it can serve; both end with the connection. Any client can declare an image: only one that brought a
- * good signature for it is known to mean it.
+ * Tracks which client connections receive receipts. A connection watches the paths that it uploaded to, and declares
+ * the images whose blocks it can serve. Both last until it closes. Any client can declare an image, so only a client
+ * that supplied a valid signature is trusted as its uploader.
  *
- * The protocol of 0.6.12 has no request to watch a path: the upload is that request.
+ * The 0.6.12 protocol has no request to watch a path: uploading to it starts the watch.
  */
 import { dropOldest, setNewest } from "../bounded.ts";
 import type { Limits } from "../config.ts";
@@ -11,14 +11,19 @@ import type { ConnId, ImageId, MachineId, MonoMs, VPath } from "../ids.ts";
 import type { Part } from "../wire/message.ts";
 
 type Own = {
-  /** When it has signed what it has uploaded there last, in milliseconds since 1970. */
+  /**
+   * Watched paths, each with the signature timestamp of the client's latest upload, in milliseconds since the Unix
+   * epoch.
+   */
   readonly paths: Map<VPath, number>;
   readonly images: Set<ImageId>;
-  /** The part of an image that this server requests from the connection first. */
+  /** The share of each image that this server should request from the client first. */
   readonly parts: Map<ImageId, Part>;
-  /** Its upload of these was accepted. */
+  /** Images for which an upload on this connection was accepted. */
   readonly uploaded: Set<ImageId>;
-  /** Of which servers it was told that they have the image that came last at a path. */
+  /**
+   * Receipts already sent to the client: for the latest image at each path, the servers that were reported to have it.
+   */
   readonly told: Map<VPath, { readonly image: ImageId; readonly machines: Set<string> }>;
 };
 
@@ -26,29 +31,38 @@ export type WatchState = {
   readonly paths: Map<VPath, Set<ConnId>>;
   readonly images: Map<ImageId, Set<ConnId>>;
   readonly byConn: Map<ConnId, Own>;
-  /** When the last connection stopped to watch a path, the oldest first: peers may not know that yet. */
+  /**
+   * When a connection last stopped watching each path, oldest first. Peers may still believe that the path is watched.
+   */
   readonly endedAt: Map<VPath, MonoMs>;
 };
 
-/** Paths of ended connections that are remembered, and for how long: by then a large cluster has heard of it. */
+/**
+ * How many closed watches are remembered, and for how long. By then even a large cluster knows that they have ended.
+ */
 const ENDED_MAX = 1_000;
 const ENDED_MS = 600_000;
-/** Paths, and images, of all connections together: any client can name some. Beyond it each connection has a few. */
+/**
+ * Limit on watched paths, and on declared images, across all connections. Beyond it, each connection is allowed only a
+ * few.
+ */
 const WATCHED_MAX = 8_192;
 const WATCHED_FEW = 8;
-/** Paths of a connection whose known holders are remembered; holders of older ones are reported again. */
+/**
+ * Number of paths per connection for which sent receipts are remembered. Receipts for older paths may be sent twice.
+ */
 const TOLD_PATHS_MAX = 64;
 
 export function createWatch(): WatchState {
   return { paths: new Map(), images: new Map(), byConn: new Map(), endedAt: new Map() };
 }
 
-/** How much one more connection may add to what all of them have. */
+/** Returns the per-connection limit on watches, which is lowered once the global limit is reached. */
 function boundOf(all: ReadonlyMap<unknown, unknown>, { watchesPerConnMax }: Limits): number {
   return all.size < WATCHED_MAX ? watchesPerConnMax : WATCHED_FEW;
 }
 
-/** False when the connection watches as much as it may. */
+/** Registers a connection for the receipts of a path. Returns false if the connection has reached its limit. */
 export function watchPath(
   state: WatchState,
   conn: ConnId,
@@ -58,12 +72,12 @@ export function watchPath(
   const own = ownOf(state, conn);
   if (!own.paths.has(path) && own.paths.size >= boundOf(state.paths, limits)) return false;
   own.paths.set(path, timestamp);
-  own.told.delete(path); // a client that uploads an image once more gets its receipts once more
+  own.told.delete(path); // a repeated upload gets its receipts again
   addTo(state.paths, path, conn);
   return true;
 }
 
-/** False when the connection declares as many images as it may. */
+/** Records that a connection can serve an image's blocks. Returns false if the connection has reached its limit. */
 export function declareImage(
   state: WatchState,
   conn: ConnId,
@@ -79,9 +93,12 @@ export function declareImage(
   return true;
 }
 
-/** An upload of this connection was accepted: it has that image, also if its own word for it was lost on the way. */
+/**
+ * Records a connection as an image's uploader. This also declares the image, in case the client's own declaration was
+ * lost.
+ */
 export function uploadedImage(state: WatchState, conn: ConnId, image: ImageId, limits: Limits): void {
-  const own = state.byConn.get(conn); // none: it has ended meanwhile
+  const own = state.byConn.get(conn); // undefined if the connection has closed
   if (own === undefined || own.uploaded.size >= limits.watchesPerConnMax) return;
   own.uploaded.add(image);
   own.images.add(image);
@@ -113,21 +130,21 @@ export function connectionEnded(
   return { images: [...(own?.images ?? [])] };
 }
 
-/** Whether peers may believe that a client waits here for a path. */
+/** Returns true if peers may believe that a client of this server is waiting for the path. */
 export function mayBeAwaited({ paths, endedAt }: WatchState, path: VPath, now: MonoMs): boolean {
   const ended = endedAt.get(path);
   return paths.has(path) || (ended !== undefined && now - ended < ENDED_MS);
 }
 
-/** Connections that are told about this image at this path, in the order of their numbers. */
+/** Returns the connections that should receive receipts for this image or path, sorted by ID. */
 export function toldAbout(state: WatchState, path: VPath, image: ImageId): readonly ConnId[] {
   const all = new Set([...(state.paths.get(path) ?? []), ...(state.images.get(image) ?? [])]);
   return [...all].toSorted((a, b) => a - b);
 }
 
 /**
- * Whether a connection has not been told yet that this server has the image, or has refused it; counted as told. Servers say it
- * in each round.
+ * Records that a server's receipt or rejection is being sent on a connection. Returns false for a duplicate, which is
+ * common because servers repeat them in every gossip round.
  */
 export function isNews(
   state: WatchState,
@@ -147,12 +164,12 @@ export function isNews(
   return true;
 }
 
-/** When a connection has signed its last upload to a path; 0: it has none there. */
+/** Returns the signature timestamp of a connection's latest upload to a path, or 0 if there is none. */
 export function signedBy({ byConn }: WatchState, conn: ConnId, path: VPath): number {
   return byConn.get(conn)?.paths.get(path) ?? 0;
 }
 
-/** Connections that can serve an image, in the order of their numbers. */
+/** Returns the client connections that can serve an image's blocks, sorted by ID. */
 export function servers(state: WatchState, image: ImageId): readonly ConnId[] {
   return [...(state.images.get(image) ?? [])].toSorted((a, b) => a - b);
 }

@@ -1,8 +1,9 @@
 /**
- * Compares the catalog with a peer's listing and decides, name by name: keep, take, yield or future. Everything in a
- * listing is a claim: its signatures are verified before anything is taken or learnt from it.
+ * Compares the catalog with a peer's listing and decides for each name: keep, take, yield or future. A listing is
+ * untrusted, so its signatures must be verified before any decision is acted on.
  *
- * The rule is that of `catalog/offer.ts`, so an upload and a listing of the same version have the same result.
+ * The comparison uses the rule in `catalog/offer.ts`, so a version gets the same result whether it is uploaded or
+ * listed.
  */
 import { unreachable } from "../assert.ts";
 import { type Entry, headOf, NOTHING } from "../catalog/catalog.ts";
@@ -11,13 +12,14 @@ import { compareBytes, compareText } from "../text.ts";
 import { compareVersions, VERSION_SIGNATURES_MAX, type Version, versionOf } from "../catalog/version.ts";
 import type { Listing } from "../wire/signed-state.ts";
 
-/** @param name  of an image in the base directory */
+/** Returns the comparison rules for the image `name` in the base directory. */
 export type CompareRules = (name: string) => OfferRules;
 
 export type Decision =
   /**
-   * Nothing to fetch. `learn`: of the same image, the peer's signatures that belong into our list when they verify,
-   * made at `theirs.timestamp`. `conflict`: two images in an append-only directory, for the operator.
+   * Nothing needs to be fetched. `learn` holds the peer's signatures of the same image, made at `theirs.timestamp`,
+   * which we add once verified. `conflict` means that the servers have different images in an append-only directory,
+   * which an operator must resolve.
    */
   | {
       readonly kind: "keep";
@@ -28,8 +30,9 @@ export type Decision =
       readonly conflict: boolean;
     }
   /**
-   * The peer is ahead. `present`: this image is committed here, only a running download has to go. What is not welcome is
-   * not taken, and keeps its place among those that stay.
+   * The peer is ahead. `present` means that this image is already committed here, so only a running download must be
+   * cancelled. If `isWelcome` is false the version is not fetched, but it still counts when retention decides which
+   * images to keep.
    */
   | {
       readonly kind: "take";
@@ -39,17 +42,17 @@ export type Decision =
       readonly present: boolean;
       readonly isWelcome: boolean;
     }
-  /** We are ahead, or the peer has nothing of this name: tell it. */
+  /** We are ahead, or the peer has no image with this name, so it should be notified. */
   | { readonly kind: "yield"; readonly name: string; readonly ours: Version; readonly theirs: Version | null }
-  /** Signed further in the future than allowed: believed when its time has come. */
+  /** The timestamp is beyond the allowed clock skew. The version is reconsidered when that time arrives. */
   | { readonly kind: "future"; readonly name: string; readonly theirs: Version };
 
 /**
- * Decisions for every name that either side has, newest first, then by name. A state without a signature claims
- * nothing and counts as absent.
+ * Returns a decision for every name that either side has, sorted newest first and then by name. An entry without a
+ * signature counts as absent.
  *
- * @param here     names and entries of our base directory, in any order, each name once
- * @param listing  the peer's, each name once
+ * @param here The entries of our base directory, in any order, with unique names.
+ * @param listing The peer's listing, with unique names.
  */
 export function compareListings(
   here: readonly (readonly [name: string, entry: Entry])[],
@@ -97,7 +100,9 @@ function decide(name: string, entry: Entry, theirs: Version, rules: OfferRules):
   }
 }
 
-/** Only what would stay after merging: a full list of smaller ones is not worth a verification. */
+/**
+ * Returns the peer's signatures that would survive a merge into our bounded list. The others are not worth verifying.
+ */
 function learnOf(ours: Version, theirs: Version): readonly Uint8Array[] {
   const last = ours.signatures[VERSION_SIGNATURES_MAX - 1];
   return theirs.signatures.filter(

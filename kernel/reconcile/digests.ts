@@ -1,4 +1,7 @@
-/** The digests of a server's own base directories: each change is computed once, and told to peers. */
+/**
+ * Maintains the digests of this server's base directories. Each is recomputed once per change, and then gossiped to
+ * peers.
+ */
 import { revisionOf, takeDirty, takeReceded } from "../catalog/catalog.ts";
 import { listingBytes } from "../catalog/listings.ts";
 import { sendWave, watchesWithin } from "../gossip/rounds.ts";
@@ -15,14 +18,14 @@ const EMPTY_DIGEST = digestOfListing([]);
 
 export function refreshDigests(node: NodeState): void {
   for (const base of takeDirty(node.catalog)) {
-    if (!node.directories.paths.has(`/${keyOf(base)}` as VPath)) continue; // of a directory that has gone
+    if (!node.directories.paths.has(`/${keyOf(base)}` as VPath)) continue; // the directory is no longer served
     const revision = revisionOf(node.catalog, base);
     const { bytes, sameSince } = listingBytes(node.catalog, base, node.config.limits.longListingEntries);
     const known = node.reconcile.digests.get(base);
-    // A commit leaves the listing as it was.
+    // Reuse the digest if the listing is unchanged, as it is after a commit.
     if (known?.revision === sameSince) setOwnDigest(node, base, known.digest, revision);
     else if (bytes.length <= DIGEST_INLINE_BYTES) setOwnDigest(node, base, digestOf(bytes), revision);
-    // These bytes change only with the revision, and the digest of an old revision is dropped.
+    // The bytes need no copy: they change only with the revision, and the digest of an outdated revision is discarded.
     else
       node.out.push({
         kind: "digest",
@@ -33,11 +36,11 @@ export function refreshDigests(node: NodeState): void {
 }
 
 export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revision: number): void {
-  if (revisionOf(node.catalog, base) !== revision) return; // a newer one is on its way
+  if (revisionOf(node.catalog, base) !== revision) return; // a newer digest is being computed
   const { digests, glances } = node.reconcile;
   const before = digests.get(base);
   settled(glances, base, digest, null);
-  // A base directory without images has no digest.
+  // An empty base directory has no stored digest.
   if (revision === 0) {
     glances.delete(base);
     digests.delete(base);
@@ -46,9 +49,9 @@ export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revis
   const receded = takeReceded(node.catalog, base);
   if (before?.digest === digest) return;
   if (receded) {
-    forgetContained(node.reconcile, base); // what we had is news again
+    forgetContained(node.reconcile, base); // we lost a version, so peers' listings matter again
   } else if (before !== undefined) {
-    // The new listing covers the one before.
+    // Our new listing supersedes the old one, so a peer that still has the old digest is behind.
     const until = (node.now.mono + node.config.limits.containedMs) as MonoMs;
     remember(node.reconcile, keyFor(base, before.digest), { until, heldUntil: Infinity, isBehind: true });
   }
@@ -57,7 +60,7 @@ export function setOwnDigest(node: NodeState, base: VPath, digest: Digest, revis
   sendWave(view, base, { type: "Reconcile", path: base, digest, watches }, node.life.prng, node.out);
 }
 
-/** Null while it is being computed. */
+/** Returns the digest of our listing of a base directory, or null while it is being computed. */
 export function ownDigest(node: NodeState, base: VPath): Digest | null {
   const known = node.reconcile.digests.get(base);
   if (known === undefined) return revisionOf(node.catalog, base) === 0 ? EMPTY_DIGEST : null;

@@ -1,39 +1,43 @@
 /**
- * How much of a long listing is asked for when a peer has another digest. Mostly the two differ by the last uploads, or the peer is
- * new and changes its digest with each image that it fetches. So a glance at its newest entries comes first.
+ * Partial listings: decides how much of a long listing to request when a peer has a different digest. Usually the two
+ * servers differ only in the latest uploads, or the peer is new and its digest changes with every image that it
+ * fetches. So we request only the newest entries first.
  *
- *   another digest -> glance -> the digests are equal
- *                          \-> the same digest again, or others for a minute -> the whole listing
+ *   digest differs -> partial listing -> digests match
+ *                                    \-> the same digest persists, or digests differ for a minute -> full listing
  *
- * A glance covers no digest, since nothing proves that its entries are all that differs.
+ * A partial listing never marks a digest as reconciled, since older entries may differ too.
  */
 import type { Limits } from "../config.ts";
 import type { Address, Digest, MonoMs, VPath } from "../ids.ts";
 
-/** The last question to a peer whose digest has differed from ours `since` then. */
+/** The last listing request to a peer. `since` is when its digest began to differ from ours. */
 type Glance = {
-  /** Null: it was for the whole listing. */
+  /** The peer's digest at the time of a partial request. Null if the full listing was requested. */
   readonly digest: Digest | null;
   readonly at: MonoMs;
   readonly since: MonoMs;
-  /** The peer is far behind: until then it is not asked for its whole listing. */
+  /** Backoff for a peer that is far behind: its full listing is not requested again before this time. */
   readonly restUntil: number;
 };
 
-/** By base directory and peer. */
+/** The last listing request to each peer, keyed by base directory and peer address. */
 export type Glances = Map<VPath, Map<Address, Glance>>;
 
 export type Heard = { readonly base: VPath; readonly digest: Digest; readonly address: Address };
 
-/** Rounds in which a glance can make the digests equal. */
+/** Number of gossip rounds to wait for the digests to converge after a partial listing. */
 const ROUNDS = 2;
 const DIFFERS_MS_MAX = 60_000;
-/** For each entry of ours: a comparison takes a thirtieth of that. */
+/**
+ * Backoff per local entry before refetching a lagging peer's full listing. It is about 30 times the cost of comparing
+ * one entry.
+ */
 const REST_MS = 1;
-/** Of one base directory. */
+/** Maximum number of peers tracked per base directory. */
 const PEERS_MAX = 256;
 
-/** Notes the question that it chooses. */
+/** Decides whether to request a peer's newest entries, its full listing or nothing, and records a partial request. */
 export function chooseQuestion(
   glances: Glances,
   { base, digest, address }: Heard,
@@ -57,9 +61,9 @@ export function chooseQuestion(
 }
 
 /**
- * A whole listing of a peer was compared.
+ * Records that a peer's full listing was compared.
  *
- * @param entries  of ours, if the peer is far behind and had nothing new; otherwise 0
+ * @param entries The number of our entries if the peer is far behind and had nothing new, and otherwise 0.
  */
 export function comparedWhole(glances: Glances, heard: Heard, entries: number, now: MonoMs): void {
   settled(glances, heard.base, heard.digest, heard.address);
@@ -69,7 +73,10 @@ export function comparedWhole(glances: Glances, heard: Heard, entries: number, n
   glances.set(heard.base, ofBase.set(heard.address, { digest: null, at: now, since: now, restUntil }));
 }
 
-/** Nothing is to be learnt of this digest any more, nor of the peer that has it. */
+/**
+ * Forgets the partial requests for a digest, and for the peer at `address`, because there is nothing more to learn from
+ * them.
+ */
 export function settled(glances: Glances, base: VPath, digest: Digest, address: Address | null): void {
   const ofBase = glances.get(base);
   if (ofBase === undefined) return;

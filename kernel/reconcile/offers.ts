@@ -1,6 +1,6 @@
 /**
- * Versions that peers have and this server wants, from a listing or from a `Follow` message. They wait in the backlog, newest
- * first, and become uploads as far as downloads may run.
+ * The queue of offers: versions that peers have and this server wants, learned from a listing or a `Follow` message.
+ * Offers wait in a backlog, newest first, and are submitted to admission as download slots become free.
  */
 import { endedBy, offeredPlan, planOffered, refusedOffered } from "../canary/plans.ts";
 import { type Entry, getEntry } from "../catalog/catalog.ts";
@@ -35,12 +35,17 @@ import { compareListings, type Decision } from "./compare.ts";
 import { decided, forgetContained, type Key, OF_FOLLOWER, type Offer, type ReconcileState } from "./state.ts";
 
 export const BACKLOG_MAX = 10_000;
-/** No event tells when two images stop conflicting: listings that have both are asked for again much sooner. */
+/**
+ * How long a conflict between two images is remembered. Nothing signals its end, but listings that still conflict renew
+ * it much sooner.
+ */
 const CONFLICT_MS = 3_600_000;
-/** Downloads of one key that get nothing: beyond it those of others go on there one by one. */
+/**
+ * Maximum number of idle downloads per directory. Beyond it, the directory's other offers are downloaded one at a time.
+ */
 const IDLE_OF_KEY_MAX = 128;
 
-/** Entries that a peer has named in one base directory. */
+/** Entries of one base directory that a peer has listed or announced. */
 type Named = {
   readonly base: VPath;
   readonly directory: DirectoryConfig;
@@ -49,7 +54,7 @@ type Named = {
   readonly key: Key;
 };
 
-/** The configured directory that a base directory belongs to, or null. */
+/** Returns the configured directory that a base directory belongs to, or null. */
 export function directoryOfBase(config: Config, base: VPath): DirectoryConfig | null {
   const directory = directoryAt(config, base);
   return directory !== undefined && isBaseOf(directory, base) ? directory : null;
@@ -59,7 +64,10 @@ export function isBaseOf({ numLevels }: DirectoryConfig, base: VPath): boolean {
   return levelOf(base) === numLevels - 1;
 }
 
-/** A peer names the version that it fetches, before its own upload record is durable. Many neighbours name the same one. */
+/**
+ * Queues the version in a peer's `Follow` message, which may arrive before the peer's upload record is durable.
+ * Duplicates are ignored.
+ */
 export function newsCame(
   node: NodeState,
   conn: ConnId,
@@ -83,7 +91,7 @@ export function newsCame(
   enqueue(node.reconcile, offersOf(node, named, [[name, getEntry(node.catalog, path)]]).offers);
 }
 
-/** Compares the named entries with those that are `here`. */
+/** Compares a peer's entries with our entries (`here`), and returns the decisions and the resulting offers. */
 export function offersOf(
   node: NodeState,
   named: Named,
@@ -108,7 +116,7 @@ export function offersOf(
   return { decisions, offers };
 }
 
-/** An image is not fetched if it was removed, or would be removed as soon as it is here. */
+/** Returns a filter that rejects images that were removed, or that retention would remove as soon as they arrived. */
 function wantedIn(
   node: NodeState,
   { base, directory, listing }: Named,
@@ -152,11 +160,14 @@ export function enqueue(state: ReconcileState, offers: readonly Offer[]): void {
   );
 }
 
-/** What was given up a while ago may be offered again: listings that were covered without it are not. */
+/**
+ * Reconciles base directories again when an image's retry backoff expires, since their listings were processed without
+ * that image.
+ */
 export function offerAgain(node: NodeState): void {
   const bases = new Set<VPath>();
   for (const path of takeUnavoided(node.downloads, node.now.mono)) {
-    // If it is so still, it is told again.
+    // Clear the problem. It is reported again if the next attempt fails too.
     if (!node.downloads.running.has(path) && !node.problems.sightings.has(`download ${path}`))
       problem(node, `download ${path}`, null);
     const base = parentOf(path);
@@ -166,13 +177,13 @@ export function offerAgain(node: NodeState): void {
 }
 
 /**
- * Offers of listings become uploads, as far as downloads may run; one of each key always may. Idle downloads keep no place:
- * otherwise a few signed images without a holder, a peer that lists them and gives none, or a client that does not answer,
- * would hold up newer images for minutes each.
+ * Submits queued offers to admission, up to the limits on concurrent downloads. Each directory may always run one. Idle
+ * downloads do not count towards the limits. Otherwise a few signed images without a source, a peer that lists images
+ * but does not serve them, or an unresponsive client could delay newer images for minutes each.
  */
 export function admitOffers(node: NodeState): void {
   if (node.reconcile.backlog.length === 0) return;
-  // Ten thousand may wait: they are looked at only when something has come or ended since the last look.
+  // The backlog may hold 10,000 offers, so scan it only if something has changed since the last scan.
   const { admitted } = node.reconcile;
   const catalog = node.catalog.revision;
   const ended = node.publish.nextTicket - node.publish.uploads.size;
@@ -206,12 +217,12 @@ export function admitOffers(node: NodeState): void {
     endedBy(node, path, version) !== null;
   let pending = node.publish.uploads.size;
   const allows = (offer: Offer): boolean => {
-    if (isUnwanted(offer)) return true; // it is decided at once, and takes the place of none that waits
+    if (isUnwanted(offer)) return true; // it is dropped immediately and needs no slot
     if (pending >= pendingUploadsMax / 2) return false;
-    // A newer image takes the place of the download that runs: the older one may have no holder any more.
+    // A newer image reuses the slot of the running download that it supersedes, which may have no source any more.
     const needsPlace = !offer.light && !node.downloads.running.has(offer.path);
     if (needsPlace && !hasPlace(offer.path)) return false;
-    // No download would end for it, so nothing would give its place to the next offer.
+    // An invalid offer must not take a slot, because it starts no download whose end would release the slot.
     if (admit(node, uploadOf(node, offer)).kind === "refused") return true;
     if (needsPlace) count(offer.path);
     pending += 1;

@@ -1,63 +1,72 @@
-/** Digests of base directories, a server's own and those of its peers, and the offers that wait. */
+/**
+ * State of anti-entropy: this server's digests, the peer digests that are being or have been reconciled, and the queue
+ * of offers.
+ */
 import { setNewest } from "../bounded.ts";
 import type { Version } from "../catalog/version.ts";
 import { type Address, type Digest, keyOf, type MonoMs, parentOf, type UnixMs, type VPath } from "../ids.ts";
 import type { Glances } from "./glances.ts";
 
-/** A base directory with one digest, as text: what is asked for, covered, and counted. */
+/** Identifies one listing, as the string "DIGEST BASE_DIRECTORY". */
 export type Key = string;
 
-/** In place of a listing's key, for a version that a follower has named. */
+/** The listing key used for a version that came from a peer's `Follow` message and not from a listing. */
 export const OF_FOLLOWER: Key = "";
 
 export type Asking = {
   readonly base: VPath;
   readonly digest: Digest;
-  /** Peers that have this digest, first the one that is asked. */
+  /** Peers that have this digest. The listing is requested from the first peer. */
   readonly sources: Address[];
-  /** So many of the newest entries are asked for; null: all entries. */
+  /** Number of newest entries requested, or null for the full listing. */
   readonly newest: number | null;
-  /** Offers of its listing that are not decided yet; null until there is a listing. */
+  /** Number of offers from this listing that are still undecided. Null until the listing arrives. */
   open: number | null;
-  /** The listing had the digest that was gossiped, so all of it is covered in the end. */
+  /** True if the listing matched the gossiped digest, so that the digest can be cached as reconciled afterwards. */
   exact: boolean;
-  /** Wall clock, milliseconds since 1970, from which something of it is believed that is signed for later; Infinity. */
+  /**
+   * Wall-clock time (Unix milliseconds) at which a future-dated entry of the listing becomes valid. Infinity if there
+   * is none.
+   */
   heldUntil: number;
-  /** It lacks something of ours. */
+  /** True if the peer is missing versions that we have. */
   isBehind: boolean;
   attempts: number;
   since: MonoMs;
 };
 
-/** A version that a peer has, and that this server wants. It becomes an upload when its download may run. */
+/** A version that a peer has and this server wants. It is submitted to admission when a download slot is free. */
 export type Offer = {
   readonly path: VPath;
   readonly version: Version;
   readonly address: Address;
   readonly key: Key;
-  /** Nothing to fetch: only signatures of a stored image. */
+  /** True if the image is already stored, so that only signatures are added and no download is needed. */
   readonly light: boolean;
 };
 
-/** A digest is covered before `until` and `heldUntil`. `isBehind`: a peer with this digest lacks something of ours. */
+/**
+ * A reconciled digest. It expires at `until` or `heldUntil`, whichever is first. `isBehind` means that peers with this
+ * digest are missing some of our versions.
+ */
 type Covered = { readonly until: MonoMs; readonly heldUntil: number; readonly isBehind: boolean };
 
-/** `at`: when it was computed. */
+/** The digest of one of our base directories, with the catalog revision and the time at which it was computed. */
 type OwnDigest = { readonly digest: Digest; readonly revision: number; readonly at: UnixMs };
 
 export type ReconcileState = {
-  /** Of our own base directories. */
+  /** The current digest of each of our base directories. */
   readonly digests: Map<VPath, OwnDigest>;
   readonly asking: Map<Key, Asking>;
   readonly contained: Map<Key, Covered>;
   readonly glances: Glances;
-  /** Offers that wait for downloads to end, newest first. */
+  /** Offers that are waiting for a download slot, newest first. */
   backlog: Offer[];
-  /** Append-only directories with two images at one name, for the operator. */
+  /** Paths in append-only directories where a peer has a different image. They are shown to the operator. */
   readonly conflicts: Map<VPath, { readonly ours: string; readonly theirs: string; readonly until: MonoMs }>;
-  /** When we last told a peer that it is behind. */
+  /** When we last notified each peer that it is behind, keyed by address and base directory. */
   readonly toldAt: Map<string, MonoMs>;
-  /** What there was when offers were last let in. */
+  /** Snapshot taken when offers were last admitted, used to skip the backlog scan if nothing has changed. */
   admitted: Admitted;
 };
 
@@ -69,9 +78,9 @@ type Admitted = {
 };
 
 const CONTAINED_MAX = 100_000;
-/** One peer is told at most so often that it is behind in one base directory. */
+/** Minimum interval between notifications to a peer that it is behind in one base directory. */
 export const TELL_MS = 1_000;
-/** A question without an end is given up, so that it can be asked again. */
+/** Time after which an unfinished reconciliation is abandoned, so that it can be started again. */
 const ASKING_MS = 60_000;
 
 export function createReconcile(): ReconcileState {
@@ -95,13 +104,19 @@ export function baseOfKey(key: Key): VPath {
   return key.slice(key.indexOf(" ") + 1) as VPath;
 }
 
-/** An offer could not be taken just now: the listing is not remembered, so that it is asked for again. */
+/**
+ * Prevents a listing from being cached as reconciled after one of its offers failed temporarily, so that it is
+ * requested again.
+ */
 export function notCovered(state: ReconcileState, key: Key): void {
   const asking = state.asking.get(key);
   if (asking !== undefined) asking.exact = false;
 }
 
-/** An offer has been decided: accepted or refused. */
+/**
+ * Records that one of a listing's offers was accepted or rejected, and finishes the reconciliation after the last
+ * offer.
+ */
 export function decided(state: ReconcileState, key: Key, now: MonoMs, containedMs: number): void {
   const asking = state.asking.get(key);
   if (asking === undefined || asking.open === null) return;
@@ -125,29 +140,35 @@ export function remember(state: ReconcileState, key: Key, covered: Covered): voi
   setNewest(state.contained, key, covered, CONTAINED_MAX);
 }
 
-/** A download of this base directory was given up: what was thought to be covered is not. */
+/** Invalidates the reconciled digests of a base directory, for example after a download there was aborted. */
 export function forgetContained(state: ReconcileState, base: VPath): void {
   forget(state, (each) => each === base);
 }
 
-/** The rules of a directory have changed: what was refused from listings before may be wanted now. */
+/**
+ * Invalidates the reconciled digests of a directory whose rules changed, since previously rejected versions may now be
+ * wanted.
+ */
 export function forgetContainedOf(state: ReconcileState, key: string): void {
   forget(state, (base) => keyOf(base) === key);
 }
 
-/** What no key had signed may be signed by a new one. */
+/** Invalidates all reconciled digests. Called when the keys change, since rejected signatures may now be valid. */
 export function forgetAllContained(state: ReconcileState): void {
   forget(state, () => true);
 }
 
-/** A directory is not served any more. */
+/** Discards all anti-entropy state of a directory that is no longer served. */
 export function forgetBasesOf(state: ReconcileState, key: string): void {
   forgetContainedOf(state, key);
   for (const paths of [state.digests, state.conflicts, state.glances])
     for (const path of paths.keys()) if (keyOf(path) === key) paths.delete(path);
 }
 
-/** Also for a listing whose offers are still being taken: its other offers were judged by facts that have changed. */
+/**
+ * Invalidates the matching reconciled digests and conflicts. Running reconciliations are affected too, since their
+ * decisions are outdated.
+ */
 function forget(state: ReconcileState, isMeant: (base: VPath) => boolean): void {
   for (const key of state.contained.keys()) if (isMeant(baseOfKey(key))) state.contained.delete(key);
   for (const asking of state.asking.values()) if (isMeant(asking.base)) asking.exact = false;
@@ -157,7 +178,7 @@ function forget(state: ReconcileState, isMeant: (base: VPath) => boolean): void 
   }
 }
 
-/** Drops what is past, and questions that never ended. */
+/** Removes expired cache entries and reconciliations that never finished. */
 export function expireReconcile(state: ReconcileState, now: MonoMs): void {
   for (const [key, { until }] of state.contained) if (until <= now) state.contained.delete(key);
   for (const [path, { until }] of state.conflicts) if (until <= now) state.conflicts.delete(path);

@@ -1,19 +1,20 @@
-/** Where a frame has bytes that a server only passes on: contents of files, and texts of indexes. */
+/** Locates the payload in a CBOR frame: the file contents or index text that a recording must omit. */
 import { utf8Encode } from "../text.ts";
 import { isResponse } from "../wire/frame.ts";
 
-/** Names of the answers with such bytes in their member `data`. */
+/** The CBOR-encoded names of the responses whose `data` field holds a payload. */
 const BULKY = ["GetBlock", "GetBlocks", "GetIndex", "GetIndexAt"].map((name) =>
   Uint8Array.of(0x60 + name.length, ...utf8Encode(name)),
 );
 const DATA = Uint8Array.of(0x64, ...utf8Encode("data"));
-const NUMBER_BYTES: Readonly<Record<number, number>> = { 0x18: 1, 0x19: 2, 0x1a: 4, 0x1b: 8 }; // behind its head
-const NAME_AT = 2; // behind the head of an array and the kind of the message
-const HEAD_SEARCHED_MAX = 64 * 1024; // `given` and `hosts` may come before the bytes
+/** Size of a CBOR length field, by header value. */
+const NUMBER_BYTES: Readonly<Record<number, number>> = { 0x18: 1, 0x19: 2, 0x1a: 4, 0x1b: 8 };
+const NAME_AT = 2; // after the array header and the message kind
+const HEAD_SEARCHED_MAX = 64 * 1024; // `given` and `hosts` may precede the payload
 
 /**
- * Null for a frame without them. Of an answer that is not built as usual it is everything behind its name: no content of a
- * file may be kept.
+ * Returns the byte range of a frame's payload, or null if it has none. If the response has an unexpected layout,
+ * everything after its name counts as payload, because file contents must never be recorded.
  */
 export function bulkIn(frame: Uint8Array): { readonly from: number; readonly to: number } | null {
   if (!isResponse(frame)) return null;
@@ -29,7 +30,7 @@ export function bulkIn(frame: Uint8Array): { readonly from: number; readonly to:
   return { from, to: frame.length };
 }
 
-/** The content of a byte string or a text; null where there is none that ends within the frame. */
+/** Returns the range of the contents of the CBOR byte or text string at `at`, or null if none ends within the frame. */
 function stringAt(frame: Uint8Array, at: number): { readonly from: number; readonly to: number } | null {
   const head = frame[at] ?? 0;
   const major = head >> 5;

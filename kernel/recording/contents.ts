@@ -1,4 +1,6 @@
-/** Arrays in what a server knows that are contents of files or texts of indexes: a recording has only their lengths. */
+/**
+ * Finds the buffers in a node's state that hold file contents or index texts. A recording stores only their lengths.
+ */
 import type { NodeState } from "../node/state.ts";
 
 export function contentsOf({ downloads }: NodeState): ReadonlySet<object> {

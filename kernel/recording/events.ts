@@ -1,8 +1,9 @@
 /**
- * Events as bytes. The frequent ones have a form of their own, the others are plain data.
+ * Encodes and decodes events for a recording. Frequent events have a compact format, and the rest use the generic
+ * encoding.
  *
- * Of bytes that a server only passes on (contents of files, texts of indexes) the number is kept, and a replay has as many
- * zeros. What an index says comes in another event, parsed.
+ * Of payloads (file contents and index texts) only the length is recorded, and a replay substitutes zeros. This is
+ * enough because a server only passes them on: the parsed index arrives in a separate event.
  */
 import type { Event } from "../event.ts";
 import type { Address, ConnId, OpId } from "../ids.ts";

@@ -1,4 +1,4 @@
-/** What a byte before a value says of it. A number never changes its meaning: another one is another format. */
+/** The type tag that precedes each value in a recording. Changing the meaning of a number would change the format. */
 export const KIND = {
   undefined: 0,
   null: 1,
@@ -6,31 +6,31 @@ export const KIND = {
   true: 3,
   whole: 4,
   negative: 5,
-  /** 8 bytes, the least significant first. */
+  /** A 64-bit floating-point number, little-endian. */
   float: 6,
-  /** One byte a character. */
+  /** A string with one byte per character. */
   text: 7,
-  /** Two bytes a character. */
+  /** A string with two bytes per character. */
   wideText: 8,
-  /** Lowercase digits, two a byte. */
+  /** A lowercase hexadecimal string, packed as two digits per byte. */
   hex: 9,
   oldText: 10,
   list: 11,
   map: 12,
-  /** A map that counts what it has of each kind. */
+  /** A `ByAbout` map, which also counts its entries per kind of problem. */
   byAbout: 13,
   set: 14,
   newShape: 15,
   shape: 16,
   oldObject: 17,
   numbers: 18,
-  /** An index by its image: it stands in the recording once. */
+  /** A reference to an index by its image ID. The index itself is stored only once per recording. */
   index: 19,
-  /** Bytes of which only the number is kept. */
+  /** An omitted payload, of which only the length is stored. */
   zeros: 20,
 } as const;
 
-/** Arrays of numbers, by the byte that follows `numbers`. */
+/** The supported typed arrays, indexed by the byte that follows the `numbers` tag. */
 export const NUMBERS = [
   Uint8Array,
   Uint16Array,

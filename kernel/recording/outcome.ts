@@ -1,14 +1,14 @@
 /**
- * What a step wanted, as one number: two steps with equal sums did the same. Left out is what a recording does not have:
- * contents of files, and public keys.
+ * Hashes the effects of one step into a single number, so that a replay can check that it behaves like the recorded
+ * run. The hash excludes file contents and public keys, which a recording does not contain.
  */
 import type { Effect } from "../effect.ts";
 
-const FRAME_HEAD_BYTES = 16; // the kind of a message and its number: no content comes so early
-const STRIDE = 4; // what differs in a message differs in a digest or a number, of which this sees a part
+const FRAME_HEAD_BYTES = 16; // covers the message kind and ID, never a payload
+const STRIDE = 4; // samples every fourth byte, enough to notice a changed digest or number
 const TOLD: readonly string[] = ["path", "image", "code", "timestamp", "reason"];
 
-/** 32 bits. */
+/** Returns a 32-bit hash of the effects. */
 export function sumOfEffects(effects: readonly Effect[]): number {
   let sum = effects.length;
   for (const effect of effects) sum = sumOfEffect(sum, effect);
@@ -33,7 +33,7 @@ function sumOfEffect(before: number, effect: Effect): number {
     }
     case "report":
     case "sign":
-      return sum; // of clients
+      return sum; // only clients emit these
     default:
       return ofMembers(sum, effect);
   }
@@ -50,7 +50,7 @@ function ofValue(sum: number, value: unknown): number {
   if (typeof value === "number") return mixed(mixed(sum, value | 0), Math.floor(value / 2 ** 32) | 0);
   if (typeof value === "boolean") return mixed(sum, value ? 1 : 2);
   if (value instanceof Uint8Array) return mixed(sum, value.length);
-  // Of a place its path: what else there is follows from it, or is long.
+  // For an object such as an image location, hash only its path. The other fields are derived from it or are long.
   return typeof value === "object" && value !== null && "path" in value ? ofValue(sum, value.path) : sum;
 }
 

@@ -1,4 +1,4 @@
-/** Reads what `writer.ts` has written. What is damaged or cut off is refused with `Damaged`. */
+/** Decodes the binary format that `writer.ts` produces. Throws `Damaged` if the data is corrupt or truncated. */
 import { ByAbout } from "../about.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import { toHex } from "../text.ts";
@@ -10,7 +10,7 @@ export class Damaged extends Error {
 
 export type ReaderOptions = {
   readonly constants: readonly object[];
-  /** The index of an image, which was read before. */
+  /** Returns the previously decoded index of an image, or null if the recording has none. */
   readonly index: (image: string) => PackedIndex | null;
 };
 
@@ -19,13 +19,13 @@ export type Reader = {
   byte(): number;
   whole(): number;
   bytes(): Uint8Array<ArrayBuffer>;
-  /** How many bytes were left out. */
+  /** Reads the length of an omitted payload. */
   zeros(): number;
   isAtEnd(): boolean;
 };
 
-const ZEROS_MAX = 2 ** 30; // beyond any frame and any block
-const TEXT_PART = 4_096; // characters that are made into text at once
+const ZEROS_MAX = 2 ** 30; // larger than any frame or block
+const TEXT_PART = 4_096; // characters converted to a string per call
 
 export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader {
   let at = 0;
@@ -49,14 +49,16 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
     }
   }
 
-  /** How many follow, of which each takes so many bytes at least. */
+  /**
+   * Reads an element count, and checks that the remaining data can hold that many elements of at least `size` bytes.
+   */
   function count(size: number): number {
     const value = whole();
     if (value * size > bytes.length - at) throw new Damaged("the data ends in the middle of a value");
     return value;
   }
 
-  /** In memory of its own: other arrays of numbers are made of it. */
+  /** Reads a byte string into a new buffer, so that other typed arrays can be created on top of it. */
   function raw(): Uint8Array<ArrayBuffer> {
     const own = new Uint8Array(count(1));
     own.set(bytes.subarray(at, at + own.length));
@@ -97,7 +99,7 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
     return value;
   }
 
-  /** It has its number before its members are read: they may lead back to it. */
+  /** Assigns an object its reference number before its fields are read, because they may refer back to it. */
   function begun<T extends object>(value: T): T {
     objects.push(value);
     return value;

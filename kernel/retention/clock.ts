@@ -1,32 +1,32 @@
 /**
- * Whether the wall clock can be trusted, so that the ages of images count.
+ * Decides whether the wall clock can be trusted to compute the ages of images. A clock that jumps ahead would make all
+ * images look old, and `auto-clean` would remove all but the `keepMin` newest.
  *
- *   steady --set by more than a minute--> paused for ten minutes --> steady
- *   a start, behind the last run          paused until it has caught up
- *   a start, a month or more after it     paused for ten minutes: a clock that is wrong looks like that
- *   a start that cannot read of it        the same
+ *   the clock jumps by more than a minute          removals pause for ten minutes
+ *   at startup it is behind the previous run       removals pause until it has caught up
+ *   at startup it is a month or more ahead         removals pause for ten minutes, since a wrong clock looks the same
+ *   at startup the saved time is unreadable        removals pause for ten minutes
  *
- * What the clock shows while it is steady is written down now and then: by that a start knows the last run.
- *
- * A clock that jumps ahead would make all images look old, and auto-clean would remove all but the `keepMin` newest.
+ * While the clock is trusted, its reading is saved periodically, so that the next startup knows when the server last
+ * ran.
  */
 import type { MonoMs, Now, UnixMs } from "../ids.ts";
 import type { LastRun } from "../storage/request.ts";
 
 export type ClockState = {
-  /** The clocks at the last look: both have to go on at one speed. */
+  /** The wall and monotonic clocks at the last check. They must advance at the same rate. */
   last: Now;
   heldUntil: MonoMs;
-  /** When the last run ended, while the clock has not come there. */
+  /** The time at which the previous run ended, if the wall clock is still behind it. Otherwise null. */
   behind: UnixMs | null;
   saveAt: MonoMs;
 };
 
-/** A step of the wall clock by more than this makes every age doubtful. */
+/** A wall-clock jump larger than this makes the ages of images untrustworthy. */
 const STEP_MS_MAX = 60_000;
-/** So long after such a step nothing is removed: the operator may set the clock right. */
+/** How long removals pause after a clock jump, which gives the operator time to correct the clock. */
 const PAUSE_MS = 600_000;
-/** A server that was off for longer may as well have come up with a wrong clock. */
+/** After a longer downtime than this, we cannot tell whether the server was really off or its clock is wrong. */
 const AWAY_MS_MAX = 30 * 86_400_000;
 const SAVE_MS = 60_000;
 
@@ -35,9 +35,9 @@ export function createClock(now: Now): ClockState {
 }
 
 /**
- * What the last run has written down is known.
+ * Compares the clock with the time that the previous run saved, and pauses removals if it looks wrong.
  *
- * @returns what an operator has to know; null when nothing is strange
+ * @returns A message for the operator, or null if the clock is plausible.
  */
 export function lastRunKnown(state: ClockState, ranUntil: LastRun["ranUntil"], now: Now): string | null {
   state.last = now;
@@ -58,12 +58,12 @@ export function lastRunKnown(state: ClockState, ranUntil: LastRun["ranUntil"], n
 
 export type Judged =
   | { readonly kind: "steady" }
-  /** What the operator was told before still holds. */
+  /** Removals are still paused. If `what` is null, the previously reported problem still applies. */
   | { readonly kind: "paused"; readonly what: string | null }
-  /** Just now: what was judged by it does not count. */
+  /** The clock has just jumped, so earlier retention decisions are invalid. */
   | { readonly kind: "set"; readonly what: string };
 
-/** At each look. */
+/** Checks the wall clock for jumps. Called before each retention pass. */
 export function judgeClock(state: ClockState, now: Now): Judged {
   const step = stepOf(state, now);
   state.last = now;
@@ -80,14 +80,18 @@ export function judgeClock(state: ClockState, now: Now): Judged {
     : { kind: "paused", what: behindWords(state.behind, now) };
 }
 
-/** True, and counted as written, when the time is to be written down: never the time of a clock that is not trusted. */
+/**
+ * Returns true if the time should be saved now, and schedules the next save. An untrusted clock reading is never saved.
+ */
 export function isTimeToSave(state: ClockState, now: Now): boolean {
   if (now.mono < state.saveAt || !isTrusted(state, now)) return false;
   state.saveAt = (now.mono + SAVE_MS) as MonoMs;
   return true;
 }
 
-/** A clock that shows a time before 1970 is wrong, and no file has room for that. */
+/**
+ * Returns true if the wall clock is trusted. A time before 1970 is always wrong, and the file format cannot store it.
+ */
 export function isTrusted(state: ClockState, now: Now): boolean {
   return (
     now.wall >= 0 &&

@@ -1,12 +1,13 @@
 /**
- * Which images of an auto-clean base directory stay: all recent ones up to `keepMax`, those of the keep list, and at
- * least the `keepMin` newest.
+ * The `auto-clean` retention policy. A base directory keeps its recent images up to `keepMax`, the images in the keep
+ * list, and at least the `keepMin` newest.
  *
- * The rule is that of 0.6.12, so that both keep the same images; `test/vectors/cleanup.json` has its cases.
+ * The policy matches 0.6.12, so that both implementations keep the same images. `test/vectors/cleanup.json` has its
+ * test cases.
  */
 import { compareText } from "../text.ts";
 
-/** `since`: milliseconds since 1970 of the oldest signature, so that signing an image again makes it no younger. */
+/** An image with the time of its oldest signature (Unix milliseconds), so that re-signing it does not reset its age. */
 export type Aged = { readonly name: string; readonly since: number };
 
 export type KeepRules = {
@@ -16,11 +17,11 @@ export type KeepRules = {
 };
 
 /**
- * Names that stay.
+ * Returns the names of the images to keep.
  *
- * @param images   of one base directory, each name once, in any order
- * @param listed   whether the keep list has a name
- * @param nowWall  milliseconds since 1970
+ * @param images The images of one base directory, in any order, with unique names.
+ * @param listed Returns true if a name is in the keep list.
+ * @param nowWall Milliseconds since the Unix epoch.
  */
 export function selectKept(
   images: readonly Aged[],
@@ -40,7 +41,7 @@ export function selectKept(
   return kept;
 }
 
-/** Of one age by name, so that all servers choose the same. */
+/** Orders images newest first. Ties are broken by name, so that all servers keep the same images. */
 function newestFirst(a: Aged, b: Aged): number {
   return b.since - a.since || compareText(a.name, b.name);
 }

@@ -1,11 +1,13 @@
 /**
- * What the keep list of a directory protects, over time.
+ * Tracks which images a directory's keep list protects, and guards against a list that a script is still writing.
  *
- *   names      they stay, and so does for two minutes what was named before: a script may write the list line by line
- *   unread     a line, or the whole file: nothing is removed
- *   empty      the same, if it ever had names: a script that makes it anew empties it first, and may fail
+ * - Listed images are kept. An image that drops off the list is kept for two more minutes, since a script may write the
+ *   file line by line.
+ * - If the file or any of its lines cannot be read, nothing is removed.
+ * - If the list is empty but once had names, nothing is removed. A script that regenerates it truncates it first, and
+ *   may then fail.
  *
- * `docs/reference/configuration.md` has these rules for operators, under "Keep lists".
+ * `docs/reference/configuration.md` explains these rules to operators under "Keep lists".
  */
 import { type MonoMs, type VPath, nameOf, parentOf } from "../ids.ts";
 import {
@@ -24,16 +26,19 @@ import { isMarkdownFence, MARKDOWN_FENCE } from "../text.ts";
 
 export type Listed = {
   place: ListPlace;
-  /** Or why there is none. */
+  /** The parsed keep list, or the reason why it could not be read. */
   list: KeepList | string;
   named: ReadonlySet<VPath>;
-  /** Images that were named a moment ago, and until when they stay. */
+  /** Images that recently dropped off the keep list, each with the time until which it is still protected. */
   readonly dropped: Map<VPath, MonoMs>;
-  /** Why nothing is removed. */
+  /** The error in the keep list that suspends removals, or null. */
   trouble: string | null;
 };
 
-/** From the last change of a list that a script may be writing. */
+/**
+ * How long an image stays protected after dropping off the keep list, counted from the last sign that a script is still
+ * writing it.
+ */
 const DROPPED_MS = 120_000;
 
 export function createListed(place: ListPlace): Listed {
@@ -50,31 +55,31 @@ export function isNamed({ named, dropped }: Listed, path: VPath): boolean {
   return named.has(path) || dropped.has(path);
 }
 
-/** Whether a line that cannot be read would mean this path if its image were here. */
+/** Returns true if an ambiguous line of the keep list would refer to this path if its image were stored here. */
 export function mayName({ list }: Listed, path: VPath): boolean {
   return typeof list !== "string" && list.others.some(({ parts }) => parts.includes(path));
 }
 
-/** Names that lie directly in a base directory. */
+/** Returns the names in the keep list that are direct children of a base directory. */
 export function listedIn({ named }: Listed, base: VPath): readonly string[] {
   return [...named].filter((path) => parentOf(path) === base).map(nameOf);
 }
 
-/** The file has changed. */
+/** Parses the new content of a keep list file. */
 export function listCame(listed: Listed, place: ListPlace, file: KeepFile): void {
   listed.place = place;
   listed.list = file.kind === "text" ? parseKeepList(file, place) : file.why;
 }
 
-/** True when it has names. */
+/** Returns true if the keep list was read and is not empty. */
 export function hasNames({ list }: Listed): boolean {
   return typeof list !== "string" && !isEmptyList(list);
 }
 
 /**
- * What the list means by what is here now.
+ * Resolves the keep list against the images currently stored, and updates the protected paths and the error.
  *
- * @param hadNames  now, or at any time before
+ * @param hadNames True if the list is non-empty or ever has been.
  */
 export function judgeList(listed: Listed, images: Images, hadNames: boolean, now: MonoMs): void {
   const { list, named: before, dropped, place } = listed;
@@ -119,7 +124,7 @@ function cutWords(unended: KeepLine | null, cut: VPath): string {
   return `${line} does not end with a newline, and may be a truncated form of ${cut}: add a newline if the name is complete`;
 }
 
-const SHOWN_MAX = 60; // characters
+const SHOWN_MAX = 60; // in characters
 
 function quoted(text: string): string {
   const cut = text.slice(0, SHOWN_MAX);

@@ -1,4 +1,6 @@
-/** Keep lists, the images that are to go, and which images stay in a base directory. */
+/**
+ * State of retention (`auto-clean`): the keep lists and pending removals, with helpers that select the images to keep.
+ */
 import { type Catalog, entriesOf, sinceOf } from "../catalog/catalog.ts";
 import type { Version } from "../catalog/version.ts";
 import type { DirectoryConfig } from "../config.ts";
@@ -14,24 +16,26 @@ export type Removal = {
 };
 
 export type RetentionState = {
-  /** By directory; one without a file has none, and so has one whose file is not read yet. */
+  /**
+   * Keep lists by directory key. There is no entry if the directory has no keep list file, or it has not been read yet.
+   */
   readonly keepLists: Map<string, Listed>;
-  /** Directories whose keep list has had names, in this run or before. */
+  /** Directories whose keep list has ever been non-empty, including before a restart. */
   readonly hadNames: Set<string>;
-  /** What was not kept at the last look at its base directory. */
+  /** Versions that the last pass marked for removal. They are removed if the next pass agrees. */
   readonly condemned: Map<VPath, Version>;
-  /** Removals in progress, and those that wait for their turn. */
+  /** Removals in progress. Those in `waiting` have not started yet. */
   readonly running: Map<VPath, Removal>;
-  /** Those of them that the disk has stopped half way: they are tried for as long as it takes. */
+  /** Running removals that a disk error interrupted partway. They are retried indefinitely. */
   readonly stuck: Set<VPath>;
   waiting: Removal[];
-  /** Base directories that this turn has not looked at yet. */
+  /** Base directories that the current retention cycle has not evaluated yet. */
   queue: VPath[];
   nextAt: MonoMs;
   readonly clock: ClockState;
 };
 
-/** 0.6.12's pause between two base directories; ours between two looks. */
+/** Interval between retention passes. 0.6.12 pauses this long between two base directories. */
 export const LOOK_MS = 10_000;
 
 export function createRetention(now: Now): RetentionState {
@@ -53,7 +57,7 @@ export function isListed(state: RetentionState, path: VPath): boolean {
   return listed !== undefined && isNamed(listed, path);
 }
 
-/** Why nothing is removed from a directory because of its keep list, for the operator; null when it is understood. */
+/** Returns the problem message if an error in the directory's keep list suspends removals, and otherwise null. */
 export function listTrouble(state: RetentionState, { key, keepListFile }: DirectoryConfig): string | null {
   if (keepListFile === null) return null;
   const listed = state.keepLists.get(key);
@@ -63,33 +67,36 @@ export function listTrouble(state: RetentionState, { key, keepListFile }: Direct
     : `${keepListFile}: ${trouble}; nothing is removed from ${key} until you fix this`;
 }
 
-/** Names of the keep list that lie directly in a base directory. */
+/** Returns the names in the keep list that are direct children of a base directory. */
 export function listedNames(state: RetentionState, base: VPath): readonly string[] {
   const listed = state.keepLists.get(keyOf(base));
   return listed === undefined ? [] : listedIn(listed, base);
 }
 
-/** A start knows that the keep list of a directory had names. */
+/** Records at startup that a directory's keep list was non-empty in an earlier run. */
 export function namesKnown({ hadNames }: RetentionState, key: string): void {
   hadNames.add(key);
 }
 
 /**
- * A directory has another keep list, or none. One that is left out may come back with the same file: an empty one then keeps all,
- * as before.
+ * Discards a keep list whose file has changed or was removed from the configuration. If the whole directory was
+ * removed, we remember that its list had names, so that an empty list still suspends removals when it returns.
  */
 export function forgetKeepList(state: RetentionState, key: string, isLeftOut: boolean): void {
   state.keepLists.delete(key);
   if (!isLeftOut) state.hadNames.delete(key);
 }
 
-/** What was judged of a directory by rules that have changed is judged again. */
+/** Cancels a directory's pending removal decisions after its rules have changed. */
 export function rulesChanged(state: RetentionState, key: string): void {
   for (const path of state.condemned.keys()) if (keyOf(path) === key) state.condemned.delete(path);
   state.waiting = state.waiting.filter(({ path }) => keyOf(path) !== key);
 }
 
-/** An image that is still on its way takes no other one's place. */
+/**
+ * Returns the committed images of a base directory with their ages. Downloads in progress do not count towards the
+ * limits.
+ */
 export function imagesHere(catalog: Catalog, base: VPath): readonly Aged[] {
   return entriesOf(catalog, base).flatMap(([name, { committed }]) => {
     const path = joinVPath(base, name);
@@ -109,9 +116,10 @@ export function selectFrom(
 }
 
 /**
- * Names that would stay in a base directory, with `offered` ones beside the stored images. A download from a peer
- * takes no place: its blocks may have no holder any more, and it would keep out available images for ever. What an unclear line of
- * the keep list may mean stays as well: servers that have it remove nothing until the line is corrected.
+ * Returns the names that retention would keep if the `offered` images were added to the stored ones. Running downloads
+ * do not count: their blocks may have no source any more, and they would block available images forever. Images that an
+ * ambiguous keep list line may refer to are included, since servers that have them remove nothing until the line is
+ * fixed.
  */
 export function keptIn(
   state: RetentionState,

@@ -1,12 +1,14 @@
 /**
- * Connections and the requests that are open on them.
+ * Tracks connections and their outstanding RPC requests.
  *
- *   dialling -> open -> gone        a request: sent (or waiting for the opening) -> answered | expired | failed
+ *   connection: dialling -> open -> closed
+ *   request:    queued until the connection opens -> sent -> response | timeout | failure
  *
- * One outgoing connection an address, used for everything. A caller hands in a tag and gets it back once, with an
- * answer or a failure. Addresses that fail are left alone for a time that grows with the failures.
+ * There is at most one outgoing connection per address, shared by all callers. A caller passes a tag with each request
+ * and gets it back exactly once, with either a response or a failure. Addresses that fail are not dialled again until a
+ * backoff has passed, which grows with each failure.
  *
- * An answer names its request by number alone, as in 0.6.12, so answers may come in any order.
+ * As in ciruela 0.6.12, a response identifies its request only by ID, so responses may arrive in any order.
  */
 import { assert } from "../assert.ts";
 import { setNewest } from "../bounded.ts";
@@ -27,20 +29,22 @@ type Call<Tag> = { readonly tag: Tag; until: MonoMs };
 type Conn<Tag> = {
   readonly address: Address;
   readonly side: ConnSide;
-  /** When it was accepted, or begun. */
+  /** When the connection was accepted, or when we started dialling it. */
   readonly openedAt: MonoMs;
   open: boolean;
-  /** What the other side has proved; null: nothing. */
+  /** How the remote side authenticated, or null if it did not. */
   proof: Proof | null;
-  /** What both sides speak beyond 0.6.12; nothing before it is open. */
+  /** The protocol features that both sides support. Empty until the connection is open. */
   features: Features;
-  /** Frames for a connection that is being dialled; a question for an index gets its form when the features are known. */
+  /**
+   * Frames queued while dialling. Index requests stay unencoded, because their form depends on the negotiated features.
+   */
   readonly waiting: (Uint8Array | Message)[];
   readonly calls: Map<RequestId, Call<Tag>>;
   nextRequest: RequestId;
-  /** Requests of the other side that have no answer yet. */
+  /** Number of incoming requests that we have not responded to yet. */
   answering: number;
-  /** Frames that were no message; a few are a mistake, many are an attack. */
+  /** Number of malformed frames received. A few are tolerated, but many indicate an attack. */
   refusals: number;
 };
 
@@ -48,21 +52,21 @@ type Failure = { count: number; until: MonoMs };
 
 export type Links<Tag> = {
   readonly limits: Limits;
-  /** What we offer. */
+  /** The protocol features that we advertise. */
   readonly features: Features;
   readonly conns: Map<ConnId, Conn<Tag>>;
   readonly dialled: Map<Address, ConnId>;
   readonly failures: Map<Address, Failure>;
   nextConn: number;
-  /** Of all connections together. */
+  /** Total number of outstanding requests on all connections. */
   calls: number;
   dialsInSecond: number;
   dialSecond: number;
 };
 
-/** Addresses with a failure that are remembered; the oldest goes first. */
+/** Maximum number of addresses whose backoff we remember. The oldest is evicted first. */
 const FAILURES_MAX = 4_096;
-/** Refused frames after which a connection is closed. */
+/** A connection is closed after this many malformed frames. */
 export const REFUSALS_MAX = 8;
 
 export function createLinks<Tag>(limits: Limits, features: Features): Links<Tag> {
@@ -79,7 +83,10 @@ export function createLinks<Tag>(limits: Limits, features: Features): Links<Tag>
   };
 }
 
-/** The connection to an address, dialled when there is none; null while the address is to be left alone. */
+/**
+ * Returns the connection to `address`, dialling it if necessary. Returns null during backoff or above the dial rate
+ * limit.
+ */
 export function connectionTo<Tag>(
   links: Links<Tag>,
   address: Address,
@@ -97,7 +104,7 @@ export function connectionTo<Tag>(
   if (links.dialsInSecond >= links.limits.dialsPerSecond) return null;
   links.dialsInSecond += 1;
   const conn = links.nextConn as ConnId;
-  links.nextConn += 2; // odd numbers are ours
+  links.nextConn += 2; // outgoing connections have odd IDs
   links.conns.set(conn, newConn(address, "dialled", false, now));
   links.dialled.set(address, conn);
   out.push({ kind: "dial", conn, address });
@@ -132,12 +139,12 @@ export function opened<Tag>(
     out.push(frameOf(id, "kind" in each ? encodeFrame(asSpoken(conn, each)) : each));
 }
 
-/** Bytes of blocks that one answer on this connection may have, in either direction. */
+/** Returns the maximum bytes of block data in one response on this connection, in either direction. */
 export function answerBytesMax<Tag>(links: Links<Tag>, id: ConnId): number {
   return speaks(links, id, "long-answers") ? LONG_ANSWER_BYTES_MAX : BLOCKS_ANSWER_BYTES_MAX;
 }
 
-/** The tags of the requests that will have no answer. */
+/** Removes a closed connection and returns the tags of its outstanding requests, which have now failed. */
 export function closed<Tag>(links: Links<Tag>, id: ConnId, now: MonoMs): readonly Tag[] {
   const conn = links.conns.get(id);
   if (conn === undefined) return [];
@@ -148,7 +155,7 @@ export function closed<Tag>(links: Links<Tag>, id: ConnId, now: MonoMs): readonl
   return Array.from(conn.calls.values(), (call) => call.tag);
 }
 
-/** Sends a request; false when the connection is gone or has as many open as it may. */
+/** Sends a request. Returns false if the connection is closed or has reached its limit of outstanding requests. */
 export function ask<Tag>(
   links: Links<Tag>,
   id: ConnId,
@@ -167,12 +174,14 @@ export function ask<Tag>(
   return true;
 }
 
-/** As many requests are open on it as may be: an answer makes place for the next one. */
+/** Returns true if the connection has reached its limit of outstanding requests. */
 export function isFull<Tag>({ conns, limits }: Links<Tag>, id: ConnId): boolean {
   return (conns.get(id)?.calls.size ?? 0) >= limits.requestsPerConnMax;
 }
 
-/** Returns how many bytes of it are followed until they are sent: none of a short one. */
+/**
+ * Sends a message. Returns the bytes that flow control must track until they are sent, which is 0 for a small frame.
+ */
 export function send<Tag>(links: Links<Tag>, id: ConnId, message: Message, out: Effect[]): number {
   const conn = links.conns.get(id);
   if (conn === undefined) return 0;
@@ -183,7 +192,7 @@ export function send<Tag>(links: Links<Tag>, id: ConnId, message: Message, out: 
   return isTold(bytes) ? bytes.length : 0;
 }
 
-/** A side without `index-differences` is asked for the whole index. */
+/** Turns a delta request into a request for the whole index if the remote side does not support `index-differences`. */
 function asSpoken<Tag>(conn: Conn<Tag>, message: Message): Message {
   if (message.kind !== "request" || speaksFeature(conn, "index-differences")) return message;
   const { request } = message;
@@ -201,7 +210,7 @@ function isTold(bytes: Uint8Array): boolean {
   return bytes.length >= TOLD_BYTES_MIN;
 }
 
-/** The tag of the request that this answers; null for an answer without an open request. */
+/** Completes a request and returns its tag, or null if no request with this ID is outstanding. */
 export function answered<Tag>(links: Links<Tag>, id: ConnId, request: RequestId): Tag | null {
   const conn = links.conns.get(id);
   const call = conn?.calls.get(request);
@@ -211,7 +220,7 @@ export function answered<Tag>(links: Links<Tag>, id: ConnId, request: RequestId)
   return call.tag;
 }
 
-/** Takes away the requests whose deadline has come; a later answer is ignored. */
+/** Removes the requests that have timed out and returns their tags. Late responses to them are ignored. */
 export function expire<Tag>(links: Links<Tag>, now: MonoMs): readonly Tag[] {
   const tags: Tag[] = [];
   if (links.calls === 0) return tags;
@@ -226,7 +235,7 @@ export function expire<Tag>(links: Links<Tag>, now: MonoMs): readonly Tag[] {
   return tags;
 }
 
-/** A long answer comes on it: until that is here, no other can come. */
+/** Extends all deadlines on a connection while a large response is arriving, because it blocks all other responses. */
 export function prolong<Tag>(links: Links<Tag>, id: ConnId, until: MonoMs): void {
   for (const call of links.conns.get(id)?.calls.values() ?? []) call.until = until;
 }
@@ -235,7 +244,7 @@ export function hasCalls<Tag>(links: Links<Tag>): boolean {
   return links.calls > 0;
 }
 
-/** Counts a request of the other side; false when it has too many open. */
+/** Counts an incoming request. Returns false if the remote side already has too many outstanding. */
 export function beginAnswer<Tag>(links: Links<Tag>, id: ConnId): boolean {
   const conn = links.conns.get(id);
   if (conn === undefined || conn.answering >= links.limits.requestsPerConnMax) return false;
@@ -246,11 +255,11 @@ export function beginAnswer<Tag>(links: Links<Tag>, id: ConnId): boolean {
 export function endAnswer<Tag>(links: Links<Tag>, id: ConnId): void {
   const conn = links.conns.get(id);
   if (conn === undefined) return;
-  assert(conn.answering > 0, "an answer ends once");
+  assert(conn.answering > 0, "each incoming request is completed only once");
   conn.answering -= 1;
 }
 
-/** Counts a frame that was no message; closes the connection when there were too many. */
+/** Counts a malformed frame, and closes the connection when it reaches `REFUSALS_MAX`. */
 export function countRefusal<Tag>(links: Links<Tag>, id: ConnId, out: Effect[]): void {
   const conn = links.conns.get(id);
   if (conn === undefined) return;
@@ -263,19 +272,19 @@ export function isOpen<Tag>(links: Links<Tag>, id: ConnId): boolean {
 }
 
 /**
- * Whether a message of a feature may be sent on it: both sides offered that. Never while it is being dialled, so that what waits
- * for its opening is of 0.6.12.
+ * Returns true if both sides of the connection support `feature`. Always false while dialling, so that queued frames
+ * only use the protocol of ciruela 0.6.12.
  */
 export function speaks<Tag>(links: Links<Tag>, id: ConnId, feature: Feature): boolean {
   return speaksFeature(links.conns.get(id), feature);
 }
 
-/** What the other side of it has proved; null: nothing. */
+/** Returns how the remote side of a connection authenticated, or null if it did not. */
 export function proofOf<Tag>(links: Links<Tag>, id: ConnId): Proof | null {
   return links.conns.get(id)?.proof ?? null;
 }
 
-/** Whether a response on it may be one to us. */
+/** Returns true if we have outstanding requests on this connection, so that a response is expected. */
 export function awaitsAnswer<Tag>(links: Links<Tag>, id: ConnId): boolean {
   return (links.conns.get(id)?.calls.size ?? 0) > 0;
 }

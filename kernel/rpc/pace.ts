@@ -1,43 +1,47 @@
 /**
- * A bound of bandwidth: `upload-rate` or `download-rate` of `server.yaml`.
+ * A leaky-bucket rate limiter, which implements `upload-rate` and `download-rate` from `server.yaml`.
  *
- * Bytes that have moved are owed, and time pays for them at the rate of the bound. Bytes that have been begun (an answer that is being
- * read from the disk, a request without its answer) will be owed when they move. Nothing new begins while much of either is open. So a
- * second never carries more than the bound, `LEAD_MS` and `AHEAD_MS` of it, and the last thing that was begun.
+ * Transferred bytes add to a debt that drains at the configured rate. Reserved bytes (a response that is being read
+ * from disk, or a request that awaits its response) become debt when they are transferred. No new transfer starts while
+ * the debt or the reservations are too high. Any one second therefore carries at most the rate, plus `LEAD_MS` and
+ * `AHEAD_MS` worth of it, plus the last transfer that was started.
  */
 import type { MonoMs } from "../ids.ts";
 
-/** Owed bytes of so much time may be open: a server that wakes up late then loses nothing. */
+/**
+ * Maximum debt, as time at the configured rate. This burst allowance keeps a server that wakes late from losing
+ * throughput.
+ */
 export const LEAD_MS = 150;
-/** The same for begun bytes: enough for a line with so long a way back and forth. */
+/** Maximum reserved bytes, as time at the configured rate. Enough to fill a link with this round-trip time. */
 export const AHEAD_MS = 250;
 
-/** Owed bytes are counted in thousandths, so that whole numbers suffice for each millisecond. */
+/** Debt is counted in thousandths of a byte, so that the amount drained per millisecond is an integer. */
 const PARTS = 1_000;
 
 export type Pace = {
-  /** Thousandths of a byte, at the time `at`. */
+  /** The debt as of time `at`, in thousandths of a byte. */
   owed: number;
   at: MonoMs;
-  /** Bytes. */
+  /** Bytes reserved for transfers that have started but not finished. */
   begun: number;
 };
 
-/** Bytes a second; null: no bound. */
+/** A rate limit in bytes per second, or null for unlimited. */
 export type Rate = number | null;
 
 export function createPace(): Pace {
   return { owed: 0, at: 0 as MonoMs, begun: 0 };
 }
 
-/** Bytes that may begin now. If it is more than 0, one more thing may begin, however long. */
+/** Returns how many bytes may be reserved now. Any positive result allows one more transfer, whatever its size. */
 export function roomIn(pace: Pace, rate: Rate, now: MonoMs): number {
   if (rate === null) return Infinity;
   const lead = rate * LEAD_MS - owedAt(pace, rate, now);
   return Math.min(Math.ceil(lead / PARTS), Math.ceil((rate * AHEAD_MS) / PARTS) - pace.begun);
 }
 
-/** When there is room again by time alone; null: only after something that has begun has moved or failed. */
+/** Returns when enough debt will have drained to start a transfer, or null if a running transfer must finish first. */
 export function roomAt(pace: Pace, rate: number): MonoMs | null {
   if (pace.begun >= Math.ceil((rate * AHEAD_MS) / PARTS)) return null;
   const over = pace.owed - rate * LEAD_MS;
@@ -48,7 +52,10 @@ export function beginBytes(pace: Pace, bytes: number): void {
   pace.begun += bytes;
 }
 
-/** Begun bytes have moved, or never will. `moved`: those that have, which may also be more. */
+/**
+ * Releases the `begun` bytes reserved for a transfer, and adds the `moved` bytes that were actually transferred to the
+ * debt.
+ */
 export function endBytes(pace: Pace, rate: Rate, begun: number, moved: number, now: MonoMs): void {
   pace.begun = Math.max(0, pace.begun - begun);
   if (rate === null) return;

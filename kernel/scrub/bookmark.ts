@@ -1,8 +1,11 @@
-/** A place in an image that is also one in its next versions: block numbers change with each of them, and the order of paths does not. */
+/**
+ * A scrub position that stays valid across versions of an image. It stores a file path, because block numbers change
+ * with every version but the order of paths does not.
+ */
 import { KIND_DIRECTORY, type PackedIndex } from "../index/packed.ts";
 import { firstBlockOf, kindOf, pathOf, placeOfBlock } from "../index/view.ts";
 
-/** `block`: counted within the file. */
+/** A scrub position: a file's sort key and a block number within that file. */
 export type Bookmark = { readonly file: string; readonly block: number };
 
 export function bookmarkAt(index: PackedIndex, block: number): Bookmark {
@@ -10,7 +13,10 @@ export function bookmarkAt(index: PackedIndex, block: number): Bookmark {
   return { file: orderOf(index, entry), block: block - firstBlockOf(index, entry) };
 }
 
-/** Where the file has gone, the first block of what follows it; `blockCount` at the end. */
+/**
+ * Returns the block number at a cursor. If its file no longer exists, returns the first block after it, or `blockCount`
+ * at the end.
+ */
 export function blockAt(index: PackedIndex, { file, block }: Bookmark): number {
   let [low, high] = [0, index.entryCount];
   while (low < high) {
@@ -24,7 +30,10 @@ export function blockAt(index: PackedIndex, { file, block }: Bookmark): number {
     : firstBlockOf(index, low);
 }
 
-/** Texts in index order: a directory, its files, its directories, its next sibling. No name has a NUL. */
+/**
+ * Returns a key that sorts in index order: a directory, its files, its subdirectories, its next sibling. Names never
+ * contain NUL.
+ */
 function orderOf(index: PackedIndex, entry: number): string {
   const path = pathOf(index, entry).replaceAll("/", "\0");
   if (kindOf(index, entry) === KIND_DIRECTORY) return path;

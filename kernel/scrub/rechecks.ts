@@ -1,6 +1,6 @@
 /**
- * Images that were uploaded again: their uploaders hear that they were received once they are seen to be here. Of each
- * directory one image after the other, since each client that has heard a signature can send it again.
+ * The queue of rechecks. When a client uploads an image that is already stored, its receipt is sent only after the copy
+ * is verified. Each directory verifies one image at a time, because any client that has seen a signature can replay it.
  */
 import type { ImageId, VPath } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -8,10 +8,10 @@ import type { RootName } from "../storage/call.ts";
 
 export type Recheck = { readonly path: VPath; readonly root: RootName; readonly image: ImageId };
 
-/** Blocks of an image, some from `from` on, that are being read. */
+/** The range of an image's blocks that is being verified, starting at block `from`. */
 export type Blocks = { readonly index: PackedIndex; readonly from: number };
 
-/** `reading`: null for its names. */
+/** A disk request that verifies a re-uploaded image. `reading` is null while the file names are compared. */
 export type RecheckWaiting = {
   readonly kind: "recheck";
   readonly recheck: Recheck;
@@ -20,7 +20,7 @@ export type RecheckWaiting = {
 
 type Rechecks = { readonly rechecks: Recheck[] };
 
-/** Whether it is its turn at once. */
+/** Queues the verification of a re-uploaded image. Returns true if it should start immediately. */
 export function addRecheck({ rechecks }: Rechecks, recheck: Recheck): boolean {
   const { path, root, image } = recheck;
   const ofRoot = rechecks.filter((each) => each.root === root);
@@ -29,7 +29,7 @@ export function addRecheck({ rechecks }: Rechecks, recheck: Recheck): boolean {
   return ofRoot.length === 0;
 }
 
-/** The next one of its directory. */
+/** Removes a finished verification from the queue, and returns the next for the same directory. */
 export function recheckEnded({ rechecks }: Rechecks, recheck: Recheck): Recheck | undefined {
   rechecks.splice(rechecks.indexOf(recheck), 1);
   return rechecks.find(({ root }) => root === recheck.root);

@@ -1,4 +1,7 @@
-/** Reads images for `scrub.ts` and for repeated uploads. A damaged image is fetched again under the state that it has. */
+/**
+ * Performs the disk reads for scrubbing (`scrub/scrub.ts`) and for re-uploaded images, and repairs the damage that they
+ * find. A repair is an ordinary download of the same version.
+ */
 import type { About } from "../about.ts";
 import { assert } from "../assert.ts";
 import { planOf } from "../canary/plans.ts";
@@ -28,9 +31,9 @@ import { type NodeState, disk, trace } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
 import { isKnownWrong, scrubAgainAt } from "./state.ts";
 
-/** Of the downloads that may run at once, so many are of damaged images: a disk that rots leaves room for what is new. */
+/** Maximum number of concurrent repairs, so that a failing disk leaves download slots for new versions. */
 const REPAIRS_MAX = 5;
-/** A repair that has to wait for others looks at its image again after so long. */
+/** Delay before a damaged image is scrubbed again if its repair could not start. */
 const REPAIR_LATER_MS = 60_000;
 
 export function scrub(node: NodeState): void {
@@ -41,15 +44,18 @@ export function scrub(node: NodeState): void {
 function requestOf(node: NodeState, asked: ScrubAsk): DiskRequest {
   const { path } = asked;
   const directory = directoryAt(node.config, path);
-  assert(directory !== undefined, "an image that rests has a directory");
+  assert(directory !== undefined, "a scrubbed image belongs to a configured directory");
   const place = { path, root: directory.root };
   if (asked.kind === "shape") return { kind: "scrub_shape", place, image: asked.image };
   return { kind: "scrub_blocks", place, ...piecesOf(asked.index, asked.from, asked.end) };
 }
 
-/** A part was read. What is not as its index says is told, and fetched anew; what is whole there is linked. */
+/**
+ * Handles a scrub result. Damage is reported and repaired: intact files are linked, and the rest are downloaded again.
+ */
 export function scrubAnswered(node: NodeState, asked: VPath, result: DiskResult): void {
-  // An image that is itself a mount point cannot be read, but is not damaged. It has the problem `mount in PATH`.
+  // An image that is itself a mount point cannot be read, but is not damaged. It is reported as the problem
+  // `mount in PATH`.
   const isMounted = !result.ok && result.code === "other_device";
   if (!result.ok && result.code !== "index_missing")
     trace(node, "disk_failed", { what: "scrub", path: asked, code: result.code, detail: result.detail });
@@ -72,7 +78,9 @@ function repairInTurn(node: NodeState, path: VPath): void {
   else scrubAgainAt(node.scrub, path, (node.now.mono + REPAIR_LATER_MS) as MonoMs);
 }
 
-/** A check has written into these files of a visible image, which a new version shares. */
+/**
+ * Reports and repairs a live image whose files a `check` hook modified through hard links in the new version's stage.
+ */
 export function writtenByCheck(
   node: NodeState,
   { path, image }: { readonly path: VPath; readonly image: ImageId },
@@ -98,18 +106,20 @@ function repairsOf(node: NodeState): number {
   return [...node.scrub.damaged.keys()].filter((path) => isRepaired(node, path)).length;
 }
 
-/** Also a suspect may be on its way: as a newer image, which repairs nothing. */
+/**
+ * Returns true if a damaged image is being downloaded again. Downloading a different image does not count as a repair.
+ */
 function isRepaired(node: NodeState, path: VPath): boolean {
   const { committed, promised } = getEntry(node.catalog, path);
   return isKnownWrong(node.scrub, path) && promised !== null && promised.image === committed?.image;
 }
 
-/** Fetches the image at a path again, under the state that it has. */
+/** Starts a repair by downloading the committed version of a path again. */
 function repair(node: NodeState, path: VPath): void {
   const { committed } = getEntry(node.catalog, path);
-  assert(committed !== null, "what is repaired is here");
+  assert(committed !== null, "only a committed image is repaired");
   const directory = directoryAt(node.config, path);
-  assert(directory !== undefined, "what is repaired has a directory");
+  assert(directory !== undefined, "a repaired image belongs to a configured directory");
   const promised: Promised = { ...committed, stage: next(node.life.prng).toString(16), mode: "replace" };
   const place = { path, root: directory.root };
   const { stage, mode } = promised;
@@ -121,9 +131,9 @@ function repair(node: NodeState, path: VPath): void {
 }
 
 /**
- * A client uploads an image that is here already. It relies on the answer that the image was received, so the names are
- * compared first, and then the blocks, unless the image is large: another program may have removed or changed files. Each
- * directory has one such check at a time, since any client that has seen a signature can send it again.
+ * Verifies a stored image that a client has uploaded again. The client relies on the receipt, but another process may
+ * have removed or modified files. So the file names are compared first and then, unless the image is large, the blocks.
+ * Each directory runs one such check at a time, since any client that has seen a signature can replay it.
  */
 export function recheckUploaded(node: NodeState, path: VPath, image: ImageId): void {
   const { committed, promised } = getEntry(node.catalog, path);
@@ -149,7 +159,9 @@ function readBlocks(node: NodeState, recheck: Recheck, reading: Blocks): void {
   disk(node, { kind: "recheck", recheck, reading }, request);
 }
 
-/** What is read next before the uploader hears of it; null when that was all, or something is wrong. */
+/**
+ * Returns the next blocks to verify before the receipt is sent. Null if verification is complete or has found damage.
+ */
 function nextBlocks(node: NodeState, path: VPath, last: Blocks | null, answer: ScrubAnswer): Blocks | null {
   if (answer.kind === "shape") {
     const { index, wrong } = answer;
@@ -161,7 +173,10 @@ function nextBlocks(node: NodeState, path: VPath, last: Blocks | null, answer: S
   return from < last.index.blockCount ? { index: last.index, from } : null;
 }
 
-/** A part was read. In the end the image is here, or it is fetched from its uploader. */
+/**
+ * Handles a verification result for a re-uploaded image. At the end, it sends the receipt or repairs the image from the
+ * uploader.
+ */
 export function recheckAnswered(
   node: NodeState,
   { recheck, reading }: { readonly recheck: Recheck; readonly reading: Blocks | null },
@@ -176,7 +191,7 @@ export function recheckAnswered(
   const following = recheckEnded(node.scrub, recheck);
   if (following !== undefined) compareNames(node, following);
   if (!isHere) {
-    if (promised?.image === image) return; // it was uploaded once more, and its download says how that ends
+    if (promised?.image === image) return; // a new download of it will send the receipt
     const directory = directoryFor(node.config, path);
     const reason = typeof directory === "string" ? directory : "superseded_by_newer";
     return tellAborted(node, path, image, reason);
@@ -189,7 +204,7 @@ export function recheckAnswered(
   const wrong = wrongIn(answer);
   if (wrong === null) return sendReceipts(node, path, image);
   tellWrong(node, path, image, foundWrong(node, path, wrong), result);
-  // What is under way there may be given up: then a suspect is looked at again.
+  // Repair only an idle path. If the work in progress there is aborted, the image is scrubbed again later.
   if (restingAt(node, path) === image) repair(node, path);
 }
 
@@ -200,7 +215,7 @@ function tellWrong(
   { what, isNews }: Wrong,
   result: DiskResult,
 ): void {
-  if (!isNews) return; // what was said first may name the cause
+  if (!isNews) return; // keep the first message, which may name the cause
   trace(node, "image_damaged", { path, image, what, detail: result.ok ? "" : result.detail });
   tellDamage(node, path, what, "look for a program that writes there, or check the disk");
 }

@@ -1,19 +1,20 @@
 /**
- * Decides when an image is compared with its index, so that damage on the disk is found before a client needs the image.
+ * Scrub scheduler: decides when each image is compared with its index, so that disk corruption is found before a client
+ * needs the image.
  *
- *   resting -> comparing the names of an image -> reading its blocks, some a round -> the next image -> ... -> resting
- *                  \______________________________`-> suspect: wrong, or it could not be read
+ *   idle -> compare an image's file names -> verify its blocks, some per round -> next image -> ... -> idle
+ *                  \______________________________`-> suspect: damaged or unreadable
  *
- * A suspect is read again after a while, for as long as it is one: the code that repairs or removes it reports that here. An
- * image that was uploaded again is one at once, when it is too large to be read while its uploader waits. Suspects take at
- * most every other image of a turn, so that a disk that goes on failing keeps no others from being read. Images of one
- * base directory may share files: where one is found wrong, all of them are read once more. After a run that did not end
- * in order the first turn begins at once.
+ * A suspect is scrubbed again periodically, until it passes or the code that repairs or removes it clears it. A
+ * re-uploaded image that is too large to verify while its uploader waits also becomes a suspect. Suspects alternate
+ * with the regular pass, so that a failing disk cannot starve other images. Images in one base directory may share
+ * files, so damage in one causes all to be scrubbed again. After an unclean shutdown, the first pass starts
+ * immediately.
  *
- * A path with a version on its way is left out: the commit of a small image reads it anyway. That of a large image reads only what
- * has changed. So its reading is postponed, and goes on in the next version at the same file.
+ * A path with a download in progress is skipped, because the commit of a small image verifies it anyway. The commit of
+ * a large image verifies only the changes, so its scrub is postponed and resumes at the same file in the next version.
  *
- * The rate is bounded by one request a round, so that uploads keep most of the disk.
+ * Scrubbing issues at most one disk request per gossip round, which leaves most of the disk bandwidth to uploads.
  */
 import { basesOf, entriesOf, getEntry, resting } from "../catalog/catalog.ts";
 import { isInheriting } from "../chores/spares.ts";
@@ -39,7 +40,7 @@ export type ScrubAnswer =
   | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
   | { readonly kind: "blocks"; readonly wrong: string | null }
   | { readonly kind: "no_index" }
-  /** The disk could not say. */
+  /** The read failed, so the image's condition is unknown. */
   | { readonly kind: "failed" };
 
 export type ScrubFound = {
@@ -47,17 +48,17 @@ export type ScrubFound = {
   readonly image: ImageId;
   readonly is: { readonly kind: "whole" } | Wrong | { readonly kind: "unread" };
 };
-/** `isNews`: not known before. */
+/** Damage found in an image. `isNews` is true if the image was not already known to be damaged. */
 export type Wrong = { readonly kind: "wrong"; readonly what: string; readonly isNews: boolean };
 
-/** Suspects that are remembered: beyond that a turn finds them again. */
+/** Maximum number of suspect images remembered. Any others are found again by the next scrub pass. */
 const SUSPECTS_MAX = 1_000;
-/** So long scrubbing takes for a block: 8 MiB a second, which is not exceeded on average however often one uploads. */
+/** Scrub time per block, equivalent to 8 MiB/s. Verification of repeated uploads stays below this rate on average. */
 const BLOCK_MS = 4;
-/** So many blocks of small files count as one full block: 64 MiB may lie in about 20,000 files. */
+/** Number of small-file blocks that cost as much as one full block. A 64 MiB budget thus covers about 20,000 files. */
 const SHORT_PER_BLOCK = 10;
 
-/** Once a round: what is to be read now, or null. */
+/** Returns the next scrub read, or null if there is nothing to do. Called once per gossip round. */
 export function scrubNext(node: NodeState): ScrubAsk | null {
   const state = node.scrub;
   if (state.open) return null;
@@ -110,7 +111,7 @@ function nextOfTurn(node: NodeState): Reading | null {
       state.images = imagesOf(node, base).toReversed();
       continue;
     }
-    if (state.damaged.has(path)) continue; // they have times of their own
+    if (state.damaged.has(path)) continue; // suspects have their own schedule
     const reading = readingOf(node, path);
     if (reading !== null) return reading;
     if (isInheriting(node, path) && !state.postponed.has(path)) state.postponed.set(path, null);
@@ -122,7 +123,9 @@ function postpone(node: NodeState, { path, index, from, bookmark }: Reading): vo
   node.scrub.postponed.set(path, index === null ? (bookmark ?? null) : bookmarkAt(index, from));
 }
 
-/** Names are compared once in a reading, unless the index has to be loaded again. */
+/**
+ * Resumes a postponed scrub whose path is idle again. File names are compared again only if the index must be reloaded.
+ */
 function nextPostponed(node: NodeState): Reading | null {
   for (const [path, bookmark] of node.scrub.postponed) {
     const reading = readingOf(node, path);
@@ -147,16 +150,16 @@ function imagesOf({ catalog }: NodeState, base: VPath): readonly VPath[] {
   return entriesOf(catalog, base).flatMap(([name]) => joinVPath(base, name) ?? []);
 }
 
-/** The image that is visible at a path and not about to change; null when there is none. */
+/** Returns the live image at a path if no upload or removal is about to change it, and otherwise null. */
 export function restingAt(node: NodeState, path: VPath): ImageId | null {
   const isServed = directoryAt(node.config, path) !== undefined;
   return isServed && !node.publish.turns.has(path) ? resting(node.catalog, path) : null;
 }
 
 /**
- * The answer to the last request.
+ * Applies the result of the last scrub read.
  *
- * @returns what is known now of the image; null when it is not read to its end, or is not the one that was asked for
+ * @returns The verdict on the image, or null if its scrub is unfinished or it was replaced in the meantime.
  */
 export function scrubbed(node: NodeState, answer: ScrubAnswer): ScrubFound | null {
   const state = node.scrub;
@@ -166,7 +169,8 @@ export function scrubbed(node: NodeState, answer: ScrubAnswer): ScrubFound | nul
   if (current === null) return null;
   const { path, image } = current;
   if (restingAt(node, path) !== image) {
-    // What was right counts. What was wrong may be of the next version, and is read again.
+    // The path changed during the read. A match still counts, but a mismatch may be due to the new version, so that
+    // range is read again.
     const isRight = answer.kind !== "failed" && wrongIn(answer) === null;
     const rest = isRight ? restOf(node, current, answer) : current;
     if (rest !== null) postpone(node, rest);
@@ -185,7 +189,7 @@ export function scrubbed(node: NodeState, answer: ScrubAnswer): ScrubFound | nul
   return { path, image, is: { kind: "whole" } };
 }
 
-/** What is still to be read after a right answer; null at the end. */
+/** Advances the scrub position after a successful read. Returns null at the end of the image. */
 function restOf(node: NodeState, current: Reading, answer: ScrubAnswer): Reading | null {
   const { path, image, bookmark } = current;
   const index = answer.kind === "shape" ? answer.index : current.index;
@@ -201,7 +205,7 @@ export function wrongIn(answer: Exclude<ScrubAnswer, { kind: "failed" }>): strin
   return answer.kind === "no_index" ? "its index is missing" : answer.wrong;
 }
 
-/** Called after a reading, and by other code that has found damage. */
+/** Marks an image as damaged. Called after a scrub read, and by other code that detects damage. */
 export function foundWrong(node: NodeState, path: VPath, what: string): Wrong {
   const isNews = node.scrub.damaged.get(path)?.isWrong !== true;
   suspect(node, path, true);
@@ -211,16 +215,19 @@ export function foundWrong(node: NodeState, path: VPath, what: string): Wrong {
 
 function suspect(node: NodeState, path: VPath, isWrong: boolean): void {
   if (!node.scrub.damaged.has(path) && node.scrub.damaged.size >= SUSPECTS_MAX) return;
-  node.scrub.postponed.delete(path); // a suspect is read from its beginning
+  node.scrub.postponed.delete(path); // a suspect is scrubbed from the beginning
   node.scrub.damaged.set(path, { at: againAt(node), isWrong });
 }
 
-/** When a suspect is read again. */
+/** Returns the time at which a suspect image is scrubbed again. */
 function againAt({ now, config }: NodeState): MonoMs {
   return (now.mono + config.limits.scrubAfterMs) as MonoMs;
 }
 
-/** Those that were read in this turn before may share what is wrong. Once a turn for a base directory. */
+/**
+ * Scrubs a damaged image's base directory again, once per pass, because images that already passed may share the
+ * damaged file.
+ */
 function readOthersAgain(state: ScrubState, path: VPath): void {
   const base = parentOf(path);
   if (base === null || base === state.twice) return;
@@ -229,8 +236,8 @@ function readOthersAgain(state: ScrubState, path: VPath): void {
 }
 
 /**
- * The image at a path was uploaded again and has its names. Its blocks are read while the uploader waits when they are
- * few, and there was not much of that just before; else here, before the others, but not after each of many uploads.
+ * Returns true if a re-uploaded image's blocks should be verified while the uploader waits, which requires a small
+ * image and an unused rate budget. Otherwise schedules a priority scrub, though not for each of many repeated uploads.
  */
 export function readsAtOnce(node: NodeState, path: VPath, index: PackedIndex): boolean {
   if (index.blockCount === 0) return false;

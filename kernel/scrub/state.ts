@@ -1,47 +1,56 @@
-/** Which images are read next, and which are suspect. */
+/** State of scrubbing: the position in the current pass, and the images that are suspected of damage. */
 import type { ImageId, MonoMs, VPath } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
 import type { Bookmark } from "./bookmark.ts";
 import type { Recheck } from "./rechecks.ts";
 
 export type ScrubState = {
-  /** Base directories that this turn has not come to, the next one last. */
+  /** Base directories that the current scrub pass has not reached yet, used as a stack. */
   bases: VPath[];
-  /** Images of the base directory that it has come to, and what is read before them, the next one last. */
+  /** Images still to scrub in the current base directory, plus any priority images, used as a stack. */
   images: VPath[];
-  /** The last base directory that this turn reads twice. */
+  /** The last base directory that this pass queued for a second scrub, after finding damage in it. */
   twice: VPath | null;
   current: Reading | null;
-  /** Readings that go on when their paths rest again; null: from the beginning. */
+  /** Interrupted scrubs, which resume at the cursor once the path is idle again. Null means from the beginning. */
   readonly postponed: Map<VPath, Bookmark | null>;
-  /** A request is on its way. */
+  /** True while a scrub read is in flight. */
   open: boolean;
-  /** The next turn over all images. */
+  /** When the next scrub pass over all images starts. */
   nextAt: MonoMs;
-  /** Suspects: images that are wrong, or could not be read. */
+  /** Suspect images: those that are damaged, could not be read, or await a priority scrub. */
   readonly damaged: Map<VPath, Suspect>;
-  /** Paths whose tree was not the one recorded in the database at start-up, and has not been verified since. */
+  /** Paths whose tree did not match the database at startup, and has not been verified since. */
   readonly unidentified: Set<VPath>;
-  /** The last image that was begun was a suspect. */
+  /** True if the last image started was a suspect. Suspects alternate with the images of the regular pass. */
   wasSuspect: boolean;
-  /** When scrubbing would have read what was read while uploaders waited. */
+  /**
+   * Rate limiter for verifying re-uploaded images: when the blocks read so far would have been read at the normal scrub
+   * rate.
+   */
   atOnceUntil: MonoMs;
-  /** Images that were uploaded again and are read soon, or were: until then not for that reason again. */
+  /**
+   * Re-uploaded images that got a priority scrub, each with the time before which another upload does not trigger a
+   * second.
+   */
   readonly soonUntil: Map<VPath, MonoMs>;
   readonly rechecks: Recheck[];
 };
 
-/** `index` from the first answer on: one stays in memory, instead of being loaded for each piece. */
+/**
+ * Progress of scrubbing one image. `index` is set by the first result and kept in memory, to avoid loading it for every
+ * read.
+ */
 export type Reading = {
   readonly path: VPath;
   readonly image: ImageId;
   readonly index: PackedIndex | null;
   readonly from: number;
-  /** Where it goes on once the index is here. */
+  /** The position at which to resume once the index is loaded. */
   readonly bookmark?: Bookmark;
 };
 
-/** `at`: when it is looked at again. */
+/** An image that may be damaged, or is known to be if `isWrong` is set. It is scrubbed again at `at`. */
 type Suspect = { readonly at: MonoMs; readonly isWrong: boolean };
 
 export function createScrub(now: MonoMs, afterMs: number): ScrubState {
@@ -62,36 +71,42 @@ export function createScrub(now: MonoMs, afterMs: number): ScrubState {
   };
 }
 
-/** The last run was cut: the stored images are read first. */
+/** Starts the next scrub pass immediately. Used after an unclean shutdown. */
 export function scrubAtOnce(state: ScrubState, now: MonoMs): void {
   state.nextAt = now;
 }
 
-/** Other images than their states say may stand there: they are read before all else, in this order. */
+/** Scrubs these paths before all others, in the given order, because their trees may not match their state files. */
 export function scrubFirst(state: ScrubState, images: readonly VPath[]): void {
   state.images = [...state.images, ...images.toReversed()];
 }
 
-/** Schedules trees that may hold another image than the database records, because one of the two was restored from a backup. */
+/**
+ * Schedules a scrub of trees that may not hold the image that the database records, as after restoring either from a
+ * backup.
+ */
 export function scrubUnidentified(state: ScrubState, paths: readonly VPath[]): void {
   for (const path of paths) state.unidentified.add(path);
   scrubFirst(state, paths);
 }
 
-/** What is in these base directories may be gone: they are read before the others. */
+/** Scrubs these base directories before the others, because their content may have changed or disappeared. */
 export function scrubBases(state: ScrubState, bases: readonly VPath[]): void {
   const anew = new Set(bases);
   state.twice = null;
   state.bases = [...state.bases.filter((each) => !anew.has(each)), ...bases];
 }
 
-/** A wrong image whose repair has to wait is looked at sooner. */
+/** Reschedules the next scrub of a suspect image, for example because its repair had to wait. */
 export function scrubAgainAt(state: ScrubState, path: VPath, at: MonoMs): void {
   const known = state.damaged.get(path);
   if (known !== undefined) state.damaged.set(path, { ...known, at });
 }
 
-/** The copy is damaged, or an uploader waits for it to be read: the server does not confirm it. */
+/**
+ * Returns true if the stored copy is damaged or is being verified for an uploader, so that it must not be confirmed to
+ * clients.
+ */
 export function isInDoubt(state: ScrubState, path: VPath): boolean {
   return isKnownWrong(state, path) || state.rechecks.some((each) => each.path === path);
 }
@@ -100,7 +115,7 @@ export function isKnownWrong(state: ScrubState, path: VPath): boolean {
   return state.damaged.get(path)?.isWrong === true;
 }
 
-/** It was fetched anew, or is not here any more. */
+/** Clears a path's scrub state after its image was downloaded again or removed. */
 export function scrubForget(state: ScrubState, path: VPath): void {
   state.damaged.delete(path);
   state.unidentified.delete(path);

@@ -1,4 +1,7 @@
-/** Sends the answer to a request exactly once. */
+/**
+ * Sends the response to a request, and updates flow control and the upload bandwidth limit. Each request must get
+ * exactly one response.
+ */
 import { given } from "../rpc/credit.ts";
 import { endAnswer, send } from "../rpc/links.ts";
 import { endBytes } from "../rpc/pace.ts";
@@ -16,7 +19,7 @@ export function answer(node: NodeState, { conn, request, credit }: Asker, respon
     endBytes(node.serving.pace, node.config.settings.uploadRate, credit, moved, node.now.mono);
 }
 
-/** Bytes of an index, of blocks or of sums. */
+/** Returns the payload size of a response that carries an index, blocks or checksums. */
 export function dataIn(response: Response): number {
   return "data" in response ? (response.data?.length ?? 0) : 0;
 }

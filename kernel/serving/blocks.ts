@@ -1,6 +1,7 @@
 /**
- * Blocks for others, one or many at once: only where an index that this server has lists them, and only from the tree of
- * that image. A question for many names its image, which may also be a kept version: a client that has opened it reads on.
+ * Serves blocks to peers and clients, singly or in batches. A block is served only if an index on this server lists it,
+ * and only from that image's tree. A batch request names its image, which may be a retained version, so a client can
+ * keep reading a version after it is replaced.
  */
 import { getEntry, readable } from "../catalog/catalog.ts";
 import { compareVersions } from "../catalog/version.ts";
@@ -44,7 +45,10 @@ function questionOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }
   return hint === null ? null : { kind: "one", hash, ...hint };
 }
 
-/** Looks in each image of which something is at the path, after `last`: its index may have to come from the disk. */
+/**
+ * Tries each of the path's images after `last` until one has the blocks. An index may first have to be loaded from the
+ * disk.
+ */
 function serveFromNext(node: NodeState, waiter: IndexWaiter, last: ImageId | null): void {
   const { asker, question } = waiter;
   const sources = sourcesAt(node, question);
@@ -54,21 +58,27 @@ function serveFromNext(node: NodeState, waiter: IndexWaiter, last: ImageId | nul
     if (index === null) return loadFor(node, source.image, waiter);
     if (serveFrom(node, waiter, index, source)) return;
   }
-  // While a version comes or takes its place, a block may be here in a moment.
+  // The refusal is definitive only if the path is idle. During a download or commit, the block may be available
+  // shortly.
   const { promised, work } = getEntry(node.catalog, question.path);
   const isSure = promised === null && work === "none";
   answerError(node, asker, isSure ? NO_SUCH_BLOCK : BLOCK_NOT_FOUND);
 }
 
-/** `kept`: the stage whose name the tree of a kept version has; null: it is no such version. */
+/**
+ * A local tree that blocks can be read from. `kept` is the stage name of a retained version, and null for other trees.
+ */
 type Source = { readonly image: ImageId; readonly download: Download | null; readonly kept: string | null };
 
-/** What is being fetched, as far as it is staged, what is committed, and what was replaced and is kept. */
+/**
+ * Returns the trees that may hold the requested blocks: the running download's stage, the live version and retained
+ * versions.
+ */
 function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] {
   const { path } = question;
   const download = node.downloads.running.get(path);
   const { committed } = getEntry(node.catalog, path);
-  // After a commit that failed, the stage's name may belong to the new tree or to the old one.
+  // Skip the stage after a failed commit, when its name may refer to either the new or the old tree.
   const isStaged = download !== undefined && download.stored.length > 0 && download.phase.kind !== "resting";
   return [
     ...(isStaged ? [{ image: download.promised.image, download, kept: null }] : []),
@@ -84,8 +94,8 @@ function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] 
 }
 
 /**
- * A 0.6.12 peer that is stranded on a retained version may finish it, provided that we have a newer version to push afterwards. Otherwise
- * the peer would keep serving a version that our check refused.
+ * Returns true if a 0.6.12 peer that is stuck downloading a retained version may finish it. We must have a newer
+ * version to push afterwards, or the peer would keep serving a version that our `check` hook rejected.
  */
 function releasesPeer(node: NodeState, path: VPath, image: ImageId): boolean {
   if (!isStrandedOn(node, path, image)) return false;
@@ -118,7 +128,7 @@ export function indexLoaded(node: NodeState, image: ImageId, index: PackedIndex 
   }
 }
 
-/** False when the index does not list any of them there, or none is stored yet. */
+/** Serves the requested blocks from one tree. Returns false if its index lists none of them, or none is stored yet. */
 function serveFrom(
   node: NodeState,
   { asker, question }: IndexWaiter,
@@ -154,7 +164,8 @@ function serveFrom(
     return true;
   }
   const place = { path, root: directory.root };
-  // A read that is asked for during a commit runs after it, when the stage's name has the tree that was displaced.
+  // A read issued during a commit runs after it, when the stage name already refers to the replaced tree. So read the
+  // live path.
   const staged = download !== null && download.phase.kind !== "committing";
   const stage = staged ? download.promised.stage : kept;
   const places = placesOf(index, parts);
@@ -179,7 +190,7 @@ function numbersIn(index: PackedIndex, question: BlockQuestion): readonly number
   return block === null ? [] : [block];
 }
 
-/** The disk has read them: those up to the first that it could not read. */
+/** Responds with the blocks read from the disk, up to the first that could not be read. */
 export function blocksRead(
   node: NodeState,
   waiting: Extract<Waiting, { kind: "serve_blocks" }>,
@@ -193,7 +204,9 @@ export function blocksRead(
   answerBlocks(node, asker, given?.slice(0, count) ?? null, data);
 }
 
-/** @param given  which of the requested blocks these are; null in answer to a request for one */
+/**
+ * Sends blocks to the requester. `given` holds their positions in the request, and is null for a single-block request.
+ */
 function answerBlocks(
   node: NodeState,
   asker: Asker,
@@ -206,9 +219,9 @@ function answerBlocks(
 }
 
 /**
- * Whether what was read is of the image that was meant. Requests of one path that change its names go in the order in
- * which they were asked for, also among reads: a read in a stage ran before the commit of that stage, and one at the name
- * before that of the next image. After a commit that failed, a read at the name may have come from either tree.
+ * Returns true if a read returned data from the intended image. A path's renames and reads run in the order in which
+ * they were issued, so a read of a stage ran before that stage's commit, and a read of the live path ran before the
+ * next commit. After a failed commit, a read of the live path may have come from either tree.
  */
 export function isReadOf(
   node: NodeState,

@@ -1,4 +1,7 @@
-/** When a server confirms an image to a client: directly in `GetIndexAt`, or through a relay on the page `/confirmation/PATH/`. */
+/**
+ * Decides whether a server may confirm an image to a client, either directly in `GetIndexAt` or through a relay at
+ * `/confirmation/PATH/`.
+ */
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import { isOwing } from "../hooks/owed.ts";
@@ -7,7 +10,7 @@ import type { NodeState } from "../node/state.ts";
 import { percentDecode } from "../page.ts";
 import { isInDoubt } from "../scrub/state.ts";
 
-/** False while the `after` hook has not ended for the image, or while the copy is being checked or repaired. */
+/** Returns false while the image's `after` hook is pending, or while its copy is being verified or repaired. */
 export function mayConfirm(node: NodeState, path: VPath, image: ImageId): boolean {
   return !isOwing(node, path, image) && !isInDoubt(node.scrub, path);
 }

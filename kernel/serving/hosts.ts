@@ -1,4 +1,4 @@
-/** The part of a response that tells a client which other servers are configured for a path. */
+/** Builds the host list in a response, from which a client learns the other servers that are configured for a path. */
 import { peersFor } from "../gossip/view.ts";
 import type { ConnId, VPath } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
@@ -12,10 +12,10 @@ export function hostListFor(
 ): HostList {
   const { machine, port } = node.config;
   const peers = peersFor(node.gossip.view, path);
-  // A name has no port, so it is useful only for a peer on this server's port.
+  // A host name carries no port, so it is only useful for peers that listen on the same port as this server.
   const samePort = peers.filter(({ address }) => address.endsWith(`:${port}`));
   const hosts = new Map(samePort.map((peer) => [peer.machine, peer.name]));
-  // A client that offers no feature may be 0.6.12, and gets exactly the response that it knows.
+  // A client without features may be 0.6.12, so send it only the fields that 0.6.12 knows.
   if ((node.links.conns.get(conn)?.features?.length ?? 0) === 0) return { hosts };
   const addresses = new Map(withAddresses ? peers.map((peer) => [peer.machine, peer.address]) : []);
   return { hosts, details: { machine, port, addresses } };

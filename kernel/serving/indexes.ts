@@ -1,4 +1,7 @@
-/** Answers with an index: the whole text, its difference to one that the asking side has, or its id alone. */
+/**
+ * Serves an image's index in one of three forms: the full text, a delta against an index that the requester has, or
+ * only its ID.
+ */
 import { getEntry } from "../catalog/catalog.ts";
 import { rareAt } from "../catalog/rare.ts";
 import { type ConnId, type ImageId, levelOf } from "../ids.ts";
@@ -15,8 +18,9 @@ import { takesBytes } from "../peers/dialect.ts";
 const FOOTER_BYTES = 65;
 
 /**
- * A request as it is kept until its turn. Sums take memory meanwhile, so a stranger has them in one request of a connection. A side
- * that has not offered the feature gets whole texts.
+ * Strips the section checksums from an index request before it is queued, if they must not be kept. They use memory
+ * while queued, so an unlisted host may have them in only one request per connection. A requester without the
+ * `index-differences` feature gets the full text.
  */
 export function mayWait(node: NodeState, conn: ConnId, who: string, request: BulkRequest): BulkRequest {
   if (request.type !== "GetIndex" && request.type !== "GetIndexAt") return request;
@@ -35,12 +39,14 @@ export function serveIndex(node: NodeState, asker: Asker, question: IndexQuestio
     const { image, sums } = question;
     const waiting = { kind: "serve_index", asker, image, question } as const;
     const text = arrivingIndex(node, image);
-    if (text === null) return read(node, waiting, true); // only servers ask for it
+    // Read the index as text first. `indexRead` falls back to raw bytes if the requester supports them.
+    if (text === null) return read(node, waiting, true);
     if (sums === undefined) return answer(node, asker, { type: "GetIndex", data: text });
     return disk(node, waiting, { kind: "cut_index", text, sums });
   }
   const { path } = question;
-  // An index would mean that the image is here, and null that there is none: while its tree is missing neither is true.
+  // Return an error while the tree is missing. An index would claim that the image is here, and null that the path is
+  // empty.
   if (rareAt(node.catalog.rare, path).isMissing) return answerError(node, asker, "image not on the disk");
   const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
   if (committed !== null)
@@ -82,12 +88,12 @@ export function indexRead(node: NodeState, waiting: Reading, result: DiskResult)
   const hosts = hostListFor(node, asker.conn, question.path, { withAddresses: false });
   const isUnready = isOwing(node, question.path, image) || isInDoubt(node.scrub, question.path);
   const owing = isUnready ? ({ isOwing: true } as const) : {};
-  // A difference ends with the same line.
+  // The last line of an index is its ID, and a delta ends with the same line.
   const told = question.idOnly === true ? { data: data?.subarray(-FOOTER_BYTES) ?? null } : { data, ...form };
   answer(node, asker, { type: "GetIndexAt", ...hosts, ...told, ...owing });
 }
 
-/** The text of an index whose image is being fetched: it may not be on the disk yet. */
+/** Returns the in-memory index text of an image that is being downloaded, since it may not be on the disk yet. */
 function arrivingIndex({ downloads: { running, early } }: NodeState, image: ImageId): Uint8Array | null {
   for (const { promised, index, text } of [...running.values(), ...early.values()])
     if (promised.image === image && index !== null && text !== null) return text;

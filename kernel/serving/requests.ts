@@ -1,4 +1,7 @@
-/** Requests of others: uploads, indexes, blocks, listings. */
+/**
+ * Handles requests from clients and peers: checks permissions, passes uploads to admission, and queues requests for
+ * indexes, blocks and listings behind flow control and the upload bandwidth limit.
+ */
 import { canariesIn } from "../canary/plans.ts";
 import { unreachable } from "../assert.ts";
 import { getEntry } from "../catalog/catalog.ts";
@@ -85,7 +88,10 @@ export function request(node: NodeState, conn: ConnId, id: number, message: Requ
   }
 }
 
-/** In a closed cluster: lists, indexes and blocks are for those that may read the directory, uploads for those that may upload. */
+/**
+ * Returns true if the connection is authorised for the request. In a closed cluster, reads and uploads each need
+ * permission.
+ */
 function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
   const proof = proofOf(node.links, conn);
   switch (message.type) {
@@ -102,13 +108,16 @@ function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
     case "GetIndex":
       return seesAll(node, proof) || isReadable(node, proof, message);
     case "GetSums":
-      return seesAll(node, proof); // only servers ask for them
+      return seesAll(node, proof); // only servers request checksums
     default:
       return unreachable(message);
   }
 }
 
-/** Of a client: the index of a version that is at the path, or kept there. */
+/**
+ * Returns true if a client may read the index: it must belong to the live or a retained version of a path that the
+ * client may read.
+ */
 function isReadable(
   node: NodeState,
   proof: Proof | null,
@@ -119,7 +128,7 @@ function isReadable(
   return isPresent || keptAt(node.history, hint).some(({ version }) => version.image === image);
 }
 
-/** Without a word about the directory or its servers. */
+/** Rejects an unauthorised request without revealing anything about the directory or its servers. */
 function refuse(node: NodeState, asker: Asker, message: Request): void {
   if (message.type !== "AppendDir" && message.type !== "ReplaceDir")
     return answerError(node, asker, MAY_NOT_READ);
@@ -133,7 +142,7 @@ function refuse(node: NodeState, asker: Asker, message: Request): void {
   answer(node, asker, { type, accepted: false, reason, hosts: new Map() });
 }
 
-/** What an answer counts before its length is known. */
+/** Returns the flow-control credit, in bytes, to reserve for a response whose size is not yet known. */
 function creditFor(message: BulkRequest, blocksBytesMax: number): number {
   if (message.type === "GetIndex" || message.type === "GetIndexAt") return INDEX_CREDIT_BYTES_MAX;
   if (message.type === "GetTimes") return TIMES_ENTRIES * TIME_BYTES;
@@ -141,7 +150,10 @@ function creditFor(message: BulkRequest, blocksBytesMax: number): number {
   return Math.min(message.blocks.length * CREDIT_UNIT_BYTES, blocksBytesMax);
 }
 
-/** The size of the image whose blocks are requested. Listings and indexes come first, since downloads begin with them. */
+/**
+ * Returns the image size by which a request is prioritised. Listings and indexes count as 0, since downloads start with
+ * them.
+ */
 function sizeFor(node: NodeState, message: BulkRequest): number {
   if (message.type !== "GetBlock" && message.type !== "GetBlocks") return 0;
   const path = message.type === "GetBlocks" ? message.path : message.hint?.path;
@@ -160,12 +172,12 @@ function whoAsks(node: NodeState, conn: ConnId): "stranger" | "peer" | "follower
   return speaks(node.links, conn, "follow") ? "follower" : "peer";
 }
 
-/** Once a round: closes connections that ask and do not read their answers. */
+/** Closes connections that send requests but do not read the responses. Called once per gossip round. */
 export function endStuck(node: NodeState): void {
   for (const conn of stuck(node.serving.credit, node.now.mono)) node.out.push({ kind: "close", conn });
 }
 
-/** What has waited for credit or for the bound of uploads, as far as there is room now. */
+/** Serves queued requests as far as flow-control credit and the upload bandwidth limit allow. */
 export function serveParked(node: NodeState): void {
   const { serving } = node;
   const { credit } = serving;
@@ -184,8 +196,8 @@ function mayUpload({ serving, config, now }: NodeState): boolean {
 }
 
 /**
- * Behind a bound of uploads many questions may wait. A server asks another one after `requestMs`, and an answer after that time would
- * only take the bandwidth of answers that are still awaited.
+ * Returns true if a block request has been queued behind the bandwidth limit for too long. The requester tries another
+ * server after `requestMs`, so a late response would only take bandwidth from responses that are still wanted.
  */
 function isTooLate(node: NodeState, { asker, request: { type }, at }: Parked): boolean {
   if (node.config.settings.uploadRate === null || (type !== "GetBlock" && type !== "GetBlocks")) return false;
@@ -195,7 +207,7 @@ function isTooLate(node: NodeState, { asker, request: { type }, at }: Parked): b
 function serve(node: NodeState, question: Parked): void {
   const { asker, request: message } = question;
   beginBytes(node.serving.pace, asker.credit);
-  // Its user may have lost the right while it waited.
+  // Check again, because the user's permission may have been revoked while the request was queued.
   if (!isAllowed(node, asker.conn, message)) return answerError(node, asker, MAY_NOT_READ);
   if (isTooLate(node, question)) return answerError(node, asker, BUSY);
   switch (message.type) {
@@ -217,7 +229,7 @@ function serve(node: NodeState, question: Parked): void {
       const { configHash } = directory;
       const keepListHash = digestOfKeepList(listedNames(node.retention, message.path));
       const canaries = speaks(node.links, asker.conn, "canary") ? canariesIn(node, message.path) : null;
-      const plans = canaries === null ? {} : { canaries }; // none, too, says something: the plans are over
+      const plans = canaries === null ? {} : { canaries }; // an empty map means that all releases have finished
       return answer(node, asker, { type: "GetBaseDir", configHash, keepListHash, listing, ...plans });
     }
     default:

@@ -1,4 +1,7 @@
-/** Requests of others that a server has not answered yet, and what it keeps to answer them. */
+/**
+ * State for serving requests from peers and clients: queued requests, the upload bandwidth limiter, and index and
+ * listing caches.
+ */
 import { createListingCache, type ListingCache } from "../catalog/listings.ts";
 import type { Limits } from "../config.ts";
 import type { ConnId, ImageId, MonoMs, VPath } from "../ids.ts";
@@ -9,28 +12,32 @@ import type { BlockHint, Request } from "../wire/message.ts";
 
 export type ServingState = {
   readonly credit: Credit<Parked>;
-  /** The bound of uploads. */
+  /** The upload bandwidth limiter. */
   readonly pace: Pace;
-  /** Requests wait for that bound. */
+  /** True while requests are being delayed by the upload bandwidth limit. */
   isHeld: boolean;
   readonly indexes: IndexCache;
   readonly listings: ListingCache;
-  /** Requests for blocks that wait for an index from the disk. */
+  /** Block requests that are waiting for an index to be loaded from the disk. */
   readonly indexWaiters: Map<ImageId, IndexWaiter[]>;
 };
 
-/** The request that gets the answer. `credit`: bytes that were taken for an answer with much; 0 for a short one. */
+/**
+ * Identifies the request to respond to. `credit` is the flow-control credit reserved for the response in bytes, or 0
+ * for a small one.
+ */
 export type Asker = { readonly conn: ConnId; readonly request: number; readonly credit: number };
-/** What may be answered with much, and waits for credit. */
+/** A request for an image's index, by image ID or by path. */
 export type IndexQuestion = Extract<Request, { type: "GetIndex" | "GetIndexAt" }>;
 
+/** A request whose response may be large, and which therefore waits for flow-control credit. */
 export type BulkRequest = Extract<
   Request,
   { type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetTimes" | "GetBaseDir" }
 >;
 export type Parked = { readonly asker: Asker; readonly request: BulkRequest; readonly at: MonoMs };
 
-/** Which blocks are wanted: one by its hash and where it was seen, or many by their numbers. */
+/** The blocks requested: one block by its hash and a location hint, or several by their numbers. */
 export type BlockQuestion =
   | ({ readonly kind: "one"; readonly hash: string } & BlockHint)
   | {
@@ -52,11 +59,11 @@ export type ServingWaiting =
   | {
       readonly kind: "serve_blocks";
       readonly asker: Asker;
-      /** Of each that is read. */
+      /** The length of each block being read. */
       readonly lengths: readonly number[];
-      /** Which of those that were asked for they are; null of a question for one. */
+      /** The positions of these blocks in the request. Null for a single-block request. */
       readonly given: readonly number[] | null;
-      /** Where it is read: of this image, in its stage, or at its name when that is null. */
+      /** The path being read. The blocks of `image` are read from `stage`, or from the live tree if that is null. */
       readonly path: VPath;
       readonly image: ImageId;
       readonly stage: string | null;

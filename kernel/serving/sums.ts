@@ -1,4 +1,7 @@
-/** Sums of blocks for other servers: those that a download has got itself, or of a file that is whole here. */
+/**
+ * Serves the weak block checksums that peers use to find moved data. They come from a running download, or are computed
+ * from a committed file.
+ */
 import { getEntry } from "../catalog/catalog.ts";
 import { directoryAt } from "../config.ts";
 import { sumsFor } from "../fetch/moved.ts";
@@ -11,7 +14,10 @@ import { fetchView } from "../downloads/downloads.ts";
 import type { Asker } from "./state.ts";
 import { type NodeState, type Waiting, disk } from "../node/state.ts";
 
-/** Only for servers of the cluster: the disk reads 256 MiB for one answer. */
+/**
+ * Responds to a `GetSums` request. Only servers may send it, because one response can require reading 256 MiB from the
+ * disk.
+ */
 export function serveSums(
   node: NodeState,
   asker: Asker,

@@ -1,4 +1,4 @@
-/** When the files of a version were changed on this server, for clients that show them. */
+/** Serves the modification times that a version's files have on this server, for clients that display them. */
 import { getEntry, readable } from "../catalog/catalog.ts";
 import { directoryAt } from "../config.ts";
 import { levelOf } from "../ids.ts";

@@ -1,6 +1,8 @@
 /**
- * The signed bytes of an upload: the CBOR array [path: text, image: 32 bytes, timestamp: uint, milliseconds since
- * 1970], and nothing else. 0.6.12 signs the same bytes: `test/vectors/signature.json`.
+ * The message that is signed for an upload: the CBOR array [path (text), image ID (32 bytes), timestamp (Unix time in
+ * ms)].
+ *
+ * Ciruela 0.6.12 signs the same bytes, which `test/vectors/signature.json` verifies.
  */
 import type { ImageId, VPath } from "../ids.ts";
 import { fromHex } from "../text.ts";
@@ -10,7 +12,7 @@ export function uploadPayload(path: VPath, image: ImageId, timestamp: number): U
   return encodeCbor([path, fromHex(image), timestamp]);
 }
 
-/** One Ed25519 verification: 32-byte key and 64-byte signature. */
+/** The inputs of one Ed25519 verification, with a 32-byte key and a 64-byte signature. */
 export type SignatureCheck = {
   readonly payload: Uint8Array;
   readonly signature: Uint8Array;

@@ -1,13 +1,15 @@
 /**
- * A public key that every verifier judges alike. Libraries disagree about signatures by small-order points and by
- * points in a form that is not the canonical one; such keys are refused when they are loaded, once.
+ * Validates Ed25519 public keys when they are loaded.
+ *
+ * Libraries disagree about signatures made with small-order points or non-canonical encodings. Rejecting such keys
+ * ensures that every verifier reaches the same result.
  */
 import { Point } from "@noble/ed25519";
 import type { Brand } from "../brand.ts";
 import { type Result, accepted, refused } from "../result.ts";
 import { equalBytes, toHex } from "../text.ts";
 
-/** A sound Ed25519 public key, 64 lowercase hex digits. */
+/** A validated Ed25519 public key, as 64 lowercase hex digits. */
 export type PublicKey = Brand<string, "PublicKey">;
 export type PublicKeyRefusal = "bad_key" | "weak_key";
 
@@ -15,7 +17,7 @@ export function parsePublicKey(bytes: Uint8Array): Result<PublicKey, PublicKeyRe
   if (bytes.length !== 32) return refused("bad_key", `${bytes.length} bytes`);
   let point: Point;
   try {
-    point = Point.fromBytes(bytes, true); // lenient, so that an odd form of a point is told from no point
+    point = Point.fromBytes(bytes, true); // decode leniently, to distinguish a non-canonical point from an invalid one
   } catch {
     return refused("bad_key", "not a point");
   }

@@ -1,15 +1,21 @@
-/** Which of the keys that a user trusts have signed a version. The checks themselves are made outside of the kernel. */
+/**
+ * Determines which of a user's trusted keys have signed a version. The signature checks themselves run outside the
+ * kernel.
+ */
 import type { SignatureCheck } from "./payload.ts";
 import { fromHex } from "../text.ts";
 import type { PublicKey } from "./public-key.ts";
 
 export type Signers = {
   readonly keys: readonly PublicKey[];
-  /** Of those with an `expiry-time`, in milliseconds since 1970: what they have signed for later does not count. */
+  /**
+   * Expiry times (Unix time in ms) of the keys that have an `expiry-time`. Signatures with later timestamps are
+   * invalid.
+   */
   readonly ends?: ReadonlyMap<PublicKey, number>;
 };
 
-/** Every key with every signature, key by key. */
+/** Returns a check for every combination of key and signature, grouped by key. */
 export function checksBy(
   { keys }: Signers,
   payload: Uint8Array,
@@ -22,11 +28,11 @@ export function checksBy(
 
 export type SignedBy = {
   readonly signers: readonly PublicKey[];
-  /** Have signed, after their date. */
+  /** Keys that did sign the version, but with a timestamp after their expiry. */
   readonly expired: readonly PublicKey[];
 };
 
-/** @param holds  the answers to `checksBy` */
+/** Returns the keys that signed a version, given the results (`holds`) of the checks from `checksBy`. */
 export function signedBy({ keys, ends }: Signers, timestamp: number, holds: readonly boolean[]): SignedBy {
   const width = keys.length === 0 ? 0 : holds.length / keys.length;
   const all = keys.filter((_, at) => holds.slice(at * width, (at + 1) * width).includes(true));

@@ -1,6 +1,7 @@
 /**
- * Disks that do not answer: a frozen file system, or one behind a network that is gone, lets each call wait for ever. A long request
- * tells now and then that it goes on, so that only a disk counts on which nothing moves at all.
+ * Detects unresponsive disks. On a frozen file system, or a network file system that has lost its server, every call
+ * blocks forever. Long requests report progress periodically, so a disk counts as stalled only if it makes no progress
+ * at all.
  */
 import type { OpId } from "../ids.ts";
 import type { RootName } from "../storage/call.ts";
@@ -8,19 +9,19 @@ import { rowOf } from "../storage/program.ts";
 import type { DiskRequest } from "../storage/request.ts";
 
 export const DATABASE = "the database";
-/** The directory of some images, or the database. */
+/** Identifies a disk by a root directory of images, or as the database. */
 export type DiskName = RootName | typeof DATABASE;
-/** A frozen file system goes on reading. */
+/** Reads and writes are tracked separately, because a frozen file system still serves reads. */
 type Use = `${"reads" | "writes"} ${DiskName}`;
 
 export type Disks = {
-  /** Requests without an answer, the oldest first. */
+  /** Disk requests in flight, oldest first. */
   readonly asked: Map<OpId, Use>;
-  /** What has moved since the last look. */
+  /** The disks that have made progress since the last stall check. */
   readonly moved: Set<Use>;
-  /** For how long nothing has moved although something waits. */
+  /** How long each disk has had requests in flight without making progress. */
   readonly stillMs: Map<Use, number>;
-  /** Found frozen by a try, also while nothing is asked of them. */
+  /** Disks that a write probe found frozen. This works even when no requests are in flight. */
   frozen: readonly DiskName[];
 };
 
@@ -37,14 +38,14 @@ export function diskAsked({ asked }: Disks, op: OpId, request: DiskRequest): voi
   asked.set(op, `${rowOf(request).work.isChange ? "writes" : "reads"} ${diskOf(request)}`);
 }
 
-/** A request has its answer, or goes on. */
+/** Records progress on a disk request. `isOver` is true if the request has completed. */
 export function diskMoved({ asked, moved }: Disks, op: OpId, isOver: boolean): void {
   const use = asked.get(op);
   if (use !== undefined) moved.add(use);
   if (isOver) asked.delete(op);
 }
 
-/** @param ms  since the last look */
+/** Updates how long each disk has been stalled. `ms` is the time since the last check. */
 export function lookAtDisks({ asked, moved, stillMs }: Disks, ms: number): void {
   const waited = new Set(asked.values());
   for (const use of stillMs.keys()) if (!waited.has(use)) stillMs.delete(use);
@@ -56,8 +57,8 @@ export function lookAtDisks({ asked, moved, stillMs }: Disks, ms: number): void 
 }
 
 /**
- * The disk on which nothing has moved for so long; null if there is none. Requests to other disks may wait behind its own, so that
- * only the one with the oldest request counts.
+ * Returns the disk that has made no progress for `longMs`, or null. Requests to other disks may be queued behind it, so
+ * only the disk with the oldest stalled request is blamed.
  */
 export function stillDisk({ asked, stillMs }: Disks, longMs: number): DiskName | null {
   for (const use of asked.values())

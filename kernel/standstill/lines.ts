@@ -1,11 +1,11 @@
 /**
- * Servers that are heard over UDP and cannot be reached over TCP, or only with small packets. Firewalls and tunnels do that without
- * a word, and then requests only have no answer.
+ * Diagnoses peers whose gossip arrives over UDP, but that are unreachable over TCP or only receive small packets.
+ * Firewalls and tunnels cause this silently, so the only symptom is requests that time out.
  *
- *   no answer -> suspected -> a trial now and then: a short page, a long page -> both come: forgotten
- *                                       `-> one does not, for minutes: a problem
+ *   request fails -> periodic probe: fetch a short and a long HTTP page -> both arrive: healthy
+ *                                     `-> one keeps failing for minutes: report a problem
  *
- * A server whose datagrams do not come either is away: `peers/silence.ts` tells of it.
+ * A peer whose datagrams do not arrive either is down, which `peers/silence.ts` reports.
  */
 import { askPlace } from "../gossip/second-address.ts";
 import { heardThere, type ListedAddress } from "../gossip/view.ts";
@@ -16,19 +16,25 @@ import type { NodeState } from "../node/state.ts";
 import { connectionTo, isOpen } from "../rpc/links.ts";
 import type { Fault, Line, Page, StandstillWaiting } from "./state.ts";
 
-/** Of a thousand servers behind one firewall these say enough. */
+/**
+ * Maximum number of peers probed at once. A small sample is enough to diagnose a firewall in front of a thousand
+ * servers.
+ */
 const LINES_MAX = 16;
-/** In the time after which a fault is a problem. */
+/** Number of probes sent during `stillMs`, the time after which a fault is reported as a problem. */
 const TRIALS = 10;
-/** Of them so many have to agree, however late they are. */
+/** Minimum number of failed probes before we report a fault, however much time has passed. */
 const TRIALS_MIN = 3;
-/** More than a packet takes on any line. */
+/** A response larger than this needs more than one packet on any link. */
 const LONG_BYTES = 1_500;
-/** Both exist in all versions that have features, and the first is the shortest page of 0.6.12. */
+/**
+ * The short and long pages to probe, which all releases with features serve. `PAGE_OF_OLD` is the shortest page of
+ * 0.6.12.
+ */
 const PAGES = { short: "/livez", long: "/metrics" } as const;
 const PAGE_OF_OLD = "/configs/";
 
-/** Something that was asked for over TCP did not come. */
+/** Starts probing a peer after a TCP connection or request to it failed. */
 export function suspect(node: NodeState, address: Address): void {
   const { lines } = node.standstill;
   const place = node.gossip.view.listed.get(address);
@@ -42,7 +48,7 @@ function isThere(node: NodeState, place: ListedAddress): boolean {
   return place.occupant !== null && !place.isLeft && !isAway && !isOwnPlace(node, place);
 }
 
-/** An answer over a connection proves as much as a page. */
+/** Counts an RPC response as a successful probe. A large response proves that the link is healthy. */
 export function answerCame({ links, standstill: { lines } }: NodeState, conn: ConnId, bytes: number): void {
   if (lines.size === 0) return;
   const address = links.conns.get(conn)?.address;
@@ -52,7 +58,7 @@ export function answerCame({ links, standstill: { lines } }: NodeState, conn: Co
   else line.came.add("short");
 }
 
-/** Once a round. */
+/** Evaluates finished connectivity probes and starts those that are due. Called once per gossip round. */
 export function tryLines(node: NodeState): void {
   const { lines } = node.standstill;
   for (const [address, line] of lines) {
@@ -75,7 +81,10 @@ export function tryLines(node: NodeState): void {
   }
 }
 
-/** The last trial. It says nothing of a server that has not been heard since: in a large cluster that is greeted, and then answers. */
+/**
+ * Evaluates the last probe. It counts only if the peer has been seen since it began. Otherwise the peer is pinged, as a
+ * large cluster gossips rarely.
+ */
 function judge(node: NodeState, place: ListedAddress, line: Line, triedAt: MonoMs): void {
   const { view } = node.gossip;
   if (forgetSound(node, place.address, line)) return;
@@ -85,7 +94,7 @@ function judge(node: NodeState, place: ListedAddress, line: Line, triedAt: MonoM
   line.fault = line.came.has("long") ? "barred" : line.came.has("short") ? "narrow" : "closed";
 }
 
-/** Both pages have come, and a connection is open. */
+/** Stops probing a peer if both pages arrived and a connection to it is open. Returns true if it did. */
 function forgetSound({ links, standstill }: NodeState, address: Address, { came }: Line): boolean {
   const conn = links.dialled.get(address);
   const isSound = came.has("short") && came.has("long") && conn !== undefined && isOpen(links, conn);
@@ -106,7 +115,7 @@ export function trialAnswered(node: NodeState, { address, page }: StandstillWait
   forgetSound(node, address, line);
 }
 
-/** What has kept all answers of a server back for so long; null: nothing that is known. */
+/** Returns the connectivity fault that has affected a peer for at least `longMs`, or null if none is known. */
 export function faultOf(
   { standstill: { lines }, config }: NodeState,
   address: Address,

@@ -1,8 +1,8 @@
 /**
- * Paths for which nothing comes. Only what has arrived counts: requests that are never answered, downloads that are given up and begin
- * again, and newer versions in their place change nothing.
+ * Detects downloads that make no progress, and determines the cause. Progress is tracked per path, and only received
+ * data counts. Unanswered requests, restarted downloads and newer versions do not reset the timer.
  *
- *   download runs -> nothing new for minutes -> stalled, with its cause -> an index or a block has come
+ *   download runs -> no new data for minutes -> stalled, with a cause -> an index or block arrives: running again
  */
 import { giversOf } from "../downloads/lost-sources.ts";
 import { hasNoConnectedSource } from "../downloads/stalled.ts";
@@ -14,22 +14,25 @@ import { type DiskName, stillDisk } from "./disks.ts";
 import { faultOf } from "./lines.ts";
 import type { Fault, Lack } from "./state.ts";
 
-/** A download that was given up is taken up again two minutes later, if another server still offers it. */
+/**
+ * How long a path is tracked after its download ends. An aborted download is retried after two minutes if a peer still
+ * offers it.
+ */
 const AGAIN_MS = 180_000;
 
-/** In these phases something is to come from other servers or a client. */
+/** Download phases in which data is expected from peers or a client. */
 const OF_OTHERS: readonly Download["phase"]["kind"][] = ["asking", "blocks", "waiting"];
 
-/** Why nothing comes for a path. */
+/** The reason why a download is stalled. */
 export type Cause =
   | { readonly kind: "disk"; readonly disk: DiskName | null }
-  /** A server has the image, and is not reached. */
+  /** A peer has the image, but a network fault makes it unreachable. */
   | { readonly kind: "line"; readonly fault: Fault; readonly address: Address }
-  /** No server and no client has the rest. */
+  /** No server or client has the missing data. */
   | { readonly kind: "gone" }
   | { readonly kind: "unknown" };
 
-/** Once a round. @param ms  since the last look */
+/** Updates each download's stall timers once per gossip round. `ms` is the time since the last check. */
 export function lookAtPaths(node: NodeState, ms: number): void {
   const { paths, served } = node.standstill;
   for (const download of node.downloads.running.values()) {
@@ -45,7 +48,7 @@ export function lookAtPaths(node: NodeState, ms: number): void {
     };
     if (before === undefined) paths.set(path, lack);
     lack.diskMs = served.has(path) || !isAtDisk(download) ? 0 : lack.diskMs + ms;
-    const hasCome = lack.arrivals !== arrivals && arrivals > 0; // a download that has begun again counts from 0
+    const hasCome = lack.arrivals !== arrivals && arrivals > 0; // a restarted download counts from 0 again
     if (hasCome || phase.kind === "held") lack.stillMs = 0;
     else if (isAsking(node, download)) lack.stillMs += ms;
     const { image } = download.promised;
@@ -60,12 +63,16 @@ export function lookAtPaths(node: NodeState, ms: number): void {
   served.clear();
   for (const [path, lack] of paths) {
     if (node.downloads.running.has(path)) continue;
-    if (lack.stillMs > 0) lack.stillMs += ms; // else all has come, and a check has refused it
+    // A stall time of zero means that all data arrived and the `check` hook rejected the version, which is not a stall.
+    if (lack.stillMs > 0) lack.stillMs += ms;
     if (node.now.mono - lack.ranAt >= AGAIN_MS) paths.delete(path);
   }
 }
 
-/** Others are to give it something now: not while it waits for the bound of bandwidth, or for what this disk may have. */
+/**
+ * Returns true if the download is waiting for remote data, and not for the bandwidth limit or a search of the local
+ * disk.
+ */
 function isAsking({ downloads: { pacing } }: NodeState, download: Download): boolean {
   const { phase, slots } = download;
   if (phase.kind === "asking") return true;
@@ -80,17 +87,20 @@ function isAtDisk(download: Download): boolean {
   return !OF_OTHERS.includes(phase.kind) && phase.kind !== "held" && phase.kind !== "resting";
 }
 
-/** For blocks that need not be requested. */
+/** Returns true if the download is searching or copying blocks on the local disk, to avoid requesting them. */
 function isSearching({ moved, repeats }: Download): boolean {
   return moved.searching !== null || repeats.running.size > 0;
 }
 
-/** Null while something comes, or while its client, a canary release or a check is awaited. */
+/**
+ * Returns why a download is stalled. Null if it is progressing, or waiting for its client, a canary step or a `check`
+ * hook.
+ */
 export function causeFor(node: NodeState, download: Download, now: MonoMs): Cause | null {
   const { limits } = node.config;
   const lack = node.standstill.paths.get(download.path);
   if (lack === undefined || download.phase.kind === "held") return null;
-  // Its disk began to be looked at a moment later.
+  // Use half the threshold to identify the disk, because its stall timer started slightly later than the download's.
   if (lack.diskMs >= limits.stillMs)
     return { kind: "disk", disk: stillDisk(node.standstill.disks, limits.stillMs / 2) };
   if (lack.stillMs < limits.stillMs || !OF_OTHERS.includes(download.phase.kind)) return null;
@@ -100,10 +110,11 @@ export function causeFor(node: NodeState, download: Download, now: MonoMs): Caus
   return lineOf(node, download, now) ?? { kind: "unknown" };
 }
 
-/** A server that has some of it, and whose answers do not arrive. */
+/** Returns the network fault of a peer that has all or part of the image, if there is one. */
 function lineOf(node: NodeState, { path, promised: { image } }: Download, now: MonoMs): Cause | null {
   for (const { address, complete, inProgress } of node.gossip.view.talking) {
-    const fault = faultOf(node, address, now, node.config.limits.stillMs / 2); // it was suspected a moment later
+    // Use half the threshold, because probing started after the download stalled.
+    const fault = faultOf(node, address, now, node.config.limits.stillMs / 2);
     if (fault === null) continue;
     if (complete.get(path) === image || inProgress.get(path)?.image === image)
       return { kind: "line", fault, address };
@@ -112,14 +123,14 @@ function lineOf(node: NodeState, { path, promised: { image } }: Download, now: M
 }
 
 /**
- * No connected source has the missing blocks, or nothing has arrived for five minutes. `/downloading/`, gossip, the metric and the log
- * event all report this one condition.
+ * Returns true if no connected source has the missing blocks, or nothing has arrived for five minutes. `/downloading/`,
+ * gossip, the metric and the log event all report this same condition.
  */
 export function isStalled(node: NodeState, download: Download): boolean {
   return hasNoConnectedSource(node, download) || causeFor(node, download, node.life.clock.mono) !== null;
 }
 
-/** The image there has come, or is wanted no more. */
+/** Stops tracking stalls at a path, because its image was committed or is no longer wanted. */
 export function forgetLack({ standstill: { paths } }: NodeState, path: VPath): void {
   paths.delete(path);
 }

@@ -1,6 +1,6 @@
 /**
- * Tells of all that brings nothing for minutes: disks, connections and downloads. Each look finds what is so now, so a problem ends by
- * itself when something arrives.
+ * Reports disks, connections and downloads that have made no progress for minutes. Each check recomputes the full set
+ * of stalls, so a problem clears itself as soon as progress resumes.
  */
 import type { About } from "../about.ts";
 import { unreachable } from "../assert.ts";
@@ -14,13 +14,16 @@ import { faultOf, tryLines } from "./lines.ts";
 import { type Cause, causeFor, lookAtPaths } from "./paths.ts";
 import type { Fault } from "./state.ts";
 
-/** Rounds are a second or two apart: time in which this process itself stood still does not count. */
+/**
+ * Maximum time counted per stall check. Checks are a second or two apart, so a longer gap means that this process was
+ * paused.
+ */
 const LOOK_MS_MAX = 5_000;
-/** A backup freezes a file system for less. */
+/** Time after which an unresponsive disk is reported. Backups freeze a file system for less than this. */
 const FROZEN_MS = 60_000;
 const DOWNLOAD = "download ";
 
-/** The disk has answered a request, or goes on with a long one. */
+/** Records that a disk request has completed, or that a long request is making progress. */
 export function diskHeard(node: NodeState, op: OpId, isOver: boolean): void {
   diskMoved(node.standstill.disks, op, isOver);
   const waiting = node.life.operations.waiting.get(op);
@@ -33,7 +36,7 @@ export function freezingTried({ standstill }: NodeState, places: readonly Space[
   );
 }
 
-/** Once a round. */
+/** Checks disks, connections and downloads for stalls, and updates their problems. Called once per gossip round. */
 export function lookForStandstill(node: NodeState): void {
   const { standstill } = node;
   const ms = Math.min(node.now.mono - standstill.lookedAt, LOOK_MS_MAX);
@@ -47,11 +50,12 @@ export function lookForStandstill(node: NodeState): void {
     found.set(`frozen disk ${disk}`, `the disk has not responded for at least a minute: ${FROZEN}`);
   for (const address of standstill.lines.keys()) {
     const fault = faultOf(node, address, node.now.mono);
-    const isTold = node.problems.list.has(`peer ${address}`) || node.peers.excused.has(address); // that it does not answer at all
+    // Already reported as unreachable.
+    const isTold = node.problems.list.has(`peer ${address}`) || node.peers.excused.has(address);
     if (fault !== null && !isTold) found.set(`connections of ${address}`, wordsOfLine(node, address, fault));
   }
   for (const path of standstill.paths.keys()) {
-    if (node.problems.list.has(`damage of ${path}`)) continue; // it says that no other server has the image
+    if (node.problems.list.has(`damage of ${path}`)) continue; // the damage problem already covers the missing source
     const what = whatOf(node, path);
     if (what !== null) found.set(`${DOWNLOAD}${path}`, what);
   }
@@ -60,13 +64,16 @@ export function lookForStandstill(node: NodeState): void {
 
 function whatOf(node: NodeState, path: VPath): string | null {
   const download = node.downloads.running.get(path);
-  // While it is given up for a moment, what was told of it stays.
+  // Keep the existing problem while the download is between an abort and its retry.
   if (download === undefined) return node.standstill.told.get(`${DOWNLOAD}${path}`) ?? null;
   const cause = causeFor(node, download, node.now.mono);
   return cause === null ? null : `no data has arrived for several minutes: ${wordsOf(cause, node)}`;
 }
 
-/** What another room has told under the same name says more, and stays. */
+/**
+ * Updates the stall problems. A problem that another module reported under the same subject is more specific, so it is
+ * kept.
+ */
 function tell(node: NodeState, found: ReadonlyMap<About, string>): void {
   const { list } = node.problems;
   const { told } = node.standstill;

@@ -1,59 +1,65 @@
-/** What a server waits for: its disks, other servers that it cannot reach over TCP, and images of which nothing comes. */
+/**
+ * State of stall detection: disk activity, probes of peers that are unreachable over TCP, and the progress of
+ * downloads.
+ */
 import type { About } from "../about.ts";
 import type { Address, ImageId, MonoMs, Now, VPath } from "../ids.ts";
 import { createDisks, type Disks } from "./disks.ts";
 
 export type StandstillState = {
   readonly disks: Disks;
-  /** Servers that are heard, and did not answer over TCP. */
+  /** Connectivity probes of peers that gossip over UDP but did not respond over TCP. */
   readonly lines: Map<Address, Line>;
-  /** Of each path for which something is to come. */
+  /** Download progress of each path that is waiting for data. */
   readonly paths: Map<VPath, Lack>;
-  /** Paths for which the disk has done something since the last look. */
+  /** Paths for which a disk request has made progress since the last stall check. */
   readonly served: Set<VPath>;
-  /** Problems of this room, each with its text. */
+  /** The problems that this module has reported, with their messages. */
   readonly told: Map<About, string>;
   lookedAt: MonoMs;
 };
 
 export type Fault =
-  /** No program can connect to the server. */
+  /** TCP connections to the peer fail entirely. */
   | "closed"
-  /** Only its small packets arrive. */
+  /** Only the peer's small packets arrive, which suggests an MTU problem. */
   | "narrow"
-  /** Its pages arrive, and no connection of servers opens. */
+  /** HTTP requests to the peer succeed, but WebSocket connections do not open. */
   | "barred";
 
 export type Line = {
-  /** What the last trial has found; null before the first one has ended. */
+  /** The fault that the last probe found. Null until the first probe has finished. */
   fault: Fault | null;
-  /** Since when no trial has found the connection sound, and how many have found a fault. */
+  /** When probing started. No probe has succeeded since then, and `trials` probes have failed. */
   readonly since: MonoMs;
   trials: number;
-  /** When the last trial began, null before the first one, and when the next one does. */
+  /** When the last probe started, or null before the first. The next starts at `nextAt`. */
   triedAt: MonoMs | null;
   nextAt: MonoMs;
-  /** Pages of the trial that are on their way, and those that have come. */
+  /** Number of the current probe's HTTP requests that are in flight. `came` holds the pages that have arrived. */
   asked: number;
   readonly came: Set<Page>;
 };
 
-/** A short page fits into one packet, a long one does not. */
+/** The two sizes of HTTP probe: a short page fits into one packet, and a long page does not. */
 export type Page = "short" | "long";
 export type StandstillWaiting = { readonly kind: "trial"; readonly address: Address; readonly page: Page };
 
 export type Lack = {
-  /** What had come for its download at the last look. */
+  /** The download's count of received indexes and blocks at the last stall check. */
   arrivals: number;
-  /** For how long it has asked others, and nothing new has come. */
+  /** How long the download has been waiting for remote data without receiving any. */
   stillMs: number;
-  /** For how long the disk has done nothing for it, although it waits for the disk. */
+  /** How long the download has been waiting for the disk without any progress. */
   diskMs: number;
-  /** The image that other servers had: they say so now and then. */
+  /**
+   * The image that peers were seen to have during this stall. It is remembered because they gossip it only
+   * occasionally.
+   */
   atServers: ImageId | null;
-  /** Result of the previous round, so that each stall is logged once. */
+  /** Whether the download was stalled in the previous round, so that each stall is logged only once. */
   isStalled: boolean;
-  /** When a download of it ran last. */
+  /** When a download was last running at this path. */
   ranAt: MonoMs;
 };
 

@@ -1,14 +1,15 @@
 /**
- * Which names of one directory some file system may take for one: by case, by the form of their letters, by characters
- * that are not seen.
+ * Finds names in one directory that some file system might treat as the same name, because they differ only in case,
+ * Unicode normalisation or invisible characters.
  *
- * The tables of a file system are its own, and those of the runtime change with its version: the kernel does not
- * normalise. So names are put together rather than told apart; they are going to be tried, and the disk has the last word.
+ * Each file system has its own Unicode tables, and those of the runtime change between versions, so the kernel does not
+ * normalise names itself. The grouping deliberately over-approximates: `name-trial.ts` then tests each group on the
+ * real file system.
  */
 import { textOfByteString } from "../text.ts";
 import type { FileName } from "./call.ts";
 
-/** Groups of two names and more, in the order of the names. */
+/** Returns the groups of two or more names that may collide, in the order of the input. */
 export function alikeOf(names: readonly FileName[]): readonly (readonly FileName[])[] {
   const cases = names.map(caseOf);
   const vague = new Set(cases.filter((text) => FORMS.test(text)).map(shapeOf));
@@ -30,15 +31,19 @@ export function alikeOf(names: readonly FileName[]): readonly (readonly FileName
   return [...groups.values()];
 }
 
-/** Back and forth, because one letter can be two of the other case, and two letters can have one. */
+/**
+ * Folds the case of a name. It converts in both directions, because case mappings are not one-to-one: one letter can
+ * map to two, and two to one.
+ */
 function caseOf(name: FileName): string {
   if (!NOT_ASCII.test(name)) return name.toLowerCase();
   return (textOfByteString(name) ?? name).toLowerCase().toUpperCase().toLowerCase();
 }
 
 /**
- * Equal for texts that are one in some normal form: letters are not told apart, nor how many there are in a row. Not seen
- * is only what stands in ASCII punctuation for compatibility, as U+2026 for three dots.
+ * Reduces a name to a skeleton that is equal for all of its Unicode normal forms, by collapsing each run of letters and
+ * digits to one character. The only equivalences that it misses are compatibility forms of ASCII punctuation, such as
+ * U+2026 for three dots.
  */
 function shapeOf(text: string): string {
   const plain = text.replace(UNSEEN, "").replace(SIGNS, (sign) => SIGN_OF[sign] ?? sign);
@@ -48,7 +53,7 @@ function shapeOf(text: string): string {
 const NOT_ASCII = /[\x80-\xff]/;
 const UNSEEN = /[\p{M}\p{Default_Ignorable_Code_Point}]/gu;
 const LETTERS = /[0-9a-z\x80-\u{10ffff}]+/gu;
-/** All that are ASCII punctuation in canonical form, but for a mark. */
+/** All characters whose canonical decomposition is ASCII punctuation, ignoring combining marks. */
 const SIGN_OF: Readonly<Record<string, string>> = {
   "\u037e": ";",
   "\u1fef": "`",
@@ -57,14 +62,15 @@ const SIGN_OF: Readonly<Record<string, string>> = {
   "\u226f": ">",
 };
 const SIGNS = /[\u037e\u1fef\u2260\u226e\u226f]/g;
-/** What stands in a text that is another one in some normal form, and is not itself the composed one. */
+/** Matches characters that Unicode normalisation can change or drop, other than ordinary precomposed letters. */
 const FORMS = new RegExp(
   `[${[
     "\\p{M}\\p{Default_Ignorable_Code_Point}",
-    "\\u1100-\\u11ff", // parts of Hangul syllables
-    "\\u0374-\\u037e\\u0384-\\u0387\\u1f71-\\u1fff\\u2000-\\u206f\\u2100-\\u218f\\u2329\\u232a", // signs that are others
-    "\\uf900-\\ufaff\\u{2f800}-\\u{2fa1f}", // ideographs that are others
-    // Letters and numbers that are there for compatibility.
+    "\\u1100-\\u11ff", // Hangul jamo
+    // Symbols that normalise to other characters.
+    "\\u0374-\\u037e\\u0384-\\u0387\\u1f71-\\u1fff\\u2000-\\u206f\\u2100-\\u218f\\u2329\\u232a",
+    "\\uf900-\\ufaff\\u{2f800}-\\u{2fa1f}", // CJK compatibility ideographs
+    // Letters and digits that have a compatibility decomposition.
     "\\p{No}\\xa0-\\xba\\u0132\\u0133\\u013f\\u0140\\u0149\\u017f\\u01c4-\\u01cc\\u01f1-\\u01f3\\u02b0-\\u02e4",
     "\\u03d0-\\u03ff\\u0587\\u0675-\\u0678\\u0e33\\u0eb3\\u0edc\\u0edd\\u0f0c\\u10fc\\u1d2c-\\u1dbf\\u1e9a\\u1e9b",
     "\\u2070-\\u209f\\u20a8\\u222c-\\u2230\\u2460-\\u24ff\\u2a0c\\u2a74-\\u2a76\\u2adc\\u2c7c\\u2c7d\\u2d6f\\u2e9f\\u2ef3",

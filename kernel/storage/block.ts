@@ -1,4 +1,4 @@
-/** U7: blocks go into a stage, each compared with its hash first; and a block is read from a tree. */
+/** Writes blocks into a stage, verifying each against its hash first, and reads single blocks from a tree. */
 import { type BlockHash } from "../ids.ts";
 import type { Piece } from "../index/pieces.ts";
 import { type ByteString, equalBytes, fromHex } from "../text.ts";
@@ -30,12 +30,12 @@ import { namesOf } from "./words.ts";
 const HASH_BYTES = 32;
 
 type BlockToWrite = { readonly name: FileName; readonly offset: number; readonly bytes: Uint8Array };
-/** Of one directory, those of one file next to each other. */
+/** The blocks to write into one directory, with the blocks of each file next to each other. */
 type Group = { readonly folders: readonly FileName[]; readonly parts: BlockToWrite[] };
 
 /**
- * Blocks that came together: each folder and each file is opened once, and blocks side by side are one write. All are checked before
- * the first is written, so a holder that sends one wrong block has given nothing.
+ * Writes a batch of blocks. Each directory and file is opened once, and adjacent blocks are merged into one write. All
+ * blocks are verified before the first write, so one wrong block rejects the whole batch.
  */
 export function* writeBlocks(asked: DiskRequest<"write_blocks">): StorageProgram<void> {
   const { place, stage, files, lengths, hashes, bytes } = asked;
@@ -97,7 +97,7 @@ export function* writeBlock(request: DiskRequest<"write_block">): StorageProgram
   yield* usingTree(place, stage, (dir) => writeBlockIn(dir, request, writeMarked));
 }
 
-/** Into a file of the stage `dir`, if it is the block that it should be. */
+/** Verifies a block against its hash, and writes it into its file in the stage `dir`. */
 export function* writeBlockIn(
   dir: Handle,
   { file, offset, hash, bytes }: Block,
@@ -113,7 +113,10 @@ export function isBlock(bytes: Uint8Array, hash: BlockHash): StorageProgram<bool
   return hasHash(bytes, fromHex(hash));
 }
 
-/** The request does not name its hash algorithm, so both are tried; the wrong one does not match by chance. */
+/**
+ * Returns true if the bytes match the hash. The request does not name its algorithm, so both are tried; the wrong one
+ * cannot match by chance.
+ */
 export function* hasHash(bytes: Uint8Array, hash: Uint8Array): StorageProgram<boolean> {
   return (
     equalBytes(yield* digest("blake2b/256", bytes), hash) ||
@@ -121,7 +124,10 @@ export function* hasHash(bytes: Uint8Array, hash: Uint8Array): StorageProgram<bo
   );
 }
 
-/** Goes down to the folder of a file of a stage, making what is missing; nothing of a stage has to last yet. */
+/**
+ * Runs `use` in the parent directory of a staged file, creating missing directories. They are not synced, because a
+ * stage need not be durable yet.
+ */
 export function* inFolder(
   dir: Handle,
   parts: readonly FileName[],
@@ -133,7 +139,7 @@ export function* inFolder(
   else yield* using(openMade(dir, first), (inner) => inFolder(inner, rest, use));
 }
 
-/** Opens a directory of a stage; it is made when it is not there. */
+/** Opens a directory of a stage, creating it if it does not exist. */
 export function* openMade(dir: Handle, name: FileName): StorageProgram<Handle> {
   const there = yield* unless("missing", openDirectory(dir, name));
   if (there !== null) return there;
@@ -141,7 +147,10 @@ export function* openMade(dir: Handle, name: FileName): StorageProgram<Handle> {
   return yield* openDirectory(dir, name);
 }
 
-/** Writes into a file that is ours alone: a file with a second name belongs to another image too. */
+/**
+ * Writes bytes into a staged file. Fails if the file has other hard links, because it would then be shared with another
+ * image.
+ */
 export function* writeInto(
   dir: Handle,
   name: FileName,
@@ -151,7 +160,10 @@ export function* writeInto(
   yield* using(openOrCreate(dir, name, offset === 0), (file) => write(file, offset, bytes));
 }
 
-/** The same, and the file says that its last write was of a checked block. */
+/**
+ * Like `writeInto`, but also sets the sentinel mtime (`MARK_SECONDS`), which shows that the last write was a verified
+ * block.
+ */
 export function* writeMarked(
   dir: Handle,
   name: FileName,
@@ -162,12 +174,13 @@ export function* writeMarked(
 }
 
 /**
- * The modification time of a file after a write of checked blocks, in seconds since 1970. Any other write gives it the time
- * of a clock, which has long passed this one. A commit gives all files their times.
+ * Sentinel mtime, in seconds since 1970, that a file receives after verified blocks are written to it. Any other write
+ * sets the current time, which is much later, so the commit can detect it. The commit then gives all files their real
+ * times.
  */
 export const MARK_SECONDS = 31_415_926;
 
-/** Blocks of one file that were checked. */
+/** Writes verified blocks into one open file, and then sets the sentinel mtime. */
 export function* writeAll(
   file: Handle,
   parts: readonly { readonly offset: number; readonly bytes: Uint8Array }[],
@@ -176,7 +189,10 @@ export function* writeAll(
   yield* setTimes(file, MARK_SECONDS * 1_000);
 }
 
-/** Refuses an existing file that has other hard links: a write would modify it under those names too. */
+/**
+ * Opens or creates a staged file for writing. Refuses an existing file with other hard links, because a write would
+ * modify it under those names too.
+ */
 export function* openOrCreate(dir: Handle, name: FileName, likelyNew: boolean): StorageProgram<Handle> {
   if (likelyNew) {
     const made = yield* unless("exists", createFile(dir, name));
@@ -196,7 +212,10 @@ export function* openOrCreate(dir: Handle, name: FileName, likelyNew: boolean): 
   return there;
 }
 
-/** A range of a regular file; a shorter one fails. Null for the committed tree. */
+/**
+ * Reads a byte range of a regular file in a stage, or in the committed tree if `stage` is null. Fails if the file is
+ * too short.
+ */
 export function* readBlock(
   place: Place,
   stage: string | null,

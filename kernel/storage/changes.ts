@@ -1,4 +1,4 @@
-/** What differs between two images, as lines for a program. */
+/** Lists the files that differ between two images, as text lines for a hook command. */
 import type { ImageId } from "../ids.ts";
 import { escapeBytes } from "../index/escape.ts";
 import { differencesBetween } from "../index/difference.ts";
@@ -11,7 +11,10 @@ import { loadIndex } from "./index-file.ts";
 import { StorageRefusal } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
 
-/** Without directories. Of an image before that is not known any more, everything was added. */
+/**
+ * Returns one line per added, changed or removed file, omitting directories. If the previous index is gone, every file
+ * is reported as added.
+ */
 export function* listChanges(db: RootName, request: DiskRequest<"list_changes">): StorageProgram<Uint8Array> {
   const { image, before } = request;
   const index = yield* loadIndex(db, image);
@@ -40,7 +43,7 @@ function changesBetween(old: IndexBody, index: IndexBody): readonly string[] {
   const [before, after] = [new Set(foldersOf(old)), new Set(foldersOf(index))];
   const words = new Map<string, string>();
   for (const { kind, path } of differencesBetween(old, index)) {
-    // A file may take the place of a directory, or give its place to one.
+    // A file may replace a directory, or be replaced by one.
     const wasFile = kind !== "extra" && !before.has(path);
     const isFile = kind !== "missing" && !after.has(path);
     if (wasFile || isFile) words.set(escapeBytes(path), !isFile ? "removed" : wasFile ? "changed" : "added");

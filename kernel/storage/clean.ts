@@ -1,4 +1,7 @@
-/** `clean` in the database: the last run ended in order. It goes before a start changes anything else. */
+/**
+ * The clean-shutdown marker: the file `clean` in the database shows that the previous process shut down in an orderly
+ * way. Startup must remove it before changing anything else.
+ */
 import { replaceFile } from "./own-file.ts";
 import { type FileName, FsFailure, type Handle, type RootName, type StorageProgram } from "./call.ts";
 import { root, sync, unlink } from "./calls.ts";
@@ -6,7 +9,10 @@ import { root, sync, unlink } from "./calls.ts";
 const FILE = "clean" as FileName;
 const TAG = "end";
 
-/** Takes the mark away, durably: until the next one this run counts as one that was cut. */
+/**
+ * Durably removes the clean-shutdown marker, and returns true if it existed. Until it is written again, this process
+ * counts as having crashed.
+ */
 export function* takeClean(db: Handle): StorageProgram<boolean> {
   try {
     yield* unlink(db, FILE);

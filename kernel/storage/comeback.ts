@@ -1,11 +1,13 @@
 /**
- * An image that comes back to its path, where a kept version has all of it. Its files are read and linked. Those of a large image are
- * linked unread, so that its rollback takes no longer; the server reads the image soon after (`kernel/history/`).
+ * Restores an image to its path from a retained version, as in a rollback.
  *
- *   the same file as in the present version   keeps its time
- *   a file with links in hidden trees alone    gets a later time: no reader finds it under another name
- *   a file that another image has              copied, as in any other upload (`file-times.ts`)
- *   a file that cannot be linked               copied and verified block by block (`reuse.ts`), as after `chmod -R` or `chown -R`
+ * The retained files are verified and hard-linked into the stage. For a large image they are linked without being read,
+ * so that the rollback stays fast, and the server scrubs the image soon afterwards (`kernel/history/`).
+ *
+ *   same inode as in the current version   keeps its modification time
+ *   linked only from hidden trees          gets a later time, because no reader can see it under another name
+ *   shared with another visible image      copied, as in any other upload (`file-times.ts`)
+ *   cannot be linked                       copied and verified block by block (`reuse.ts`), e.g. after `chmod -R` or `chown -R`
  */
 import type { PackedIndex } from "../index/packed.ts";
 import { pathOf } from "../index/view.ts";
@@ -14,7 +16,10 @@ import { orElse, statName, usingPath } from "./calls.ts";
 import { partsOfPath, stageName } from "./names.ts";
 import type { Comeback } from "./request.ts";
 
-/** In the folder `base`: the kept tree of the image, and all trees of its path that have no name for readers. */
+/**
+ * The hidden trees of one path in the directory `base`: the retained tree being restored, and every tree that readers
+ * cannot see.
+ */
 export type Hidden = {
   readonly base: Handle;
   readonly kept: FileName;
@@ -25,7 +30,10 @@ export function hiddenOf(base: Handle, name: string, { kept, hidden }: Comeback)
   return { base, kept: stageName(name, kept), trees: hidden.map((stage) => stageName(name, stage)) };
 }
 
-/** Whether all other names of a file of the stage are in hidden trees. */
+/**
+ * Returns true if all other hard links of a staged file are in hidden trees, so that changing its time affects no
+ * reader.
+ */
 export function* isHiddenFile(
   { base, trees }: Hidden,
   index: PackedIndex,

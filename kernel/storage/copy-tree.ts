@@ -1,6 +1,8 @@
 /**
- * A tree that a client brings home: written aside under a name of its own, completed and read again like a stage of a
- * server, and then given its name, which nothing may have. Until then nothing stands there, and never a part of it.
+ * Writes an image that a client downloads into a local directory.
+ *
+ * The tree is written under a temporary name, finalised and verified like a server's stage, and then renamed to its
+ * destination, which must not exist. A partial tree is therefore never visible there.
  */
 import type { PackedIndex } from "../index/packed.ts";
 import { openMade, writeBlockIn } from "./block.ts";

@@ -1,11 +1,13 @@
 /**
- * What a version has in common with the versions before it, so that a later one can be made of a replaced tree (`spare.ts`). Nothing of it
- * is written to a disk: the server holds it in memory (`chores/spares.ts`).
+ * Tracks how long each file has been unchanged, so that a later version can be built from a replaced tree (`spare.ts`).
+ * This data is never written to disk; the server keeps it in memory (`chores/spares.ts`).
  *
- *   age    of a file: how many versions before had the very same file at its path. Equal content is not enough: a file that was fetched
- *          again because it was damaged, or that went from A to B and back, begins at 0. A folder has the least age of all below it, and
- *          0 if it has lost a name. So a tree that is N versions behind has exactly the entries of age N and more.
- *   stamp  of a folder: a sum of its path, inode, mode and modification time. It changes when a program adds, removes or replaces a name.
+ * - The age of a file is the number of previous versions that had the same inode at its path. Equal content is not
+ *   enough: a file that was fetched again after corruption, or that changed from A to B and back, restarts at 0.
+ * - The age of a directory is the minimum age of everything below it, or 0 if it has lost an entry. A tree that is N
+ *   versions behind therefore shares exactly the entries of age N or more.
+ * - The fingerprint ("stamp") of a directory is a hash of its path, inode, mode and mtime. It changes when any process
+ *   adds, removes or replaces an entry.
  */
 import type { ImageId } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -16,24 +18,33 @@ import { apart, openDirectory, stat, statName, using } from "./calls.ts";
 import { type Folder, foldersIn, hasFolders, isSettled, topOf } from "./layout.ts";
 import { runsBetween } from "./parsed-indexes.ts";
 
-/** In ascending order. An image may have a folder for each file, and a set would make an object of each number. */
+/**
+ * Directory fingerprints in ascending order. A typed array is used because an image may have one directory per file,
+ * and a Set would box each number.
+ */
 export type Stamps = Float64Array;
 
-/** Of a complete tree: an age for each entry, and the stamps of its folders. */
+/** The age of each entry of a complete tree, and the fingerprints of its directories. */
 export type Descent = { readonly ages: Uint8Array; readonly stamps: Stamps };
 
-/** A tree that no reader finds, under the name of a stage. `behind`: how many versions it is older than the present one. */
+/**
+ * A replaced tree kept under a stage's name for recycling. `behind` is the number of versions by which it is older than
+ * the current one.
+ */
 export type Spare = { readonly stage: string; readonly behind: number; readonly stamps: Stamps };
 
-/** The present version of a path, with the ages of its entries. */
+/** The current version of a path, with the ages of its entries. */
 export type Present = { readonly image: ImageId; readonly ages: Uint8Array };
 
-/** What a new stage can be made of. */
+/** The trees from which a new stage can be built: the current version, and a spare tree if there is one. */
 export type Heritage = { readonly present: Present; readonly spare: Spare | null };
 
 /**
- * What the preparation of a stage hands to its commit. `ages`: as they will be if equal files become links. `settled`: 1 for each entry that was
- * moved from a spare, a folder with all below it; such an entry has been verified and durable since an earlier commit. `stamps`: of these folders.
+ * Data that the preparation of a stage passes to its commit.
+ * - `ages`: the ages that the entries will have if all unchanged files become hard links.
+ * - `settled`: 1 for each entry moved from a spare tree, including everything below a moved directory. An earlier
+ *   commit has already verified and synced these entries.
+ * - `stamps`: the fingerprints of the moved directories.
  */
 export type Inherited = Descent & { readonly settled: Uint8Array };
 
@@ -45,14 +56,17 @@ export const NOTHING_INHERITED: Inherited = {
 
 export const AGE_MAX = 255;
 
-/** The ages of a new version, one more than in the present version where both have equal entries. */
+/**
+ * Computes the ages for a new version. An entry that equals its counterpart in the current version is one generation
+ * older; all others are 0.
+ */
 export function agesAfter(present: PackedIndex, presentAges: Uint8Array, index: PackedIndex): Uint8Array {
   const ages = new Uint8Array(index.entryCount);
   const runs = runsBetween(present, index);
   for (const { before, after, count } of runs)
     for (let nth = 0; nth < count; nth++)
       ages[after + nth] = Math.min(AGE_MAX, (presentAges[before + nth] ?? 0) + 1);
-  // Folders that have got a name, or lost one.
+  // Reset the age of each directory that has gained or lost an entry.
   for (const [tree, side] of [
     [index, "after"],
     [present, "before"],
@@ -67,13 +81,16 @@ export function agesAfter(present: PackedIndex, presentAges: Uint8Array, index: 
   return ages;
 }
 
-/** The path of the folder that has the name of an entry, without a final slash. */
+/** Returns the path of an entry's parent directory, without a trailing slash. */
 function folderAround(index: PackedIndex, entry: number): string {
   const path = pathOf(index, entry);
   return path.slice(0, path.lastIndexOf("/"));
 }
 
-/** With all folders above it. A folder that has the age 0 already, or is gone, has passed that on or will do so. */
+/**
+ * Resets the age of a directory and its ancestors to 0. It stops at a directory that is already 0 or was deleted, whose
+ * ancestors are reset by another call.
+ */
 function renewFolder(index: PackedIndex, ages: Uint8Array, path: string): void {
   const directory = findDirectory(index, path);
   const entry = entryOfDirectory(index, directory);
@@ -83,8 +100,8 @@ function renewFolder(index: PackedIndex, ages: Uint8Array, path: string): void {
 }
 
 /**
- * Of a stage in which nothing changes any more.
- * @param renewed  entries of files that are not those of the present version
+ * Returns the final ages and directory fingerprints of a stage that will not be modified any more.
+ * @param renewed  entries whose files are not hard links to those of the current version
  */
 export function* descentOf(
   dir: Handle,
@@ -104,7 +121,7 @@ export function* descentOf(
   return { ages, stamps: withStamps(inherited.stamps, stamps) };
 }
 
-/** Adds the stamps of all folders below this one that are not settled. */
+/** Appends the fingerprints of all directories below this one, except those moved from a spare tree. */
 export function* stampBelow(
   dir: Handle,
   folder: Folder,
@@ -139,10 +156,13 @@ export function isAmong(stamps: Stamps, stamp: number): boolean {
   return stamps[low] === stamp;
 }
 
-/** It is among no stamps. */
+/** Placeholder for a directory without a usable fingerprint. It is never stored, so it matches nothing. */
 const NO_STAMP = -1;
 
-/** 52 bits. None on a file system that counts whole seconds: a name that comes in the second of a commit would leave no trace. */
+/**
+ * Returns a 52-bit fingerprint of a directory. File systems with whole-second timestamps get none, because a change in
+ * the same second as the commit would go unnoticed.
+ */
 export function stampOf({ prefix }: Folder, found: FileStat): number {
   if (found.kind !== "directory" || !found.own || found.changedMs % 1_000 === 0) return NO_STAMP;
   TIME[0] = found.modifiedMs;
@@ -154,7 +174,10 @@ export function stampOf({ prefix }: Folder, found: FileStat): number {
   return (sum.high >>> 12) * 2 ** 32 + (sum.low >>> 0);
 }
 
-/** A time as four numbers: to print it would take longer than the call that has found it. */
+/**
+ * Scratch buffer for reading a timestamp as four 16-bit words. Formatting it as a string would take longer than the
+ * stat call.
+ */
 const TIME = new Float64Array(1);
 const TIME_PARTS = new Uint16Array(TIME.buffer);
 

@@ -1,13 +1,15 @@
-/** Block digests of an open file by the algorithm of an index. */
+/** Hashes the blocks of an open file with the algorithm that an index specifies. */
 import type { HashName } from "../index/packed.ts";
 import { equalBytes } from "../text.ts";
 import type { Handle, StorageProgram } from "./call.ts";
 import { checkpoint, digest, digestBlocks, read } from "./calls.ts";
 
-/** Long files let others run between pieces of this many blocks: 8 MiB, some milliseconds. */
+/**
+ * Number of blocks hashed between checkpoints, at which other routines may run. That is 8 MiB, or a few milliseconds.
+ */
 const BLOCKS_AT_ONCE = 256;
 
-/** 32 bytes a block, of `length` bytes from the start of the file; a shorter file fails with `io`. */
+/** Hashes the first `length` bytes of a file, returning 32 bytes per block. Fails with `io` if the file is shorter. */
 export function digestFile(
   handle: Handle,
   length: number,
@@ -17,7 +19,7 @@ export function digestFile(
   return digestRange(handle, 0, length, blockBytes, hashName);
 }
 
-/** The same from any block on. */
+/** Like `digestFile`, but starts at `offset`, which must be a block boundary. */
 export function* digestRange(
   handle: Handle,
   offset: number,

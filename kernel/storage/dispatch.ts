@@ -1,29 +1,32 @@
 /**
- * Which waiting storage request may start now: the lock a path, and the order of the queue.
+ * Storage request scheduler: decides which queued request may start, using one reader-writer lock per path.
  *
- *   waiting --next--> running --finished--> gone
+ *   waiting --next--> running --finished--> removed
  *
- * Requests that change the names of one path exclude each other and everything else on that path; blocks of one path
- * are read and written side by side. Reads go before the rest, and apart from that the oldest goes first, but never
- * past an older request that waits for the same path: otherwise a stream of blocks would starve a commit for ever.
- * The table in `program.ts` has the lock of each request.
+ * A request that renames or deletes anything under a path takes that path's lock exclusively; block reads and writes
+ * share it. Urgent reads go first, and otherwise the oldest request does. No request overtakes an older one that waits
+ * for the same lock, or a stream of blocks would starve a commit. The table in `program.ts` assigns each request its
+ * lock.
  */
 import { assert } from "../assert.ts";
 import type { OpId } from "../ids.ts";
 import { rowOf } from "./program.ts";
 import type { DiskRequest } from "./request.ts";
 
-/** Requests that wait or run at once. A download keeps some tens in flight, and a server at most 20 downloads. */
+/**
+ * Maximum number of queued and running storage requests. A download keeps a few dozen in flight, and a server runs at
+ * most 20 downloads.
+ */
 export const STORAGE_QUEUE_MAX = 16_384;
 
 type Queued = { readonly op: OpId; readonly request: DiskRequest };
 
 export type DispatchState = {
-  /** Oldest first. */
+  /** The queues of urgent reads and of all other requests, each ordered oldest first. */
   readonly reads: Queued[];
   readonly others: Queued[];
   readonly running: Map<OpId, DiskRequest>;
-  /** Running requests a lock: how many, and whether one of them is alone. */
+  /** For each lock that is held: the number of running requests that hold it, and whether it is held exclusively. */
   readonly locks: Map<string, { alone: boolean; count: number }>;
 };
 
@@ -31,21 +34,21 @@ export function createDispatch(): DispatchState {
   return { reads: [], others: [], running: new Map(), locks: new Map() };
 }
 
-/** Takes a request into the queue, or says that the queue is full: the newest is refused. */
+/** Adds a request to the queue. Returns false, and drops the request, if the queue is full. */
 export function enqueue(state: DispatchState, op: OpId, request: DiskRequest): boolean {
   if (state.reads.length + state.others.length + state.running.size >= STORAGE_QUEUE_MAX) return false;
   (rowOf(request).work.isUrgent ? state.reads : state.others).push({ op, request });
   return true;
 }
 
-/** The request that starts next, now marked as running, or null when none may. */
+/** Marks the next eligible request as running and returns it. Returns null if no request can start. */
 export function next(state: DispatchState): { readonly op: OpId; readonly request: DiskRequest } | null {
   return startFirst(state, state.reads, waitingAlone(state)) ?? startFirst(state, state.others, new Map());
 }
 
 export function finished(state: DispatchState, op: OpId): void {
   const request = state.running.get(op);
-  assert(request !== undefined, "only a running request finishes");
+  assert(request !== undefined, "only a running request can finish");
   state.running.delete(op);
   const lock = lockOf(request);
   if (lock === null) return;
@@ -55,7 +58,10 @@ export function finished(state: DispatchState, op: OpId): void {
   if (taken.count === 0) state.locks.delete(lock);
 }
 
-/** @param passed  by lock, the request that was asked for first of those that have to go before */
+/**
+ * Starts the first request in the queue whose lock is available.
+ * @param passed  for each lock, the oldest waiting request, which later requests must not overtake
+ */
 function startFirst(state: DispatchState, queue: Queued[], passed: Map<string, OpId>): Queued | null {
   for (let at = 0; at < queue.length; at++) {
     const waiting = queue[at];
@@ -73,11 +79,11 @@ function startFirst(state: DispatchState, queue: Queued[], passed: Map<string, O
 }
 
 function start(state: DispatchState, waiting: Queued, lock: string | null): void {
-  assert(!state.running.has(waiting.op), "an operation runs once");
+  assert(!state.running.has(waiting.op), "an operation starts only once");
   state.running.set(waiting.op, waiting.request);
   if (lock === null) return;
   const taken = state.locks.get(lock) ?? { alone: false, count: 0 };
-  assert(!taken.alone, "nothing starts beside one that runs alone");
+  assert(!taken.alone, "no request starts while its lock is held exclusively");
   taken.alone = !isShared(waiting.request);
   taken.count += 1;
   state.locks.set(lock, taken);
@@ -93,7 +99,10 @@ function isBehind(passed: ReadonlyMap<string, OpId>, lock: string, { op }: Queue
   return first !== undefined && first < op;
 }
 
-/** A read may not overtake a change of its path that was asked for before it, nor be overtaken by a later one. */
+/**
+ * Returns the oldest queued exclusive request for each lock. A read must not overtake an earlier change to its path,
+ * nor wait for a later one.
+ */
 function waitingAlone(state: DispatchState): Map<string, OpId> {
   const first = new Map<string, OpId>();
   for (const { op, request } of state.others) {

@@ -1,16 +1,16 @@
 /**
- * Modification times of an image's files, by which readers notice new content: web servers, browsers, package managers
- * and interpreters compare them. At one path on one server other content always has a later time.
+ * Chooses the modification times of an image's files. Web servers, browsers, package managers and interpreters detect
+ * new content by its mtime, so on any one server, different content at a path must always have a later time.
  *
- *   new content at its path       the time of the signature, to the millisecond; a later second than all that the path has shown
- *   the file that is there now    linked, with the time that it has
- *   a file of another path        linked where its time is later than all that the path has shown, else copied
+ *   new content at its path    the signature time in milliseconds, but in a later second than any earlier version
+ *   unchanged file             hard-linked, and keeps its time
+ *   file from another path     hard-linked if its time is later than that of every earlier version, otherwise copied
  *
- * Web servers compare whole seconds, so these decide what is later. The milliseconds are for `make` and its like: what they have built in
- * the same second, but before the signature, is older.
+ * Web servers compare whole seconds, so "later" means a later second. The milliseconds are for tools such as `make`,
+ * which must see output built earlier in the same second as older.
  *
- * The image's folder has the latest of these times, and `NAME.floor` keeps it. So a file that went away and comes back is
- * later than it was, and an image that was removed, too. A file that other images have is never changed.
+ * The image's root directory gets the latest of these times, and `NAME.floor` records it. A file or image that is
+ * removed and later returns therefore gets a later time. A file shared with other images is never modified.
  */
 import { type FileName, type FileStat, FsFailure, type Handle, type StorageProgram } from "./call.ts";
 import {
@@ -29,41 +29,56 @@ import {
 } from "./calls.ts";
 import { refuse } from "./refusal.ts";
 
-/** A client's clock may be wrong; readers take a time far ahead of their own for damage. */
+/**
+ * Maximum time by which a file may be dated ahead of our clock. A client's clock may be wrong, and readers treat
+ * far-future times as corruption.
+ */
 const AHEAD_SECONDS_MAX = 60;
-/** Versions that come faster than one a second run ahead of the clock: then a commit waits for it. */
+/**
+ * Maximum time that a commit waits for the clock to catch up, which is needed when versions arrive faster than one per
+ * second.
+ */
 const WAIT_SECONDS_MAX = 5;
-/** What is further ahead was dated before a clock was set back, and the next file is later. Beyond this it is a mistake. */
+/**
+ * If earlier files are up to this far in the future, we assume that the clock was set back and still date new files
+ * later. Beyond this, we treat their time as an error.
+ */
 const SET_BACK_SECONDS_MAX = 600;
 const COPY_BYTES = 1024 * 1024;
 
-/** Seconds since 1970, where the name has no other unit. */
+/**
+ * The inputs and running state for dating the files of one commit. Times are in seconds since 1970, unless the name
+ * ends in `Ms`.
+ */
 export type FileTimes = {
-  /** Of the signature, in milliseconds. */
+  /** The time at which the image was signed, in milliseconds. */
   readonly signedMs: number;
-  /** The latest that readers of the image's path have seen; 0 where there was nothing. */
+  /** The latest modification time that readers of this path have seen, or 0 if the path is new. */
   readonly seen: number;
-  /** Of new content. */
+  /** The modification time to give files with new content. */
   readonly fresh: number;
-  /** No file gets a later one. */
+  /** Upper limit for any modification time that this commit assigns. */
   readonly bound: number;
-  /** The latest in the stage, so far. */
+  /** The latest modification time of any file in the stage so far. */
   latest: number;
-  /** The latest of its linked files, which have the milliseconds of another signature. */
+  /** The latest modification time among hard-linked files, which keep the milliseconds of an earlier signature. */
   linkedMs: number;
 };
 
 export type TimeBounds = Pick<FileTimes, "seen" | "bound">;
 
-/** A commit at this time or later has the same `seen`, and at least this `bound`. */
+/**
+ * Returns conservative time limits for predicting a commit: one that runs at `wallMs` or later has the same `seen` and
+ * at least this `bound`.
+ */
 export function timeBoundsOf(wallMs: number, seen: number): TimeBounds {
   return { seen, bound: Math.max(1, Math.floor(wallMs / 1_000) + AHEAD_SECONDS_MAX) };
 }
 
 /**
+ * Computes the file times for a commit. Fails with `clock_behind` if the commit must wait a few seconds for the clock.
  * @param signedMs  when the image was signed, in milliseconds since 1970
- * @param wallMs  what the clock shows
- * Refuses: `clock_behind`, for some seconds.
+ * @param wallMs  the current wall-clock time
  */
 export function timesOf(signedMs: number, wallMs: number, seen: number): FileTimes {
   const near = timeBoundsOf(wallMs, seen).bound;
@@ -75,13 +90,18 @@ export function timesOf(signedMs: number, wallMs: number, seen: number): FileTim
   return { signedMs, seen, fresh, bound: Math.max(fresh, near), latest: fresh, linkedMs: 0 };
 }
 
-/** What has the same name in the image that is replaced. `folder` is null where that image has no such folder. */
+/**
+ * Returns the status of the regular file with this name in an older tree, or null if there is none. `folder` is null if
+ * that tree has no such directory.
+ */
 export function* fileBefore(folder: Handle | null, name: FileName): StorageProgram<FileStat | null> {
   const found = folder === null ? null : yield* unless("missing", statName(folder, name));
   return found?.kind === "file" ? found : null;
 }
 
-/** Null if the name is not a directory of this tree: it is missing, of another kind, or a mount point. */
+/**
+ * Opens a subdirectory of an older tree. Returns null if the name is missing, is not a directory, or is a mount point.
+ */
 export function* folderBefore(folder: Handle | null, name: FileName): StorageProgram<Handle | null> {
   if (folder === null) return null;
   try {
@@ -93,12 +113,18 @@ export function* folderBefore(folder: Handle | null, name: FileName): StoragePro
 }
 const NO_FOLDER: readonly string[] = ["missing", "not_a_directory", "is_a_link", "is_special"];
 
-/** The time of a file with new content at its path, in milliseconds; `before` is the file that it replaces. */
+/**
+ * Assigns and returns the modification time, in milliseconds, for a file with new content. `before` is the file that it
+ * replaces.
+ */
 export function takeFresh(times: FileTimes, before: FileStat | null): number {
   return msOf(times, noted(times, Math.max(times.fresh, (before?.modified ?? 0) + 1)));
 }
 
-/** That of the image's folder, which is not older than any file that was dated with it. */
+/**
+ * Returns the modification time for the image's root directory, which is at least as late as that of any file in this
+ * commit.
+ */
 export function latestOf(times: FileTimes): number {
   return Math.max(msOf(times, times.latest), times.linkedMs);
 }
@@ -107,14 +133,16 @@ function msOf({ signedMs }: FileTimes, seconds: number): number {
   return Math.floor(signedMs / 1_000) === seconds ? signedMs : seconds * 1_000;
 }
 
-/** Whether a file that other images have, too, may stay a link to theirs. */
+/**
+ * Returns true if a file shared with other images already has an acceptable time, so that it can remain a hard link.
+ */
 export function canStayLinked(times: TimeBounds, file: FileStat, before: FileStat | null): boolean {
   const isSame = file.identity === before?.identity;
   const isLater = file.modified > Math.max(times.seen, before?.modified ?? 0);
   return isSame || (isLater && file.modified <= times.bound);
 }
 
-/** As `canStayLinked`, and records the time of a file that stays linked. */
+/** Like `canStayLinked`, but also records the time of a file that remains linked. */
 export function takeShared(times: FileTimes, file: FileStat, before: FileStat | null): boolean {
   if (!canStayLinked(times, file, before)) return false;
   if (noted(times, file.modified) === file.modified)
@@ -128,7 +156,7 @@ function noted(times: FileTimes, wanted: number): number {
   return seconds;
 }
 
-/** Atomically replaces a link with a copy of the file. After a failure the link is still there. */
+/** Atomically replaces a hard link with a private copy of the file. After a failure, the link is still in place. */
 export function* copyAlone(file: Handle, size: number, dir: Handle, name: FileName): StorageProgram<void> {
   const { temporary, copy } = yield* createTemporary(dir);
   try {
@@ -144,7 +172,9 @@ export function* copyAlone(file: Handle, size: number, dir: Handle, name: FileNa
   }
 }
 
-/** An image may contain any name, so this takes the first one that is free. */
+/**
+ * Creates a temporary file under the first unused name. No fixed name is safe, because an image may contain any name.
+ */
 function* createTemporary(dir: Handle): StorageProgram<{ temporary: FileName; copy: Handle }> {
   for (let attempt = 0; ; attempt++) {
     const temporary = `.tmp.copy.${attempt}` as FileName;

@@ -1,4 +1,16 @@
-/** The floor of a path, in the folder of its states. Its path's lock excludes other writers. */
+/**
+ * Replay protection: reads and writes `NAME.floor`, which outlives the image and its state file.
+ *
+ * An old signature stays valid, so anyone who has seen it could resubmit it. To prevent that, the floor records two
+ * independent limits, which `catalog/offer.ts` enforces:
+ *
+ * - The tombstone (`removed`) rejects the removed version and all older ones. The removed version itself may return if
+ *   the keep list names its path.
+ * - The high-water mark (`published`) rejects older versions of other images. `raiseFloor` never lowers it.
+ *
+ * Callers must hold the path's lock. `putFloor` is durable when it returns; `raiseFloor` is durable only after the
+ * caller syncs the directory.
+ */
 import { compareVersions } from "../catalog/version.ts";
 import {
   decodeFloor,
@@ -11,33 +23,36 @@ import { putFile, readOwn, replaceFile } from "./own-file.ts";
 import type { Handle, StorageProgram } from "./call.ts";
 import { floorFile } from "./names.ts";
 
-const FLOOR_BYTES_MAX = 4_096; // two versions and a check have less than 250
+const FLOOR_BYTES_MAX = 4_096; // Two versions and a checksum take fewer than 250 bytes.
 const TAG = "floor";
 const NOTHING: FloorFile = { removed: null, published: null, treeTime: null };
 
-/** A missing or unreadable floor file counts as empty. */
+/** Reads the floor file of a path. A missing or corrupt file is treated as empty. */
 export function* readFloor(states: Handle, name: string): StorageProgram<FloorFile> {
   const own = yield* readOwn(states, floorFile(name), FLOOR_BYTES_MAX);
   const floor = own.kind === "bytes" ? decodeFloor(own.bytes) : null;
   return floor?.ok === true ? floor.value : NOTHING;
 }
 
-/** What was published before stays said. Durable. */
+/** Durably writes the tombstone and preserves the high-water mark. */
 export function* putRemoved(states: Handle, name: string, removed: RemovedFloor): StorageProgram<void> {
   yield* putFloor(states, name, { ...(yield* readFloor(states, name)), removed });
 }
 
-/** Durable. */
+/** Durably replaces the floor file of a path. */
 export function* putFloor(states: Handle, name: string, floor: FloorFile): StorageProgram<void> {
   yield* replaceFile(states, floorFile(name), encodeFloor(floor), TAG);
 }
 
 /**
- * U2 and U16: what is about to get its state. Never lower: a backup or another program may bring less than was here. Its
- * name is durable with the next sync of the folder, that of the state: until then the promise says the same.
+ * Raises the high-water mark to a version that is about to be recorded in the state file. It never lowers the mark,
+ * because a restored backup or another process may supply an older version.
  *
- * @param treeTime  of the folder that stands there now; null when it is the one of before
- * @returns what was published, as it says now
+ * The write becomes durable when the caller syncs the directory for the state file. Until then, the upload record holds
+ * the same version.
+ *
+ * @param treeTime  modification time of the tree now at the path; null if the tree has not changed
+ * @returns the resulting high-water mark
  */
 export function* raiseFloor(
   states: Handle,

@@ -1,4 +1,7 @@
-/** Which hooks are owed, and what a check has refused: one file for each path that has any, in the folder `hooks` of the database. */
+/**
+ * Persists hook state: which hooks are still pending for a path, and which versions a check hook has rejected. Each
+ * path with such state has one file under `hooks` in the database.
+ */
 import { nameOf, type VPath } from "../ids.ts";
 import { decodeMark, encodeMark, type HookMark, type MarkAt, saysNothing } from "../wire/hook-file.ts";
 import type { FileName, Handle, RootName, StorageProgram } from "./call.ts";
@@ -20,10 +23,10 @@ import { below } from "./other-levels.ts";
 import { readOwn, replaceFile } from "./own-file.ts";
 import type { DiskRequest } from "./request.ts";
 
-const MARK_BYTES_MAX = 4_096; // of a few versions
+const MARK_BYTES_MAX = 4_096; // A hook state file describes only a few versions.
 const TAG = "hook";
 
-/** Durable. */
+/** Durably writes the hook state of a path, or deletes its file if the state is empty. */
 export function* putMark(db: RootName, path: VPath, mark: HookMark): StorageProgram<void> {
   const file = hookFile(nameOf(path));
   const folders = hookFolders(path);
@@ -42,7 +45,7 @@ function* remove(dir: Handle, file: FileName): StorageProgram<void> {
   yield* sync(dir);
 }
 
-/** All of a key. */
+/** Reads the hook state of every path under one configured directory (`key`). */
 export function* readMarks(
   db: RootName,
   { key }: DiskRequest<"read_marks">,

@@ -1,4 +1,7 @@
-/** The three steps by which an index travels as a difference (`index/sections.ts`). Each reads a whole text, so a disk thread does it. */
+/**
+ * The three steps of transferring an index as a delta (`index/sections.ts`): checksum the older index, compute the
+ * delta, and apply it. Each step reads a whole index, so it runs on a storage thread.
+ */
 import { applyDifference, differenceOf, sumsOfSections } from "../index/sections.ts";
 import type { RootName, StorageProgram } from "./call.ts";
 import { loadIndex, readUnverified } from "./index-file.ts";
@@ -6,7 +9,10 @@ import { ownIndex } from "./parsed-indexes.ts";
 import { refuse, StorageRefusal } from "./refusal.ts";
 import type { DiskRequest, DiskValue } from "./request.ts";
 
-/** A damaged older text does no harm here: what is made of it counts by its own digest. */
+/**
+ * Loads an index or, if it is missing, returns the section checksums of an older one. The older text is not verified,
+ * because the index built from it is checked against its own hash.
+ */
 export function* loadOrSum(
   db: RootName,
   { image, orSumsOf }: DiskRequest<"load_index">,
@@ -21,7 +27,10 @@ export function* loadOrSum(
   }
 }
 
-/** The text for a side that has sent these sums, or none. */
+/**
+ * Returns an index as a delta against the receiver's section checksums, or in full if there are none or the delta is
+ * not shorter.
+ */
 export function cutIndex(text: Uint8Array, sums: Uint8Array | undefined): DiskValue {
   const difference = sums === undefined ? null : differenceOf(text, sums);
   return difference === null ? { kind: "bytes", bytes: text } : { kind: "difference", bytes: difference };
@@ -29,7 +38,10 @@ export function cutIndex(text: Uint8Array, sums: Uint8Array | undefined): DiskVa
 
 export const OLDER_GONE = "the older index is no longer readable";
 
-/** Refuses: `index_invalid`. */
+/**
+ * Applies a delta to an older index, and returns the unverified result. Fails with `index_invalid` if the delta does
+ * not apply.
+ */
 export function* joinIndex(
   db: RootName,
   { like, difference }: DiskRequest<"join_index">,

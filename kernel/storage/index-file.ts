@@ -1,4 +1,7 @@
-/** Index files: checked against their id whenever they are read, because a cut or a hand may have changed them. */
+/**
+ * Stores, loads and deletes index files in the database. An index is verified against its image ID whenever it is
+ * loaded, because a power failure or an operator may have changed the file.
+ */
 import { type ImageId, parseImageId } from "../ids.ts";
 import { escapeBytes } from "../index/escape.ts";
 import { INDEX_BYTES_MAX } from "../index/limits.ts";
@@ -23,16 +26,20 @@ const LF = 0x0a;
 const HEADER_BYTES_MAX = 4096;
 const FOOTER_BYTES = 65;
 
-/** @param before  an index that it is mostly like: only the difference is parsed */
+/**
+ * Parses an index text and verifies it against the image ID.
+ * @param before  a similar index; if given, only the lines that differ from it are parsed
+ */
 function* parseText(
   text: Uint8Array,
   image: ImageId,
   before: Older | Verified | null = null,
 ): StorageProgram<Result<PackedIndex, IndexRefusal>> {
   const found = bodyOf(text);
-  // The parser takes its digest at once, and refuses a text without a body before it asks for one.
+  // Compute the digest first, because the parser needs it synchronously. A text without a body is rejected before the
+  // digest is used.
   const made = found === null ? NO_DIGEST : yield* digest(found.hashName, found.body);
-  // The rest of the text beside the body, which has this id or not.
+  // The image ID covers only the body, so the cache lookup also compares the header and the footer.
   const around = byteString(text.subarray(0, found?.start ?? 0)) + byteString(text.subarray(-FOOTER_BYTES));
   const alike = before === null ? null : parseAlike(text, { image }, () => made, before);
   if (before !== null && alike !== null) {
@@ -45,7 +52,7 @@ function* parseText(
   return parsed.ok ? accepted(keepParsed({ index: parsed.value, around })) : parsed;
 }
 
-const NO_DIGEST = new Uint8Array(0); // equal to no id
+const NO_DIGEST = new Uint8Array(0); // An empty digest matches no image ID.
 
 type Body = { readonly hashName: HashName; readonly start: number; readonly body: Uint8Array };
 
@@ -58,7 +65,7 @@ function bodyOf(text: Uint8Array): Body | null {
   return { hashName, start, body: text.subarray(start, text.length - FOOTER_BYTES) };
 }
 
-/** The index of a text that came without an id: its footer has one, which is verified. */
+/** Parses an index that arrived without an image ID, and verifies it against the ID in its own footer. */
 export function* checkIndex(
   db: RootName,
   { text, like }: DiskRequest<"check_index">,
@@ -69,7 +76,7 @@ export function* checkIndex(
   return parsed.ok ? parsed.value : refuse("index_invalid", `${parsed.code} ${parsed.detail}`);
 }
 
-/** U4. */
+/** Verifies and parses a received index, and stores it durably. */
 export function* storeIndex(db: RootName, request: DiskRequest<"store_index">): StorageProgram<PackedIndex> {
   const { image, text, like } = request;
   const parsed = yield* parseText(text, image, yield* readLike(db, like));
@@ -84,14 +91,17 @@ export function* loadIndex(db: RootName, image: ImageId): StorageProgram<PackedI
   return (yield* readVerified(db, image)).index;
 }
 
-/** For a step that needs the entries, and promises nothing about the index file. A commit and a scrub read the file. */
+/**
+ * Returns a parsed index, from the shared cache if possible, so it does not prove that the file is intact. Commits and
+ * scrubs must use `loadIndex`.
+ */
 export function* knownIndex(db: RootName, image: ImageId): StorageProgram<PackedIndex> {
   return lentIndex(image) ?? (yield* loadIndex(db, image));
 }
 
 /**
- * The bytes of an index for a peer: never any that do not have the id.
- * @param textOnly  refuses an index with a file whose path is not UTF-8
+ * Returns the text of an index for sending to a peer, after verifying it against its image ID.
+ * @param textOnly  reject an index that contains a file path that is not UTF-8
  */
 export function* readIndexText(
   db: RootName,
@@ -102,19 +112,22 @@ export function* readIndexText(
   return text;
 }
 
-/** Refuses: `index_not_text`, with the path as an index spells it. */
+/**
+ * Fails with `index_not_text` if the index contains a file path that is not UTF-8. The error detail is the escaped
+ * path.
+ */
 export function refuseNoText(index: PackedIndex): void {
   const path = fileWithoutText(index);
   if (path !== null) refuse("index_not_text", escapeBytes(path));
 }
 
-/** Folders that may hold indexes, sorted. */
+/** Returns the sorted names of the subdirectories that may contain index files. */
 export function* listIndexFolders(db: RootName): StorageProgram<readonly string[]> {
   const names = yield* unless("missing", usingPath(yield* root(db), INDEX_FOLDERS, list));
   return (names ?? []).filter(isIndexFolder).toSorted(compareText);
 }
 
-/** Images whose indexes are in one folder; files with other names are ignored. */
+/** Returns the image IDs of the indexes in one subdirectory. Files with other names are ignored. */
 export function* listIndexes(
   db: RootName,
   { folder }: DiskRequest<"list_indexes">,
@@ -126,7 +139,10 @@ export function* listIndexes(
   });
 }
 
-/** Not synced: an index that comes back is dropped again. */
+/**
+ * Deletes an index file. The deletion is not synced, because an index that reappears after a crash is simply deleted
+ * again.
+ */
 export function* dropIndex(db: RootName, { image }: DiskRequest<"drop_index">): StorageProgram<void> {
   const folders = indexFolders(image);
   yield* unless(
@@ -135,7 +151,10 @@ export function* dropIndex(db: RootName, { image }: DiskRequest<"drop_index">): 
   );
 }
 
-/** An index that saves work if it is there and sound. Its own requests deal with one that is not. */
+/**
+ * Reads a similar index to speed up parsing. Returns null if it is missing or corrupt, and leaves handling that to the
+ * requests that need it.
+ */
 function* readLike(db: RootName, image: ImageId | undefined): StorageProgram<Verified | null> {
   const text = image === undefined ? null : yield* readUnverified(db, image);
   if (image === undefined || text === null) return null;
@@ -143,7 +162,7 @@ function* readLike(db: RootName, image: ImageId | undefined): StorageProgram<Ver
   return parsed.ok ? { text, index: parsed.value } : null;
 }
 
-/** Whatever the file has; null where it cannot be read. */
+/** Returns the raw contents of an index file without verifying them, or null if the file cannot be read. */
 export function* readUnverified(db: RootName, image: ImageId): StorageProgram<Uint8Array | null> {
   const own = yield* orElse(
     null,
@@ -171,6 +190,7 @@ function* readIn(dir: Handle, image: ImageId): StorageProgram<Verified | null> {
   return refuse("index_missing", `the index did not match its ID, and was renamed to ${backup}`);
 }
 
+/** Serialises a tree whose block hashes are all known, and computes its image ID. */
 export function* sealIndex(tree: IndexBody, older?: Printed): StorageProgram<Verified> {
   const { text, body } = printUnsealed(tree, older);
   const image = toHex(yield* digest(tree.hashName, body)) as ImageId;

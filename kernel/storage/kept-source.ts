@@ -1,4 +1,7 @@
-/** A source as its shelf has it, beside a walk: what still has its stamp is copied from there in runs, and not listed or looked at again. */
+/**
+ * Speeds up a source walk with the scan cache. Entries whose stat fingerprints are unchanged are copied from the cached
+ * tree in contiguous ranges, instead of being listed and examined again.
+ */
 import { assert } from "../assert.ts";
 import { copyEntries, grown, type IndexBody, type IndexBuilder } from "../index/builder.ts";
 import { KIND_DIRECTORY } from "../index/packed.ts";
@@ -17,26 +20,32 @@ import { checkpoint, orElse } from "./calls.ts";
 import type { Kept } from "./shelf-file.ts";
 import { RACY, REMOTE, UNCACHEABLE } from "./stamps.ts";
 
-/** A directory of the kept tree: its own entry, the end of its files and links, and the names of its directories. */
+/**
+ * A directory of the cached tree: its own entry number, the end of its files and symbolic links, and the names of its
+ * subdirectories.
+ */
 export type KeptFolder = { readonly entry: number; readonly end: number; readonly folders: FileName[] };
 
 export type Copying = {
   readonly builder: IndexBuilder;
   readonly kept: Kept | null;
-  /** By their paths, each with a final slash. */
+  /** The directories of the cached tree, keyed by path with a trailing slash. */
   readonly folders: ReadonlyMap<string, KeptFolder>;
-  /** Of each entry so far, with room for more. */
+  /** The stat fingerprint of each entry added so far, in a buffer with spare capacity. */
   stamps: Uint32Array<ArrayBuffer>;
-  /** As in `Observations`. It may end early: copied entries have no flags. */
+  /**
+   * The flags of each entry, as in `Observations`. The array may be short, because entries copied from the cache have
+   * no flags.
+   */
   flags: Uint8Array<ArrayBuffer>;
-  /** Entries that were copied. */
+  /** The ranges of entries that have been copied from the cache. */
   readonly runs: Run[];
-  /** Entries of `kept`, from one up to before another, that come next and are not copied yet. */
+  /** The range of cached entries [`next`, `nextEnd`) that is queued for copying to the builder. */
   next: number;
   nextEnd: number;
 };
 
-/** Looks between two places where others may run: a few milliseconds. */
+/** Number of stat calls between checkpoints, at which other routines may run. That takes a few milliseconds. */
 export const LOOKS_AT_ONCE = 1024;
 
 export function createCopying(builder: IndexBuilder, kept: Kept | null): Copying {
@@ -67,7 +76,10 @@ export function foldersOf(tree: IndexBody): ReadonlyMap<string, KeptFolder> {
   return folders;
 }
 
-/** A kept folder after a look at it. `same`: of the folder itself, then of each file and link. `passed`: so many of these are dealt with. */
+/**
+ * A cached directory compared with the disk. `same` has a match flag for the directory itself and for each file and
+ * symbolic link; `passed` counts the flags already processed.
+ */
 export type Looked = KeptFolder & { readonly tree: IndexBody; readonly same: Uint8Array; passed: number };
 
 export function* lookAgain(
@@ -90,11 +102,14 @@ export function* lookAgain(
 
 export function* compareStamps(dir: Handle, stamped: Stamped): StorageProgram<Uint8Array> {
   const found = yield { call: "stat_names", dir, names: [], stamped };
-  assert(found instanceof Uint8Array, "stamps are compared, a byte for each");
+  assert(found instanceof Uint8Array, "a fingerprint comparison returns one byte per name");
   return found;
 }
 
-/** Of a folder whose names are the same: those that need a look, in the order of a listing. */
+/**
+ * For a directory whose listing is unchanged, returns the names that still need a stat call (changed files and all
+ * subdirectories), in listing order.
+ */
 export function othersOf({ tree, entry, same, folders }: Looked): readonly FileName[] {
   const others: FileName[] = [];
   for (let nth = same.indexOf(0); nth >= 0; nth = same.indexOf(0, nth + 1))
@@ -102,7 +117,7 @@ export function othersOf({ tree, entry, same, folders }: Looked): readonly FileN
   return others.length === 0 ? folders : [...others, ...folders].toSorted(compareText);
 }
 
-/** The same among the names of a listing. */
+/** Filters a fresh directory listing down to the names that did not match the cache. */
 export function othersAmong(
   names: readonly FileName[],
   { tree, entry, end, same }: Looked,
@@ -114,7 +129,10 @@ export function othersAmong(
   });
 }
 
-/** Takes the unchanged files and links that stand before a name; without a name, all that are left. */
+/**
+ * Queues the unchanged files and symbolic links that sort before `name` for copying, or all remaining ones if `name` is
+ * null.
+ */
 export function takeBefore(copying: Copying, looked: Looked, name: FileName | null): void {
   const { tree, entry, same } = looked;
   let [low, high] = [name === null ? same.length : looked.passed, same.length];
@@ -133,7 +151,7 @@ export function takeBefore(copying: Copying, looked: Looked, name: FileName | nu
   looked.passed = low;
 }
 
-/** These entries of the kept tree come next. */
+/** Queues a range of cached entries for copying, merging it with the queued range if they are adjacent. */
 export function take(copying: Copying, first: number, end: number): void {
   if (copying.nextEnd !== first) {
     copyTaken(copying);
@@ -142,7 +160,10 @@ export function take(copying: Copying, first: number, end: number): void {
   copying.nextEnd = end;
 }
 
-/** Before anything else is added to the builder, and at the end. */
+/**
+ * Copies the queued cached entries to the builder. Must be called before any other entry is added, and at the end of
+ * the walk.
+ */
 export function copyTaken(copying: Copying): void {
   const { builder, kept, next, nextEnd } = copying;
   if (kept === null || next === nextEnd) return;
@@ -152,7 +173,7 @@ export function copyTaken(copying: Copying): void {
   copying.next = nextEnd;
 }
 
-/** Of entries from this one on. */
+/** Stores the stat fingerprints of consecutive entries, starting at `entry`. */
 function addStamps(copying: Copying, entry: number, stamps: Uint32Array): void {
   copying.stamps = grown(copying.stamps, entry * STAMP_WORDS + stamps.length);
   copying.stamps.set(stamps, entry * STAMP_WORDS);

@@ -1,12 +1,14 @@
 /**
- * Versions that stay after they were replaced. A commit leaves the tree that it displaces under the name of its stage; a record
- * in `history/KEY/` of the database says that it stays, with its signatures.
+ * Records of retained versions, which stay on disk after they are replaced.
  *
- *   keep   the tree is there already, then the record is written
- *   drop   the record goes at once, and the tree when no program reads it any more (`promise.ts`)
+ * A commit leaves the replaced tree under its stage's name. A record in `history/KEY/` in the database marks that tree
+ * as retained, and holds its signatures.
  *
- * A power cut in between leaves a tree without a record, or a record without a tree: a start deletes either. Older releases
- * know no records, and delete such trees at their start.
+ *   retain   the tree already exists, then the record is written
+ *   drop     the record is deleted immediately, and the tree once applications have stopped reading it (`promise.ts`)
+ *
+ * A power failure in between leaves a tree without a record or a record without a tree, and startup deletes either.
+ * Older releases ignore the records, and delete retained trees at startup.
  */
 import { compareVPath, keyOf, nameOf, type VPath } from "../ids.ts";
 import { decodeStateFile, encodeState } from "../wire/state-file.ts";
@@ -19,20 +21,28 @@ import { readOwn, replaceFile } from "./own-file.ts";
 import { refuse } from "./refusal.ts";
 import type { DiskRequest, KeptTree, Place } from "./request.ts";
 
-/** Temporary name of a record; its path's lock excludes other writers. */
+/**
+ * Tag for the temporary file used to write a record. A fixed tag is safe because the path's lock excludes other
+ * writers.
+ */
 const TAG = "kept";
-/** In the place of the mode that an upload record has; older releases do not look at it. */
+/**
+ * Markers stored in the `mode` field of a retained version's record: it was rolled back, or its `after` hook failed.
+ * Older releases ignore them.
+ */
 const [TAKEN_BACK, AFTER_FAILED] = ["taken_back", "after_failed"] as const;
-const RECORD_BYTES_MAX = 64 * 1024; // sixteen signatures and the longest path have less than 8 KiB
+const RECORD_BYTES_MAX = 64 * 1024; // Sixteen signatures and the longest path take less than 8 KiB.
 const FILES_AT_ONCE = 64;
 
-/** Refuses: `stage_incomplete` when no tree has the name of the stage. */
+/**
+ * Durably records a replaced tree as a retained version. Fails with `stage_incomplete` if no tree has the stage's name.
+ */
 export function* keepVersion(db: RootName, request: DiskRequest<"keep_version">): StorageProgram<void> {
   const { place, state, stage, isTakenBack, hasFailed } = request;
   const { path } = place;
   if (!(yield* hasTree(place, stageName(nameOf(path), stage))))
     refuse("stage_incomplete", `${path} has no replaced version with the stage ID ${stage}`);
-  // No commit has synced the name of a tree that a check has refused.
+  // A tree that was rolled back before its commit has never had its directory entry synced.
   if (isTakenBack) yield* usingBase(place, sync);
   const mode = isTakenBack ? TAKEN_BACK : hasFailed === true ? AFTER_FAILED : "replace";
   const bytes = encodeState(path, state, { stage, mode });
@@ -41,7 +51,10 @@ export function* keepVersion(db: RootName, request: DiskRequest<"keep_version">)
   );
 }
 
-/** Durable, since the tree may stay for a while: a start would take the version for one that is kept. */
+/**
+ * Durably deletes the record of a retained version. The tree may remain for a while, and without the sync a restart
+ * could treat it as still retained.
+ */
 export function* dropRecord(db: RootName, path: VPath, stage: string): StorageProgram<void> {
   yield* unless(
     "missing",
@@ -52,7 +65,10 @@ export function* dropRecord(db: RootName, path: VPath, stage: string): StoragePr
   );
 }
 
-/** Kept versions of a directory by their records, sorted by path. Other entries are deleted, or added to `undeleted`. */
+/**
+ * Reads the records of a configured directory's retained versions, sorted by path. Invalid files are deleted, or added
+ * to `undeleted` if that fails.
+ */
 export function* readKept(
   db: Handle,
   key: string,
@@ -88,8 +104,8 @@ function decodeRecord(bytes: Uint8Array): KeptTree | null {
 }
 
 /**
- * Those whose trees are there. A record without its tree goes, unless the image of its path is missing as well: then the file system
- * may not be mounted.
+ * Returns the records whose trees exist. A record without a tree is deleted, unless the path's current image is missing
+ * too, because then the file system may not be mounted.
  */
 export function* withTrees(
   db: RootName,

@@ -1,8 +1,11 @@
 /**
- * Digests that an upload of the same directory has left for the next one (`shelf-file.ts`). They count for the file that has their stamp:
- * device, inode, size, and both times in nanoseconds. What is not the same is digested as if there were none.
+ * Digest cache: reuses the block hashes that an earlier upload of the same directory saved (`shelf-file.ts`).
  *
- * The walk finds most files at their old paths, in runs. Others are found here by the stamp alone, as in a folder that was renamed.
+ * Cached hashes are valid for the file with the same stat fingerprint: device, inode, size, and mtime and ctime in
+ * nanoseconds. Any other file is hashed again.
+ *
+ * The walk matches most files at their old paths, in contiguous ranges. This module finds the rest by fingerprint
+ * alone, for example after a directory was renamed.
  */
 import type { IndexBody } from "../index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "../index/packed.ts";
@@ -15,22 +18,25 @@ import { hasFlag, type Observations, stampsWithout, UNCACHEABLE } from "./stamps
 
 export { type Shelf, SHELF_SUFFIX } from "./shelf-file.ts";
 
-/** Of each entry of a walked tree. */
+/** The result of looking up every entry of a walked tree in the digest cache (`shelf`). */
 export type Known = {
   readonly shelf: Shelf;
   readonly observed: Observations;
-  /** 1 where the tree has its digests already, or needs none. */
+  /** 1 for each entry whose hashes are already in the tree, or that needs none. */
   readonly found: Uint8Array;
-  /** The shelf lacks so much that it is worth writing anew. */
+  /** True if the cache is so out of date that rewriting it is worthwhile. */
   readonly isStale: boolean;
-  /** The text on the shelf, for the lines of unchanged entries. */
+  /** The cached index text, from which the lines of unchanged entries can be copied. */
   readonly older?: Printed;
 };
 
-/** To read a smaller source takes no longer than to look for its digests. */
+/** A source below both of these sizes is not cached, because hashing it is as fast as reading a cache. */
 const FILES_MIN = 256;
 const BYTES_MIN = 8 * 1024 * 1024;
-/** To digest a small file takes as long as to digest so many bytes, to list so many names, or to write so many entries of a shelf. */
+/**
+ * Cost model: hashing one small file takes as long as hashing this many bytes, listing this many names, or writing this
+ * many cache entries.
+ */
 export const FILE_AS_BYTES = 16 * 1024;
 const FILE_AS_NAMES = 16;
 const FILE_AS_ENTRIES = 512;
@@ -40,7 +46,7 @@ export function isWorthKeeping({ entryCount, totalBytes }: IndexBody): boolean {
   return entryCount >= FILES_MIN || totalBytes >= BYTES_MIN;
 }
 
-/** `listed`: names of directories that were listed, and have a stamp. */
+/** The inputs of a cache lookup. `listed` counts the names in cacheable directories that the walk had to list. */
 export type Recalled = {
   readonly shelf: Shelf;
   readonly kept: Kept | null;
@@ -48,7 +54,7 @@ export type Recalled = {
   readonly listed: number;
 };
 
-/** Fills in the digests that are known, and returns of which entries they are. */
+/** Copies cached hashes into the tree, and returns which entries they cover. */
 export function findKnown(tree: IndexBody, { shelf, kept, observed, listed }: Recalled): Known {
   const { stamps, flags, cached: runs } = observed;
   const found = new Uint8Array(tree.entryCount).fill(1);
@@ -73,8 +79,9 @@ export function findKnown(tree: IndexBody, { shelf, kept, observed, listed }: Re
 export type StampedTree = Pick<Kept, "tree" | "stamps">;
 
 /**
- * Copies the digests of an earlier scan into a new tree, for the files whose stamps are unchanged. Returns `found` as in `Known`.
- * @param cached  the same for the digests that the cache has supplied
+ * Copies the hashes of an earlier scan into a new tree, for the files whose stat fingerprints are unchanged. Returns
+ * `found` as in `Known`.
+ * @param cached  the `found` flags for the hashes that the digest cache has already supplied
  */
 export function reuseDigests(
   previous: StampedTree,
@@ -89,7 +96,7 @@ export function reuseDigests(
   return found;
 }
 
-/** Of a tree that has all digests. */
+/** Saves a fully hashed tree to the digest cache. */
 export function keepDigests(
   { shelf, observed }: Known,
   tree: IndexBody,
@@ -106,7 +113,10 @@ function copyDigests(from: IndexBody, first: number, count: number, to: IndexBod
   );
 }
 
-/** Among the entries that have left their paths. A new hard link to another file changes the stamp of that. */
+/**
+ * Matches `entries` by fingerprint against the cached entries that are no longer at their old paths. Other cached
+ * entries cannot match, because adding a hard link changes a file's fingerprint.
+ */
 function match(
   kept: StampedTree,
   runs: readonly Run[],
@@ -128,7 +138,10 @@ function blocksAt(tree: IndexBody, entry: number): number {
   return firstBlockOf(tree, entry + 1) - firstBlockOf(tree, entry);
 }
 
-/** Where the slot of an inode is taken, it has one of the next. 0: free; else the number of an entry, and 1. */
+/**
+ * Builds an open-addressing hash table of entries, keyed by inode. A slot holds the entry number plus 1, or 0 if it is
+ * free.
+ */
 function placesByInode(stamps: Uint32Array, among: readonly Gap[]): Uint32Array {
   const count = among.reduce((sum, { first, end }) => sum + end - first, 0);
   const places = new Uint32Array(2 ** Math.ceil(Math.log2(2 * count + 2)));
@@ -136,12 +149,13 @@ function placesByInode(stamps: Uint32Array, among: readonly Gap[]): Uint32Array 
     for (let nth = first; nth < end; nth++) {
       if (!hasStamp(stamps, nth)) continue;
       const slot = slotOf(places, stamps, stamps, nth);
-      places[slot] = nth + 1; // a hard link takes the place of the other: their digests are the same
+      // Hard links overwrite each other's slot, which is harmless because their hashes are equal.
+      places[slot] = nth + 1;
     }
   return places;
 }
 
-/** Where an entry with the same stamp is, or a free slot where there is none. */
+/** Returns the table slot of the entry with the same fingerprint, or a free slot if there is none. */
 function slotOf(places: Uint32Array, kept: Uint32Array, stamps: Uint32Array, entry: number): number {
   const last = places.length - 1;
   let slot = Math.imul(stamps[entry * STAMP_WORDS + 1] ?? 0, SPREAD) >>> Math.clz32(last);
@@ -151,7 +165,10 @@ function slotOf(places: Uint32Array, kept: Uint32Array, stamps: Uint32Array, ent
   }
   return slot;
 }
-/** 2^32 by the golden ratio: inodes may all be multiples of a power of two. */
+/**
+ * Fibonacci hashing multiplier (2^32 divided by the golden ratio). It is needed because inode numbers may all be
+ * multiples of a power of two.
+ */
 const SPREAD = 0x9e3779b1;
 
 function hasStamp(stamps: Uint32Array, at: number): boolean {

@@ -1,6 +1,8 @@
 /**
- * The directories of an index with the entries directly in each, for programs that follow it through open handles. A folder is unpacked
- * when a program comes to its parent: an update leaves out most folders, and an image may have one for each file.
+ * A directory-by-directory view of an index, for routines that walk a tree through open handles.
+ *
+ * A directory is unpacked only when a routine reaches its parent, because an update skips most directories and an image
+ * may have one per file.
  */
 import { assert } from "../assert.ts";
 import { KIND_DIRECTORY, KIND_EXECUTABLE, type PackedIndex } from "../index/packed.ts";
@@ -10,12 +12,12 @@ import { type FileName, parseFileName } from "./call.ts";
 
 export type Folder = {
   readonly index: PackedIndex;
-  /** Absolute path with a final slash. */
+  /** The directory's absolute path within the image, with a trailing slash. */
   readonly prefix: ByteString;
-  /** Its files and links are the entries from `first` up to before `end`. Its own entry is the one before them. */
+  /** The directory's files and symbolic links are the entries [`first`, `end`). Its own entry is `first - 1`. */
   readonly first: number;
   readonly end: number;
-  /** Its folders, with all that is in them, are the entries from `end` up to before this one. */
+  /** The subdirectories and all of their contents are the entries [`end`, `endBelow`). */
   readonly endBelow: number;
 };
 
@@ -31,7 +33,7 @@ export function topOf(index: PackedIndex): Folder {
   };
 }
 
-/** Made anew by each call. */
+/** Returns the immediate subdirectories of a directory. The list is rebuilt on every call. */
 export function foldersIn(folder: Folder): readonly InnerFolder[] {
   const { index } = folder;
   const folders: InnerFolder[] = [];
@@ -57,17 +59,23 @@ function endOfFiles({ kinds, entryCount }: PackedIndex, entry: number): number {
   return next < 0 ? entryCount : Math.min(next, entryCount);
 }
 
-/** Whether an entry of a stage was moved from a spare. A folder is the entry before its first file. */
+/**
+ * Returns true if an entry of a stage was moved from a spare tree. For a directory, pass the entry before its first
+ * file.
+ */
 export function isSettled(settled: Uint8Array | null, entry: number): boolean {
   return settled?.[entry] === 1;
 }
 
-/** Own name of a file or link. */
+/** Returns the base name of a file or symbolic link. */
 export function entryName(index: PackedIndex, entry: number): FileName {
   return checked(ownNameOf(index, entry));
 }
 
-/** Those of all files and links of a folder: parts of one text take a quarter of the time. */
+/**
+ * Returns the names of all files and symbolic links in a directory. Slicing one decoded string is four times as fast as
+ * decoding each name.
+ */
 export function entryNames({ index: { names, nameStarts }, first, end }: Folder): FileName[] {
   const start = nameStarts[first] ?? 0;
   const all = byteString(names.subarray(start, nameStarts[end]));
@@ -79,13 +87,13 @@ export function entryNames({ index: { names, nameStarts }, first, end }: Folder)
   return own;
 }
 
-/** Permission bits of a file. */
+/** Returns the permission bits that a file of the image must have. */
 export function modeOf(index: PackedIndex, entry: number): number {
   return kindOf(index, entry) === KIND_EXECUTABLE ? 0o755 : 0o644;
 }
 
 function checked(own: ByteString): FileName {
   const name = parseFileName(own);
-  assert(name !== null, "the parser lets only names through");
+  assert(name !== null, "the index parser accepts only valid file names");
   return name;
 }

@@ -1,7 +1,9 @@
 /**
- * The start-up sweep: deletes the temporary files and trees that an earlier process has left. Foreign trees stay for their owner.
+ * Startup cleanup: deletes the temporary files and trees that an earlier process left behind. Foreign trees are
+ * preserved for their owners.
  *
- * A leftover that cannot be deleted does not stop the sweep. It is returned, so that the server reports it and retries.
+ * A leftover that cannot be deleted does not stop the cleanup. It is returned, so that the server can report it and
+ * retry.
  */
 import { nameOf, type VPath } from "../ids.ts";
 import type { ByteString } from "../text.ts";
@@ -12,11 +14,15 @@ import { below } from "./other-levels.ts";
 import { removeTree } from "./remove-tree.ts";
 import type { LeftTree } from "./request.ts";
 
-/** Of a base directory: its large trees are noted in `left`, and deleted while the server serves. A spare is such a tree. */
+/**
+ * Options for deferring deletion in a base directory. Large trees, such as spare trees, are added to `left` and deleted
+ * in the background after startup.
+ */
 export type Postponing = { readonly base: VPath; readonly entriesMin: number; readonly left: LeftTree[] };
 
 export type Undeleted = { readonly name: FileName; readonly failure: FsFailure };
 
+/** Deletes the temporary names in `dir` that are not in `live`, and returns the names that it could not delete. */
 export function* sweep(
   dir: Handle,
   live: ReadonlySet<FileName>,
@@ -25,7 +31,8 @@ export function* sweep(
   const isLeft = (name: FileName): boolean =>
     name.startsWith(TEMPORARY) && !name.startsWith(FOREIGN) && !live.has(name);
   const left = (yield* list(dir)).filter(isLeft);
-  // Another try may have just given it that name: after a power cut it would be back under the one before, without its files.
+  // Sync any recent rename first. Otherwise a power failure could bring the tree back under its previous name, without
+  // its files.
   if (left.length > 0) yield* sync(dir);
   const now: FileName[] = [];
   for (const name of left)
@@ -52,7 +59,8 @@ function* isPostponed(
   live: ReadonlySet<FileName>,
   { base, entriesMin, left }: Postponing,
 ): StorageProgram<boolean> {
-  // `.tmp.old.a.1` could also be a stage of `old.a`. A cleanup of `a` deletes it in either case, and does not rename it again.
+  // The name `.tmp.old.a.1` could also be a stage of `old.a`. Cleaning up `a` deletes it in either case, without
+  // renaming it again.
   const tree = parseTree(base, name, TRASH, trashName) ?? parseTree(base, name, TEMPORARY, stageName);
   if (tree === null || live.has(stageName(nameOf(tree.path), tree.stage))) return false;
   if ((yield* countEntries(dir, name, entriesMin)) < entriesMin) return false;
@@ -72,7 +80,10 @@ function parseTree(
   return path !== null && stage !== null && format(nameOf(path), stage) === name ? { path, stage } : null;
 }
 
-/** Below a name; it stops counting at `enough`. What is no directory, or cannot be listed, has none. */
+/**
+ * Counts the entries below a name recursively, stopping at `enough`. Returns 0 if the name is not a directory or cannot
+ * be listed.
+ */
 function countEntries(dir: Handle, name: FileName, enough: number): StorageProgram<number> {
   return orElse(
     0,

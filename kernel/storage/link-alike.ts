@@ -1,6 +1,8 @@
 /**
- * Most of a new version is what the version before has at the same paths. Both trees are gone through side by side, each
- * folder opened once, and such files are linked; what is left is looked at one by one (`reuse.ts`).
+ * Hard-links the files that an existing tree has at the same paths into a stage, which covers most of a typical update.
+ *
+ * Both trees are walked in parallel, so that each directory is opened once. `reuse.ts` handles the remaining files
+ * individually.
  */
 import type { PackedIndex } from "../index/packed.ts";
 import { compareOwnNames, kindOf, sameContent } from "../index/view.ts";
@@ -12,20 +14,23 @@ import { isLinkable, linkAt } from "./link-file.ts";
 import { LINKED_NOW } from "./pending-copies.ts";
 import { isWhole, type Prepared, setAbsent, setLinked } from "./prepared.ts";
 
-/** Files between two places where others may run. */
+/** Number of files linked between checkpoints, at which other routines may run. */
 const FILES_AT_ONCE = 64;
 
 type Trees = {
   readonly index: PackedIndex;
   readonly source: PackedIndex;
   readonly prepared: Prepared;
-  /** Files of the source are not read: it is a large kept version, which is read again soon after it has come back. */
+  /**
+   * If true, files are linked without being verified. This is used for a large retained version, which is scrubbed soon
+   * after it is restored.
+   */
   readonly isTrusted?: boolean;
-  /** Receives the linked entries, if the commit may have to copy them (`pending-copies.ts`). */
+  /** Output: marks each linked entry, if the commit may have to replace it with a copy (`pending-copies.ts`). */
   readonly copyCandidates: Uint8Array | null;
 };
 
-/** `from`: the tree of the source. What cannot be linked stays as it was. */
+/** Links the unchanged files of the source tree `from` into the stage `to`. Files that cannot be linked are skipped. */
 export function linkAlike(from: Handle, to: Handle, trees: Trees): StorageProgram<void> {
   return linkFolder(from, to, trees, topOf(trees.source), topOf(trees.index));
 }
@@ -55,12 +60,15 @@ function* linkFolder(
   }
 }
 
-/** Entries of the folder that are still wanted, and have the same name, kind and content there; both are in one order. */
+/**
+ * Returns the incomplete files of a directory that have the same name, kind and content in the source. Both directories
+ * are sorted, so one merge pass suffices.
+ */
 function alikeIn({ index, source, prepared }: Trees, theirs: Folder, own: Folder): readonly number[] {
   const alike: number[] = [];
   let other = theirs.first;
   for (let at = own.first; at < own.end; at++) {
-    if (isWhole(index, prepared.stored, at)) continue; // so is one without blocks
+    if (isWhole(index, prepared.stored, at)) continue; // A file without blocks also counts as complete.
     let order = -1;
     while (other < theirs.end && (order = compareOwnNames(source, other, index, at)) < 0) other++;
     if (other === theirs.end) break;

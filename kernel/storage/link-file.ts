@@ -1,4 +1,4 @@
-/** A file of a committed image becomes one of a stage as well, if it is what its index says. */
+/** Hard-links a file of a committed image into a stage, after verifying that it matches its index entry. */
 import type { PackedIndex } from "../index/packed.ts";
 import { hashesOf, sizeOf } from "../index/view.ts";
 import { equalBytes } from "../text.ts";
@@ -7,13 +7,16 @@ import { link, stat, unless, unlink } from "./calls.ts";
 import { digestFile } from "./digest-range.ts";
 import { modeOf } from "./layout.ts";
 
-/** Below every file system's limit (ext4 65,000), and no thrashing at it. */
+/**
+ * Files with this many hard links are not linked again. The value stays safely below every file system's limit (65,000
+ * on ext4).
+ */
 const LINKS_MAX = 60_000;
 
 /**
- * Verifies an open file against its index entry. A new or removed hard link changes only the ctime, but so does a write that
- * restores the mtime. A file whose ctime alone changes during the read is therefore read a second time.
- * @param isTrusted  its size and mode are enough
+ * Verifies an open file against its index entry. Adding or removing a hard link changes only the ctime, but so does a
+ * write that restores the mtime. A file whose ctime alone changes during the read is therefore read a second time.
+ * @param isTrusted  check only the metadata, without reading the contents
  */
 export function* isLinkable(
   file: Handle,
@@ -39,8 +42,8 @@ function isSameExceptCtime(a: FileStat, b: FileStat): boolean {
 }
 
 /**
- * Links through the handle that was read: what gets the name is what was digested. Some blocks of it from an earlier try go,
- * and count as gone before anything else can fail.
+ * Links through the handle that was verified, so that the file cannot be swapped in between. A partial file from an
+ * earlier attempt is deleted first, and `removed` is called before anything else can fail.
  */
 export function* linkAt(
   file: Handle,

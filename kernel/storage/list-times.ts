@@ -1,6 +1,8 @@
 /**
- * When the entries of a visible image were changed, in milliseconds. Each folder is opened once, and its files are looked at together.
- * The image's own folder has the latest time of all files (`file-times.ts`); other folders have none that means anything.
+ * Reads the modification times, in milliseconds, of the entries of a visible image.
+ *
+ * Each directory is opened once, and its files are examined in batches. The root directory carries the latest time of
+ * all files (`file-times.ts`); the times of other directories are meaningless.
  */
 import { KIND_LINK, type PackedIndex, TIME_BYTES } from "../index/packed.ts";
 import { kindOf, sizeOf } from "../index/view.ts";
@@ -13,7 +15,7 @@ import { entryName, type Folder, foldersIn, modeOf, topOf } from "./layout.ts";
 import { findNames, type NameFound, nthOf } from "./many-files.ts";
 import type { DiskRequest } from "./request.ts";
 
-/** Of the entries numbered `from` up to before `to`. */
+/** Output buffer for the modification times of the entries [`from`, `to`). */
 type Times = { readonly from: number; readonly to: number; readonly view: DataView };
 
 export function* listTimes(
@@ -44,7 +46,7 @@ function* lookIn(dir: Handle, index: PackedIndex, folder: Folder, times: Times):
   }
 }
 
-/** At files and links of one folder, at most `FILES_AT_ONCE`. */
+/** Records the times of a batch of at most `FILES_AT_ONCE` files and symbolic links in one directory. */
 function* lookAt(
   dir: Handle,
   index: PackedIndex,

@@ -1,4 +1,4 @@
-/** Many blocks of one tree in one request: what is asked together is read together. */
+/** Reads many blocks of one tree in a single request, batching the reads by directory. */
 import type { BlockHash } from "../ids.ts";
 import { type ByteString, toHex } from "../text.ts";
 import { usingTree } from "./base-directory.ts";
@@ -33,7 +33,7 @@ export function* readSources(asked: DiskRequest<"read_sources">): StorageProgram
   );
 }
 
-/** Those of one directory in one call, or one by one where that fails. */
+/** Reads the blocks of each directory in one batched call, and falls back to reading them one by one if that fails. */
 function* readByFolders(
   top: Handle,
   asked: Blocks & { readonly hashes: Uint8Array },
@@ -54,7 +54,10 @@ function* readByFolders(
   return parts.length > 1 ? joined(parts) : only;
 }
 
-/** What stops it is found out when that block is asked for alone. */
+/**
+ * Reads blocks one by one, stopping at the first failure. The error is dropped, because it surfaces when that block is
+ * requested on its own.
+ */
 function* readUntilLost(
   blocks: Blocks,
   read: (part: BlockToRead) => StorageProgram<Uint8Array>,

@@ -1,6 +1,8 @@
 /**
- * Small files of one directory, many in one call. Null when one of them is not as it should be, or when the call fails: then
- * each has to be looked at alone, which tells what is wrong with it.
+ * Batched stat, hash and read calls for the small files of one directory.
+ *
+ * A batch returns null if any file is not as expected or the call fails. The caller must then process each file
+ * individually to find the error.
  */
 import { assert } from "../assert.ts";
 import type { IndexBody } from "../index/builder.ts";
@@ -22,13 +24,13 @@ import { orElse, usingPath } from "./calls.ts";
 import { partsOfPath } from "./names.ts";
 import type { Blocks } from "./request.ts";
 
-/** Of files that are digested together: a few milliseconds, in which nothing else runs on the thread. */
+/** Maximum total size of the files hashed in one batch. That blocks the storage thread for a few milliseconds. */
 const BYTES_AT_ONCE = 4 * 1024 * 1024;
 
-/** Of at most `FILES_AT_ONCE` names; without names, of the open file or directory itself. */
+/** Stats up to `FILES_AT_ONCE` names in a directory. With no names, it stats the open file or directory itself. */
 export function* statNames(dir: Handle, names: readonly FileName[]): StorageProgram<NamesFound> {
   const found = yield { call: "stat_names", dir, names };
-  assert(isFound(found), "stat_names answers what was found");
+  assert(isFound(found), "stat_names returns a batch of stat results");
   return found;
 }
 
@@ -47,7 +49,10 @@ export function nthOf({ kinds, modes, sizes, modifiedMs }: NamesFound, nth: numb
   };
 }
 
-/** The numbers of small files that can be digested together, from an entry on and before another one. Of `known` those with 0. */
+/**
+ * Returns the entry numbers in [`from`, `to`) of small files that can be hashed in one batch, skipping entries that are
+ * set to 1 in `known`.
+ */
 export function smallFiles(tree: IndexBody, from: number, to: number, known?: Uint8Array): readonly number[] {
   const files: number[] = [];
   if (tree.hashName !== "blake2b/256") return files;
@@ -62,7 +67,10 @@ export function smallFiles(tree: IndexBody, from: number, to: number, known?: Ui
   return files;
 }
 
-/** 32 bytes a block, file after file. `stamps` has those of all entries of the tree. */
+/**
+ * Hashes a batch of small files, returning 32 bytes per block in file order. `stamps` holds the expected fingerprints
+ * of all entries in the tree.
+ */
 export function* digestSmall(
   top: Handle,
   tree: IndexBody,
@@ -83,10 +91,10 @@ export function* digestSmall(
 }
 
 type Ranges = Blocks & {
-  /** 32 bytes each, or none: then they are not compared. */ readonly hashes: Uint8Array;
+  /** The expected 32-byte hash of each range, or empty to skip verification. */ readonly hashes: Uint8Array;
 };
 
-/** The blocks from one on whose files stand in the same directory. */
+/** Returns the consecutive blocks, starting at `from`, whose files are in the same directory. */
 export function inOneFolder({ files, offsets, lengths, hashes }: Ranges, from: number): Ranges {
   const folder = folderOf(files[from]);
   let to = from + 1;
@@ -99,7 +107,7 @@ export function inOneFolder({ files, offsets, lengths, hashes }: Ranges, from: n
   };
 }
 
-/** The same bytes in the same order, with blocks that follow each other in a file as one range. */
+/** Merges blocks that are adjacent in a file into single ranges, preserving the order of the bytes. */
 export function sideBySide(blocks: Blocks): Blocks {
   const files: ByteString[] = [];
   const offsets: number[] = [];
@@ -119,7 +127,7 @@ export function sideBySide(blocks: Blocks): Blocks {
   return { files, offsets, lengths };
 }
 
-/** Their bytes, one after the other. */
+/** Reads a batch of ranges from the files of one directory, and returns them concatenated. */
 export function* readSmall(top: Handle, asked: Ranges): StorageProgram<Uint8Array | null> {
   const { hashes } = asked;
   const { files, offsets, lengths } = hashes.length === 0 ? sideBySide(asked) : asked;
@@ -150,7 +158,7 @@ function* inFolder(
   use: (dir: Handle) => StorageProgram<FsValue>,
 ): StorageProgram<Uint8Array | null> {
   const made = yield* orElse(null, usingPath(top, partsOfPath(folder), use));
-  assert(made === null || made instanceof Uint8Array, "many files are answered by bytes");
+  assert(made === null || made instanceof Uint8Array, "a batched hash or read call returns bytes");
   return made;
 }
 

@@ -1,10 +1,13 @@
-/** Lets a comparison of a tree with its index skip mounted volumes. Their files do not belong to the image, and are not damage. */
+/**
+ * Lets a comparison of a tree with its index skip mounted volumes. Their files do not belong to the image, and do not
+ * count as corruption.
+ */
 import type { ByteString } from "../text.ts";
 import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
 import { listMounts } from "./calls.ts";
 import type { Folder } from "./layout.ts";
 
-/** Paths like `/a/b`, relative to the top of a tree. */
+/** The mount points inside a tree, as paths like `/a/b` relative to its root. */
 export type MountPoints = readonly ByteString[];
 
 export const NO_MOUNTS: MountPoints = [];
@@ -13,14 +16,17 @@ export function isMounted(mounts: MountPoints, { prefix }: Folder, name: FileNam
   return mounts.length > 0 && mounts.includes(`${prefix}${name}` as ByteString);
 }
 
-/** Whether the name is a mount point or an ancestor of one. An operator has to create these if the image does not have them. */
+/**
+ * Returns true if the name is a mount point or an ancestor of one. An operator has to create these directories if the
+ * image does not contain them.
+ */
 export function leadsToMount(mounts: MountPoints, { prefix }: Folder, name: FileName): boolean {
   return mounts.some((path) => `${path}/`.startsWith(`${prefix}${name}/`));
 }
 
 /**
- * Runs a comparison, which returns the first difference or null. If it finds one or fails, and the tree has mount points, it runs
- * again without them. So the mount table is not read for a healthy tree.
+ * Runs a comparison that returns the first difference or null. If it finds a difference or fails, and the tree contains
+ * mount points, it runs again and skips them. The mount table is therefore never read for a healthy tree.
  */
 export function* outsideMounts(
   tree: Handle,
@@ -30,7 +36,7 @@ export function* outsideMounts(
   try {
     outcome = yield* compare(NO_MOUNTS);
   } catch (failure) {
-    // A failed sync reports its loss only once, so a second run would hide it.
+    // Only retry failed lookups. A failed sync reports its data loss only once, so a second run would hide it.
     if (!(failure instanceof FsFailure) || !LOOKUPS.includes(failure.call)) throw failure;
     outcome = failure;
   }
@@ -41,5 +47,5 @@ export function* outsideMounts(
   return outcome;
 }
 
-/** The calls that can be the first to touch a mount point. */
+/** The calls that can be the first to encounter a mount point. */
 const LOOKUPS: readonly FsFailure["call"][] = ["open_directory", "open_file", "stat_name"];

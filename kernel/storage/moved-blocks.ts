@@ -1,9 +1,10 @@
 /**
- * Blocks of a new file that the older version has at another place, as after an insertion.
+ * Rolling-checksum search, as in rsync: finds blocks of a new file at other offsets in its older version, for example
+ * after an insertion.
  *
- * Weak sums say where a block may be: each of that length is compared with its hash before it counts. Behind a block that was found
- * the next one is expected, so that the file is searched byte by byte only where it differs. After a long stretch without a find only samples
- * are searched, until one of them has a block: a file that is entirely new then costs little.
+ * A weak checksum only nominates a match, which is then verified against the block's hash. After a match we try the
+ * following block directly, so the byte-by-byte search only covers regions that differ. After a long stretch without a
+ * match we search only samples, until one of them matches, so that an entirely new file costs little.
  */
 import { nameOf } from "../ids.ts";
 import { BLOCK_BYTES, type PackedIndex, SUM_BYTES } from "../index/packed.ts";
@@ -32,21 +33,34 @@ import { isStored, setStored } from "./prepared.ts";
 import type { DiskRequest, Movable, OlderFile } from "./request.ts";
 import { loadSources, openCandidate, type ReusedImage, type SourceImage } from "./reuse.ts";
 
-/** Files of one image: the first ones in its order. */
+/** Maximum number of files per image that are searched for shifted blocks. The first ones in index order are chosen. */
 const FILES_MAX = 16;
-/** Blocks of one file, 8 GiB: their sums take 2 MiB. */
+/** Largest file that is searched, in blocks. That is 8 GiB, whose weak checksums take 2 MiB. */
 const FILE_BLOCKS_MAX = 262_144;
-/** Offsets in one call, some milliseconds, and blocks between two places where others may run. */
+/**
+ * Work between checkpoints, at which other routines may run: offsets scanned in one call (a few milliseconds), and
+ * blocks copied.
+ */
 const OFFSETS_AT_ONCE = 1024 * 1024;
 const BLOCKS_AT_ONCE = 64;
-/** Samples in a stretch as long as `sampledAfterBytes`. A moved piece that is shorter than the way between two may be missed. */
+/**
+ * Number of samples per `sampledAfterBytes` of the old file. A shifted region shorter than the gap between two samples
+ * may be missed.
+ */
 const SAMPLES = 4;
-/** Further on, the way between two samples is such a part of the way since the last find: a miss adds little to what is fetched anyway. */
+/**
+ * The gap between samples grows to the distance since the last match divided by this, so a miss adds little to the data
+ * that is fetched anyway.
+ */
 const IDLE_PARTS = 16;
-/** So far a file is searched without a find, and so many blocks may have the sum and not the hash: then little would be found. */
+/**
+ * The search gives up after this many bytes without a match, or after `MISTAKES_MAX` checksum matches whose hash was
+ * wrong.
+ */
 const IDLE_BYTES_MAX = 256 * 1024 * 1024;
 const MISTAKES_MAX = 1_000;
 
+/** Returns the large incomplete files of a stage that have an older version to search for shifted blocks. */
 export function* findMovable(
   db: RootName,
   index: PackedIndex,
@@ -71,7 +85,10 @@ export function* findMovable(
   });
 }
 
-/** The file at the same path, or one of the newest image that has gone from the same directory and has a similar name. */
+/**
+ * Chooses the older version of a file: the file at the same path, or else a similarly named file that the newest source
+ * image had in the same directory and the new image does not.
+ */
 function olderOf(
   index: PackedIndex,
   entry: number,
@@ -85,7 +102,7 @@ function olderOf(
   if (newest === undefined) return null;
   const start = path.lastIndexOf("/") + 1;
   let file: ByteString | null = null;
-  let most = (path.length - start) / 2; // at least half of the name
+  let most = (path.length - start) / 2; // At least half of the name must match.
   for (let at = 0; at < newest.index.entryCount; at++) {
     if (sizeOf(newest.index, at) < bytesMin) continue;
     const other = pathOf(newest.index, at);
@@ -98,7 +115,7 @@ function olderOf(
   return file === null ? null : { path: newest.path, image: newest.index.image, file };
 }
 
-/** Characters that two names have in common at their beginnings and ends. */
+/** Returns the combined length of the common prefix and the common suffix of two names. */
 function alikeLength(name: string, other: string): number {
   const most = Math.min(name.length, other.length);
   let first = 0;
@@ -112,13 +129,16 @@ type Search = {
   readonly index: PackedIndex;
   readonly entry: number;
   readonly sums: Uint8Array;
-  /** One bit for each block of the file; those that were found are wanted no more. */
+  /** Bitmap of the file's blocks that we are still searching for. A block's bit is cleared when it is found. */
   readonly wanted: Uint8Array;
   readonly found: Uint8Array;
   readonly sampledAfterBytes: number;
 };
 
-/** Which blocks of the file are in the stage now. An older version that cannot be read has none. */
+/**
+ * Searches the older file and copies the matching blocks into the stage. Returns a bitmap of them, which is empty if
+ * the older file cannot be read.
+ */
 export function* findMoved(db: RootName, asked: DiskRequest<"find_moved">): StorageProgram<Uint8Array> {
   const { place, stage, older, sums, sampledAfterBytes } = asked;
   const index = yield* loadIndex(db, asked.image);
@@ -156,7 +176,7 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
   const count = firstBlockOf(index, entry + 1) - firstBlockOf(index, entry);
   let first = 0;
   while (first < count && !isStored(wanted, first)) first++;
-  // Up to its first difference the file has its old blocks at their old places.
+  // Start at the first wanted block, because all earlier blocks are at their old offsets.
   let at = first * blockBytes;
   let foundAt = at;
   let sampledFrom = at + sampledAfterBytes;
@@ -166,21 +186,23 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
   while (at + blockBytes <= size && at - foundAt < IDLE_BYTES_MAX && mistakes < MISTAKES_MAX) {
     yield* checkpoint();
     const isSample = at >= sampledFrom;
-    // Blocks that have moved together begin every `blockBytes`, so one of them begins among as many offsets.
+    // Within a shifted region, a block starts every `blockBytes` bytes, so a sample of that many offsets is enough to
+    // hit one.
     const most = isSample ? blockBytes : Math.min(OFFSETS_AT_ONCE, sampledFrom - at);
     const length = Math.min(most, size - blockBytes - at + 1);
     const call = { handle: old, offset: at, length, blockBytes, sums, wanted };
     const seen = yield* orElse(undefined, findBlock(call));
-    if (seen === undefined) return; // the old file cannot be read
+    if (seen === undefined) return; // The old file cannot be read.
     if (seen === null) {
       searchedTo = at + length;
       const stride = Math.max(strideMin, Math.floor((at - foundAt) / IDLE_PARTS));
-      // The last sample is at the end: the part of the file behind a long insertion or deletion may be short.
+      // Always take a sample at the end of the file, because the region after a long insertion or deletion may be
+      // short.
       at = isSample ? Math.max(searchedTo, Math.min(at + stride, size - 2 * blockBytes + 1)) : searchedTo;
       continue;
     }
     if (isSample) {
-      // The piece may begin in the stretch that was left out.
+      // A sample matched, so go back: the shifted region may start in the stretch that we skipped.
       at = Math.max(sampledFrom, searchedTo);
       sampledFrom = seen.offset + 1;
       continue;
@@ -191,12 +213,15 @@ function* searchFile(old: Handle, into: Handle, search: Search): StorageProgram<
     if (isFound) [foundAt, sampledFrom] = [end, end + sampledAfterBytes];
     else mistakes += 1;
   }
-  // The end of the file is shorter than a block, and was most often its end before.
+  // The last block is usually too short for the rolling search, so compare it directly with the end of the old file.
   const { length } = placeOfBlock(index, firstBlockOf(index, entry) + count - 1);
   if (size >= length) yield* copyFrom(old, into, search, count - 1, size - length);
 }
 
-/** Copies wanted blocks that lie one after the other in the old file too. Returns where the last one that was right ends there. */
+/**
+ * Copies a run of wanted blocks that are also consecutive in the old file. Returns the old file's offset just after the
+ * last block that matched.
+ */
 function* copyFrom(
   old: Handle,
   into: Handle,

@@ -1,10 +1,11 @@
 /**
- * Whether the file system of a destination can hold an image under its names. Some take two names for one, by case or by
- * the form of a letter, and some take short names alone: there a part of the image would be lost or never be made. Names
- * that could be concerned are tried before there is a stage, those that may be one in a directory of their own; images
- * that have none, nearly all, cost no call.
+ * Tests whether the destination file system can store all of an image's file names.
  *
- * What a cut leaves of a trial is a temporary like any other, and goes with the next try or the next start.
+ * Some file systems treat names that differ in case or Unicode normalisation as equal, and some allow only short names,
+ * so part of the image would be lost or never created. Suspect names are tested before the stage exists, and possible
+ * collisions are created in a temporary directory. Almost all images have no suspect names and cost no system calls.
+ *
+ * A probe directory left by a crash is an ordinary temporary, which the next attempt or the next startup deletes.
  */
 import { nameOf } from "../ids.ts";
 import { escapeBytes } from "../index/escape.ts";
@@ -30,19 +31,20 @@ import { refuse } from "./refusal.ts";
 import { removeTree } from "./remove-tree.ts";
 import type { Place } from "./request.ts";
 
-/** What every file system takes that images are kept on: eCryptfs has the least. */
+/** Name length that every supported file system accepts. eCryptfs has the lowest limit. */
 const SHORT_NAME_BYTES = 143;
-/** Names between two places where others may run. */
+/** Number of names tested between checkpoints, at which other routines may run. */
 const NAMES_AT_ONCE = 64;
 
-/** Names of one directory of the image. */
+/** Names in one directory of the image that may collide with each other. */
 type Group = { readonly prefix: ByteString; readonly names: readonly FileName[] };
 
 /**
- * Refuses: `index_conflict`, `index_name_too_long`. Fails with `name_too_long` when the image's own name is.
+ * Fails with `index_conflict` or `index_name_too_long` if the file system cannot store a name in the image, and with
+ * `name_too_long` if the image's own name is too long.
  *
- * @param base  where the stage is going to be
- * @param ages  of its entries: a folder that the present version has just so needs no trial
+ * @param base  the directory in which the stage will be created
+ * @param ages  the age of each entry; directories that are unchanged from the current version are skipped
  */
 export function* tryNames(
   base: Handle,
@@ -52,7 +54,8 @@ export function* tryNames(
   top: Folder,
   ages: Uint8Array | null,
 ): StorageProgram<void> {
-  const around = foreignName(nameOf(path), stage); // the longest of those that are made of it
+  // This is the longest temporary name that is derived from the image's name.
+  const around = foreignName(nameOf(path), stage);
   const { long, alike } = doubtsOf(index, top, ages);
   if (around.length > SHORT_NAME_BYTES && !(yield* isTaken(base, around)))
     throw new FsFailure(
@@ -67,7 +70,7 @@ export function* tryNames(
     );
   if (alike.size === 0) return;
   const trial = probeName(stage, "names");
-  yield* removeTree(base, trial); // of an earlier try
+  yield* removeTree(base, trial); // An earlier attempt may have left its probe directory behind.
   yield* makeDirectory(base, trial);
   try {
     yield* using(openDirectory(base, trial), (dir) => tryGroups(dir, alike.values()));
@@ -76,7 +79,10 @@ export function* tryNames(
   }
 }
 
-/** Whether the file system takes a name of this length: it says so when it is asked what is there. */
+/**
+ * Returns true if the file system accepts a name of this length. A stat call suffices, because it fails with
+ * ENAMETOOLONG otherwise.
+ */
 function* isTaken(base: Handle, name: FileName): StorageProgram<boolean> {
   return (yield* unless("name_too_long", orMissing(statName(base, name)))) !== null;
 }
@@ -93,7 +99,7 @@ function* tryGroups(dir: Handle, groups: Iterable<Group>): StorageProgram<void> 
   for (const group of groups) yield* tryGroup(dir, group);
 }
 
-/** Each is made where the others are, and must be new. */
+/** Creates all names of a group in the same directory, and fails if any of them already exists. */
 function* tryGroup(dir: Handle, { prefix, names }: Group): StorageProgram<void> {
   yield* checkpoint();
   for (const [at, name] of names.entries()) {
@@ -108,22 +114,22 @@ function* tryGroup(dir: Handle, { prefix, names }: Group): StorageProgram<void> 
   }
 }
 
-/** The earlier name that the file system takes for this one. */
+/** Returns the earlier name that collides with `name`, by deleting `name` and checking which other name disappears. */
 function* otherOf(dir: Handle, name: FileName, before: readonly FileName[]): StorageProgram<FileName> {
   yield* unlink(dir, name);
   for (const each of before) if ((yield* unless("missing", statName(dir, each))) === null) return each;
-  return name; // another process has made it
+  return name; // No earlier name collides, so another process must have created the file.
 }
 
-/** As in an index: letters of two forms look alike otherwise. */
+/** Escapes a path as in an index, because names in different Unicode normal forms would otherwise look identical. */
 function shown(prefix: ByteString, name: FileName): string {
   return escapeBytes(`${prefix}${name}` as ByteString);
 }
 
 type Doubts = {
-  /** The first of the longest, if it is not short: what takes it takes the others. */
+  /** The longest name, if it exceeds `SHORT_NAME_BYTES`. A file system that accepts it accepts all the others. */
   long: { readonly prefix: ByteString; readonly name: FileName } | null;
-  /** Names that some file system may take for one; the same ones of many directories once. */
+  /** The groups of names that may collide. A group that occurs in several directories is listed once. */
   readonly alike: Map<string, Group>;
 };
 
@@ -146,8 +152,9 @@ function doubtsOf(index: PackedIndex, top: Folder, ages: Uint8Array | null): Dou
 }
 
 /**
- * Whether its names are short, ASCII, and differ in more than case: seen from the bytes and a sum of them, because most
- * directories are plain and an index may have a million entries. Names of one sum are looked at like those that are not.
+ * Returns true if all names in a directory are short, ASCII and distinct ignoring case. It works on raw bytes and
+ * hashes, because most directories pass and an index may have a million entries. A hash collision only causes the full
+ * check to run.
  */
 function isPlain(index: PackedIndex, folder: Folder): boolean {
   const { first, end } = folder;
@@ -160,7 +167,10 @@ function isPlain(index: PackedIndex, folder: Folder): boolean {
   return foldersIn(folder).every(({ name }) => isPlainName(name.length, (nth) => name.charCodeAt(nth), seen));
 }
 
-/** Short, ASCII, and the first one of its sum. */
+/**
+ * Returns true if a name is short and ASCII, and its case-insensitive hash is not in `seen` yet. Adds the hash to
+ * `seen`.
+ */
 function isPlainName(length: number, byteAt: (nth: number) => number, seen: Set<number>): boolean {
   if (length > SHORT_NAME_BYTES) return false;
   let sum = length;
@@ -177,7 +187,7 @@ function isPlainName(length: number, byteAt: (nth: number) => number, seen: Set<
 
 const FNV_PRIME = 0x0100_0193;
 
-/** Its files and links, then its directories. */
+/** Returns the names of a directory's files and symbolic links, followed by those of its subdirectories. */
 function namesIn(folder: Folder): FileName[] {
   return [...entryNames(folder), ...foldersIn(folder).map(({ name }) => name)];
 }

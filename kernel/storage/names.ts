@@ -1,7 +1,8 @@
 /**
- * Names on disk, the same as 0.6.12's where it can see them. Each is one component; the folders are
- * `indexes/<first two digits>/` and `signatures/<key>/<parts>/` in the database, and the parts of the virtual path
- * below the configured directory.
+ * On-disk file and directory names. Any name that 0.6.12 also uses must stay the same as in 0.6.12.
+ *
+ * Each name is a single path component. The database stores indexes in `indexes/<first two digits>/` and state files in
+ * `signatures/<key>/<parts>/`. An image lives at the components of its virtual path below the configured directory.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { assert } from "../assert.ts";
@@ -9,29 +10,29 @@ import { type ImageId, type VPath, keyOf, suffixOf } from "../ids.ts";
 import { type ByteString, byteStringOfText, bytesOf, toHex } from "../text.ts";
 import { FILE_NAME_BYTES_MAX, type FileName, FsFailure, parseFileName } from "./call.ts";
 
-/** Folders from the root of the database to the states of an image's base directory. */
+/** Returns the path from the database root to the directory that holds an image's state files. */
 export function stateFolders(path: VPath): readonly FileName[] {
   return [...keyFolders(path), ...imageFolders(path)];
 }
 
-/** Directories from the root of the database to the states in a base directory, or in a directory above base directories. */
+/** Returns the path from the database root to the state directory of a base directory, or of one of its ancestors. */
 export function stateDirectory(directory: VPath): readonly FileName[] {
   return [...keyFolders(directory), ...directoriesBelowRoot(directory)];
 }
 
-/** Directories from the configured directory to the one at this path. */
+/** Returns the path from the configured directory to the directory with this virtual path. */
 export function directoriesBelowRoot(directory: VPath): readonly FileName[] {
   return suffixOf(directory).map(component);
 }
 
 export const SIGNATURES = "signatures" as FileName;
 
-/** The first of them, which all images of a key have. */
+/** Returns `signatures/<key>`, the path prefix shared by the state files of all images under one key. */
 export function keyFolders(path: VPath): readonly FileName[] {
   return [SIGNATURES, keyOf(path)].map(component);
 }
 
-/** Folders from the configured directory to the base directory of an image. */
+/** Returns the path from the configured directory to an image's base directory. */
 export function imageFolders(path: VPath): readonly FileName[] {
   return suffixOf(path).slice(0, -1).map(component);
 }
@@ -44,26 +45,26 @@ export function promiseFile(name: string): FileName {
   return component(`${name}.new.state`);
 }
 
-/** What was removed at a name. */
+/** Returns the name of the floor file, which holds a path's tombstone and high-water mark. */
 export function floorFile(name: string): FileName {
   return component(`${name}.floor`);
 }
 
-/** Of hooks that are owed at a name. */
+/** Returns the name of the file that holds a path's hook state. */
 export function hookFile(name: string): FileName {
   return component(`${name}${HOOK_SUFFIX}`);
 }
 
 export const HOOK_SUFFIX = ".hook";
 
-/** Folders from the root of the database to the files of hooks of an image's base directory. */
+/** Returns the path from the database root to the directory that holds an image's hook state file. */
 export function hookFolders(path: VPath): readonly FileName[] {
   return [component("hooks"), component(keyOf(path)), ...imageFolders(path)];
 }
 
 export const INDEX_SUFFIX = ".ds1";
 
-/** Of the folders of indexes. */
+/** The path from the database root to the directory that contains all index subdirectories. */
 export const INDEX_FOLDERS: readonly FileName[] = [component("indexes")];
 
 export function isIndexFolder(name: string): boolean {
@@ -74,7 +75,10 @@ export function indexFolders(image: ImageId): readonly FileName[] {
   return indexFolder(image.slice(0, 2));
 }
 
-/** @param folder  the first two digits of an image */
+/**
+ * Returns the path from the database root to one index subdirectory.
+ * @param folder  the first two hex digits of an image ID
+ */
 export function indexFolder(folder: string): readonly FileName[] {
   return [...INDEX_FOLDERS, component(folder)];
 }
@@ -83,64 +87,75 @@ export function indexFile(image: ImageId): FileName {
   return component(`${image}${INDEX_SUFFIX}`);
 }
 
-/** Of the records of kept versions: one folder for all paths of a key. */
+/** Returns the path to the records of retained versions. All paths under one key share this directory. */
 export function recordFolders(key: string): readonly FileName[] {
   return ["history", key].map(component);
 }
 
-/** The record of a kept version. A hash has room where the name of an image has none. */
+/**
+ * Returns the file name for a retained version's record. The path is hashed, because it might not fit in a file name.
+ */
 export function recordFile(path: VPath, stage: string): FileName {
   const hash = toHex(blake2b(bytesOf(byteStringOfText(path)), { dkLen: HASH_BYTES }));
   return component(`${hash}.${stage}`);
 }
 
-/** What begins so is gone after a start, unless it is kept for its owner. */
+/** Prefix of temporary names. Startup deletes leftovers with this prefix, except for foreign trees. */
 export const TEMPORARY = ".tmp.";
 export const TRASH = ".tmp.old.";
 export const FOREIGN = ".tmp.foreign.";
 
-/** The image directory under its own name. */
+/** Returns the name of an image's visible directory. */
 export function imageName(name: string): FileName {
   return component(name);
 }
 
-/** An image being written. The tag makes it ours: no other program can have put it there before. */
+/** Returns the name of a stage directory. The unique tag guarantees that no other process has created it. */
 export function stageName(name: string, tag: string): FileName {
   return ours(byteStringOfText(name), tag);
 }
 
-/** A displaced image being deleted. */
+/** Returns the name of a replaced tree while it is being deleted. */
 export function trashName(name: string, tag: string): FileName {
   return around(TRASH, byteStringOfText(name), `.${tag}`);
 }
 
-/** A tree that is not ours and stood where a replace went; kept for its owner. */
+/** Returns the name under which a replace preserves a tree that this server did not create. */
 export function foreignName(name: string, tag: string): FileName {
   return around(FOREIGN, byteStringOfText(name), `.${tag}`);
 }
 
-/** Where the bytes of a file are written before they get its name. */
+/** Returns the temporary name under which a file is written before it is renamed into place. */
 export function temporaryName(file: FileName, tag: string): FileName {
   return ours(file, tag);
 }
 
-/** Of a name that begins with `foreign.` it is not called like a tree that is kept. */
+/**
+ * Builds a temporary name. A name that starts with `foreign.` gets an extra prefix, so that it is not mistaken for a
+ * preserved foreign tree.
+ */
 function ours(name: ByteString, tag: string): FileName {
   const isAlike = `${TEMPORARY}${name}`.startsWith(FOREIGN);
   return around(isAlike ? `${TEMPORARY}own.` : TEMPORARY, name, `.${tag}`);
 }
 
-/** Where a file goes that cannot be read as what its name says. */
+/** Returns the name to which a corrupt file is moved. */
 export function backupName(file: FileName, tag: string): FileName {
   return around(".", file, `.backup.${tag}`);
 }
 
-/** Directories that the exchange of names is tried with at start, and in which names of an image are tried. */
+/**
+ * Returns the name of a probe directory, used to test atomic exchange at startup (`a`, `b`) or an image's file names
+ * (`names`).
+ */
 export function probeName(tag: string, which: "a" | "b" | "names"): FileName {
   return component(`.tmp.probe.${tag}.${which}`);
 }
 
-/** Exactly: a folder of images may have been called almost like it. */
+/**
+ * Returns true for the name of a probe directory. The match must be exact, because a real directory of images may have
+ * a similar name.
+ */
 export function isProbeName(name: FileName): boolean {
   return /^\.tmp\.probe\.[0-9a-z]{1,16}\.(a|b|names)$/.test(name);
 }
@@ -149,7 +164,7 @@ export function parseTag(text: unknown): string | null {
   return typeof text === "string" && /^[0-9a-z]{1,16}$/.test(text) ? text : null;
 }
 
-/** The parts of an absolute path in an image: names of its directories, and its own. */
+/** Splits an absolute path within an image into its components. */
 export function partsOfPath(path: ByteString): readonly FileName[] {
   return path
     .slice(1)
@@ -157,14 +172,14 @@ export function partsOfPath(path: ByteString): readonly FileName[] {
     .filter((part) => part !== "")
     .map((part) => {
       const name = parseFileName(part as ByteString);
-      assert(name !== null, "paths of an index are made of names");
+      assert(name !== null, "every component of a path in an index is a valid file name");
       return name;
     });
 }
 
 /**
- * A name that is made of another one. Where that is too long for what goes around it, whole letters of its beginning stay,
- * and its hash tells it from others that begin alike.
+ * Adds a prefix and a suffix to a name. If the result would be too long, the name is truncated at a character boundary
+ * and its hash is appended to keep it unique.
  */
 function around(before: string, name: ByteString, after: string): FileName {
   const room = FILE_NAME_BYTES_MAX - before.length - after.length;
@@ -179,7 +194,10 @@ function component(text: string): FileName {
   return ofBytes(byteStringOfText(text));
 }
 
-/** Fails with `name_too_long`, as the disk would: what a start finds may have a name without room for the others. */
+/**
+ * Converts bytes to a file name. Fails with `name_too_long`, as the disk would, because startup may find a name that is
+ * too long to take our suffixes.
+ */
 function ofBytes(bytes: string): FileName {
   if (bytes.length > FILE_NAME_BYTES_MAX)
     throw new FsFailure(

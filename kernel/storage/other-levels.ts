@@ -1,6 +1,9 @@
 /**
- * Which images the files of the database promise, whatever `num-levels` is now. Where it was another one, an image may
- * stand in the place of a folder, or a folder in that of an image: what is promised first is kept, as it is.
+ * Protects images that were stored under a different `num-levels` setting.
+ *
+ * After that setting changes, an old image may occupy the path of a new parent directory, or an old parent directory
+ * the path of a new image. This module finds such images by their state files and upload records. The image that was
+ * recorded first is left untouched, and the conflicting request fails.
  */
 import { type VPath, joinVPath, keyOf, nameOf, suffixOf } from "../ids.ts";
 import { type ByteString, textOfByteString } from "../text.ts";
@@ -27,18 +30,22 @@ export function roleOf(file: FileName): Role | null {
   return null;
 }
 
+/** Appends an on-disk name to a virtual path. Returns null if the result is not a valid path. */
 export function below(path: VPath, name: ByteString): VPath | null {
   const text = textOfByteString(name);
   return text === null ? null : joinVPath(path, text);
 }
 
-/** The image that needs an index because of this file. */
+/** Returns the path of the image that this state file or upload record belongs to, or null for any other file. */
 export function promisedBy(path: VPath, file: FileName): VPath | null {
   const role = roleOf(file);
   return role === null || role.of === "floor" ? null : below(path, role.name);
 }
 
-/** The first image that is promised anywhere below `path`, whose states are in the folder `name`, if there is one. */
+/**
+ * Returns the first image with a state file or upload record anywhere below `path`, whose state directory is `name`.
+ * Returns null if there is none.
+ */
 export function* promisedBelow(dir: Handle, name: FileName, path: VPath): StorageProgram<VPath | null> {
   const there = yield* unless("missing", statName(dir, name));
   if (there?.kind !== "directory") return null;
@@ -59,15 +66,18 @@ function* firstPromised(dir: Handle, path: VPath): StorageProgram<VPath | null> 
   return null;
 }
 
-/** Refuses what would take the tree of this path away, when images are in it that are promised. */
+/**
+ * Fails if the tree at this path contains images from another `num-levels`, which replacing or removing it would
+ * delete.
+ */
 export function* spareBelow(states: Handle, path: VPath): StorageProgram<void> {
   const kept = yield* promisedBelow(states, imageName(nameOf(path)), path);
   if (kept !== null) refuseFor(kept);
 }
 
 /**
- * Uses the folder of an image's states, made when it is missing, as is each on the way there. Refuses where one of them
- * would be beside the state of an image: whatever is below it would be written into its tree.
+ * Runs `use` on an image's state directory, creating it and its ancestors if necessary. Fails if an ancestor is itself
+ * an image, because the new image would be written inside that image's tree.
  */
 export function* usingStates<T>(
   db: Handle,
@@ -88,7 +98,7 @@ function* usingGroups<T>(
 ): StorageProgram<T> {
   if (name === undefined) return yield* use(dir);
   const path = `${base}/${name}`;
-  // No image has a name without room for its files, as a folder from before may have.
+  // An old directory's name may be too long for the state file suffixes, in which case it cannot be an image.
   if (yield* unless("name_too_long", isPromised(dir, name))) refuseFor(path);
   return yield* usingMadePath(dir, [imageName(name)], (inner) => usingGroups(inner, path, rest, use));
 }

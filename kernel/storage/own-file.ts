@@ -1,4 +1,7 @@
-/** Files that get new bytes durably, and files that cannot be read as what their name says. */
+/**
+ * Helpers for the server's own files: atomic replacement, defensive reads, moving corrupt files aside, and discarding
+ * trees.
+ */
 import { assert } from "../assert.ts";
 import { type FileName, FsFailure, type Handle, type StorageProgram } from "./call.ts";
 import {
@@ -17,9 +20,9 @@ import {
 import { backupName, temporaryName, trashName } from "./names.ts";
 import { removeTree } from "./remove-tree.ts";
 
-const BACKUPS_MAX = 1000; // of one file by one tag: no file is damaged that often
+const BACKUPS_MAX = 1000; // Limit on the backups of one file with one tag. No file is corrupted that often.
 
-/** Replaces a file durably. */
+/** Replaces a file atomically and durably. */
 export function* replaceFile(
   dir: Handle,
   name: FileName,
@@ -29,12 +32,15 @@ export function* replaceFile(
   yield* overLeftover(dir, temporaryName(name, tag), () => durableReplace(dir, name, bytes, tag));
 }
 
-/** The same, and its name is durable when the directory is synced. */
+/** Replaces a file atomically. The replacement becomes durable when the caller syncs the directory. */
 export function* putFile(dir: Handle, name: FileName, bytes: Uint8Array, tag: string): StorageProgram<void> {
   yield* overLeftover(dir, temporaryName(name, tag), () => wholeReplace(dir, name, bytes, tag));
 }
 
-/** Writers of one file exclude each other, so that a temporary of its name can only be what a killed process left. */
+/**
+ * Runs `put`, and retries once after deleting a stale temporary file. Writers of a file exclude each other, so only a
+ * killed process can have left it.
+ */
 function* overLeftover(
   dir: Handle,
   temporary: FileName,
@@ -46,7 +52,7 @@ function* overLeftover(
   yield* put();
 }
 
-/** Moves a file out of the way, never over an older one. Returns its new name. */
+/** Renames a corrupt file to a backup name without overwriting an earlier backup. Returns the new name. */
 export function* setAside(dir: Handle, name: FileName, tag: string): StorageProgram<FileName> {
   for (let count = 0; count < BACKUPS_MAX; count++) {
     const backup = backupName(name, count === 0 ? tag : `${tag}.${count}`);
@@ -61,10 +67,10 @@ export function* setAside(dir: Handle, name: FileName, tag: string): StorageProg
 export type OwnFile =
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   | { readonly kind: "missing" }
-  /** A link, a directory, a device, or larger than any of ours. */
+  /** The name is a symbolic link, a directory, a device, or a file larger than any that we write. */
   | { readonly kind: "strange" };
 
-/** Reads one of our own files, whatever stands at its name. */
+/** Reads one of the server's own files, tolerating a missing name, a wrong file type or an excessive size. */
 export function* readOwn(dir: Handle, name: FileName, bytesMax: number): StorageProgram<OwnFile> {
   let file: Handle;
   try {
@@ -89,7 +95,7 @@ export function* readOwn(dir: Handle, name: FileName, bytesMax: number): Storage
  * cannot be deleted, or the tree is a mount point and cannot be renamed, the tree is deleted in place as far as possible.
  */
 export function* discard(dir: Handle, tree: FileName, name: string, tag: string): StorageProgram<void> {
-  assert(tree !== name, "an image under its own name is not discarded");
+  assert(tree !== name, "a visible image is never discarded");
   const trash = trashName(name, tag);
   try {
     yield* removeTree(dir, trash);

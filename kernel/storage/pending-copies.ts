@@ -1,11 +1,12 @@
 /**
  * Predicts which hard links of a stage its commit will replace with copies, so that their space can be reserved first.
  *
- * A file that is new at its path needs a later modification time (`file-times.ts`), and a file that another image shares must
- * not be modified. So `ready-stage.ts` copies a renamed file, for example. This module must apply the same rule. If the prediction
- * is too low, the commit fails with `copy_unreserved` and the stage is prepared again.
+ * A file that is new at its path needs a later modification time (`file-times.ts`), but a file that another image
+ * shares must not be modified. `ready-stage.ts` therefore copies a renamed file, for example. This module must apply
+ * the same rule. If the prediction is too low, the commit fails with `copy_unreserved` and the stage is prepared again.
  *
- * Links to the same path of the current version always stay links, so an ordinary update does not examine any file here.
+ * Links to the same path of the current version always remain links, so an ordinary update does not examine any file
+ * here.
  */
 import type { PackedIndex } from "../index/packed.ts";
 import { firstBlockOf } from "../index/view.ts";
@@ -17,20 +18,22 @@ import { entryName, type Folder, foldersIn, topOf } from "./layout.ts";
 import type { Prepared } from "./prepared.ts";
 import { allocatedBytes } from "./stage-size.ts";
 
-/** Files between two checkpoints. */
+/** Number of files examined between checkpoints, at which other routines may run. */
 const FILES_AT_ONCE = 64;
 
-/** Linked by this preparation, and counted in `linkedBytes`. */
+/** Marks a file that this preparation hard-linked, and therefore counted in `linkedBytes`. */
 export const LINKED_NOW = 1;
-/** Found in a resumed stage. */
+/** Marks a file that was already a hard link when the stage was resumed. */
 export const LINKED_EARLIER = 2;
 
 export type Prediction = {
   readonly index: PackedIndex;
-  /** By entry: `LINKED_NOW` or `LINKED_EARLIER` for a link that may have to be copied, otherwise 0. */
+  /**
+   * For each entry, `LINKED_NOW` or `LINKED_EARLIER` if it is a hard link that may have to be copied, and 0 otherwise.
+   */
   readonly candidates: Uint8Array;
   readonly times: TimeBounds;
-  /** Not null for a rollback. */
+  /** The path's hidden trees if a retained version is being restored, and null otherwise. */
   readonly hidden: Hidden | null;
   readonly prepared: Prepared;
 };

@@ -1,4 +1,4 @@
-/** Which blocks of a stage are there, one bit a block, and where they came from. */
+/** The result of preparing a stage: a bitmap of the blocks that it contains, and counters for where they came from. */
 import type { PackedIndex } from "../index/packed.ts";
 import type { Inherited } from "./descent.ts";
 import type { Movable } from "./request.ts";
@@ -27,7 +27,7 @@ export function setStored(stored: Uint8Array, block: number): void {
   stored[block >> 3] = (stored[block >> 3] ?? 0) | (1 << (block & 7));
 }
 
-/** No block of this file. */
+/** Marks every block of a file as missing from the stage. */
 export function setAbsent(index: PackedIndex, entry: number, stored: Uint8Array): void {
   for (let block = firstBlockOf(index, entry); block < firstBlockOf(index, entry + 1); block++) {
     stored[block >> 3] = (stored[block >> 3] ?? 0) & ~(1 << (block & 7));
@@ -41,7 +41,10 @@ export function isWhole(index: PackedIndex, stored: Uint8Array, entry: number): 
   return true;
 }
 
-/** The file was linked, or all entries from it up to before `end`. */
+/**
+ * Marks the blocks of the entries [`entry`, `end`) as stored, and counts them as hard-linked. By default the range is
+ * one file.
+ */
 export function setLinked(index: PackedIndex, entry: number, prepared: Prepared, end = entry + 1): void {
   const [from, to] = [firstBlockOf(index, entry), firstBlockOf(index, end)];
   for (let block = from; block < to; block++) setStored(prepared.stored, block);

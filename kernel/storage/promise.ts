@@ -1,6 +1,8 @@
 /**
- * The state files of an image: `NAME.state` of what is committed, and `NAME.new.state` of what was promised. A promise
- * also says which stage it fills and how; 0.6.12 ignores these two members, and leaves them out.
+ * Reads and writes an image's state files: `NAME.state` for the committed version, and the upload record
+ * `NAME.new.state` for a pending upload.
+ *
+ * An upload record also stores its stage ID and upload mode. 0.6.12 ignores these two fields and does not write them.
  */
 import { type VPath, nameOf } from "../ids.ts";
 import { compareVersions, versionOf, type UploadMode } from "../catalog/version.ts";
@@ -39,16 +41,22 @@ import type { CanaryPlan } from "../canary-plan.ts";
 import { usingBaseIfPresent } from "./base-directory.ts";
 import type { DiskRequest, Place } from "./request.ts";
 
-/** 0.6.12 adds about 80 bytes at each upload and never trims the list. */
+/**
+ * Size limit for a state file. It is generous because 0.6.12 appends about 80 bytes per upload and never trims the
+ * list.
+ */
 export const STATE_BYTES_MAX = 4 * 1024 * 1024;
-/** Temporary name of a state that is replaced; its path's lock excludes other writers. */
+/**
+ * Tag for the temporary file used to replace a state file. A fixed tag is safe because the path's lock excludes other
+ * writers.
+ */
 const STATE_TAG = "state";
-/** Of a promise that another one is taking the place of. */
+/** Tag for the backup link to an upload record while it is being replaced. */
 const BEFORE_TAG = "before";
 
 export type StoredPromise = {
   readonly state: SignedState;
-  /** Null in a file of 0.6.12. */
+  /** The ID of the stage for this upload, or null in a record written by 0.6.12. */
   readonly stage: string | null;
   readonly mode: UploadMode;
   readonly canary?: CanaryPlan;
@@ -76,9 +84,13 @@ export function promiseOf({ state, promise, canary }: StateFile): StoredPromise 
 }
 
 /**
- * U3. A tree at the destination without a state belongs to another program. After a start that could not read all states, the
- * server does not know all its images: nothing smaller replaces an image on the disk. A state without its image refuses
- * nothing, since a later upload has waited for that image in vain. Images of another `num-levels` are unknown, too, and kept:
+ * Durably writes the upload record of an accepted upload.
+ *
+ * The catalog may be incomplete if startup could not read every state file, so the disk is checked as well:
+ * - A tree at the destination without a state file is foreign, and makes an append fail.
+ * - An older version never replaces an image on the disk. A state file whose image is missing does not block the
+ *   upload.
+ * - Images stored under another `num-levels` are never overwritten.
  */
 export function* putPromise(db: RootName, request: PutPromise): StorageProgram<void> {
   yield* usingStates(yield* root(db), request.place.path, (dir) => promise(dir, request));
@@ -94,8 +106,8 @@ function* promise(dir: Handle, { place, state, stage, mode, canary }: PutPromise
 }
 
 /**
- * A client that gets a refusal is not served, while the upload accepted before is still on its way: so its file gets its old
- * name back, without a write that could fail as well.
+ * Runs a routine that replaces `file`, and restores the old file if it fails, because the previously accepted upload is
+ * still in progress. Restoring is a rename, so it needs no write that could fail too.
  */
 function* orAsBefore(dir: Handle, file: FileName, program: StorageProgram<void>): StorageProgram<void> {
   const before = temporaryName(file, BEFORE_TAG);
@@ -106,12 +118,15 @@ function* orAsBefore(dir: Handle, file: FileName, program: StorageProgram<void>)
     if (isKept) yield* orElse(undefined, rename(dir, before, dir, file, "replace"));
     throw failure;
   } finally {
-    // A rename between two names of one file leaves both.
+    // Renaming one hard link of a file over another leaves both names, so always remove the backup.
     if (isKept) yield* orElse(undefined, unlink(dir, before));
   }
 }
 
-/** A second name for a file; false when there is none. One of that name is what a killed process left. */
+/**
+ * Creates a backup hard link to a file, replacing any backup left by a killed process. Returns false if the file does
+ * not exist.
+ */
 function* keepAs(dir: Handle, file: FileName, name: FileName): StorageProgram<boolean> {
   if ((yield* unless("missing", statName(dir, file))) === null) return false;
   yield* unless("missing", unlink(dir, name));
@@ -119,7 +134,7 @@ function* keepAs(dir: Handle, file: FileName, name: FileName): StorageProgram<bo
   return true;
 }
 
-/** Something stands there, which may be a stranger's or newer. */
+/** Rejects the upload if the existing tree at its path is newer, or is foreign and the upload is an append. */
 function* refuseOver(dir: Handle, path: VPath, state: SignedState, mode: UploadMode): StorageProgram<void> {
   const name = nameOf(path);
   if (mode === "append" && (yield* unless("missing", statName(dir, stateFile(name)))) === null)
@@ -140,7 +155,10 @@ function* standsAt(place: Place): StorageProgram<boolean> {
   return there !== null;
 }
 
-/** The promise goes after the state is there: of what was accepted, one or the other is on disk at any moment. */
+/**
+ * Writes the state file, and only then deletes the upload record that it supersedes, so that one of the two is on disk
+ * at all times.
+ */
 export function* putState(db: RootName, request: DiskRequest<"put_state">): StorageProgram<void> {
   const { path } = request.place;
   yield* usingMadePath(yield* root(db), stateFolders(path), (dir) => replaceState(dir, path, request));
@@ -158,15 +176,15 @@ function* replaceState(
   if (supersedes !== null) yield* dropPromise(dir, name, supersedes);
 }
 
-/** The promise at a path, as its folder has it; null when there is none that can be read. */
+/** Reads the upload record of a path. Returns null if it is missing or corrupt. */
 export function* readPromise(dir: Handle, name: string): StorageProgram<StoredPromise | null> {
   const own: OwnFile = yield* readOwn(dir, promiseFile(name), STATE_BYTES_MAX);
   return own.kind === "bytes" ? decodePromise(own.bytes) : null;
 }
 
 /**
- * Drops the promise, if it is still the one of this stage, then what was written for it: after a cut in between, the
- * stage belongs to no upload record and is swept.
+ * Aborts an upload: deletes its upload record, if that still names this stage, and then the stage. After a crash in
+ * between, startup deletes the orphaned stage.
  */
 export function* abort(db: RootName, { place, stage, isKept }: Abort): StorageProgram<void> {
   const name = nameOf(place.path);
@@ -178,7 +196,7 @@ export function* abort(db: RootName, { place, stage, isKept }: Abort): StoragePr
 }
 type Abort = Omit<DiskRequest<"abort">, "kind">;
 
-/** Unless another promise has taken its place. */
+/** Durably deletes the upload record, unless it now belongs to another stage. */
 function* dropPromise(dir: Handle, name: string, stage: string): StorageProgram<void> {
   const promised = yield* readPromise(dir, name);
   if (promised === null || (promised.stage !== null && promised.stage !== stage)) return;
@@ -186,7 +204,10 @@ function* dropPromise(dir: Handle, name: string, stage: string): StorageProgram<
   yield* sync(dir);
 }
 
-/** U15, and the end of a kept version. A stage that a promise still waits for is not old. */
+/**
+ * Deletes a replaced tree and its retained-version record, if any. Fails if an upload record still refers to that
+ * stage.
+ */
 export function* deleteOld(db: RootName, { place, stage }: DiskRequest<"delete_old">): StorageProgram<void> {
   const promised = yield* unless(
     "missing",
@@ -200,5 +221,5 @@ export function* deleteOld(db: RootName, { place, stage }: DiskRequest<"delete_o
 function* discardStage(place: Place, stage: string): StorageProgram<void> {
   const name = nameOf(place.path);
   const discarded = usingBaseIfPresent(place, (dir) => discard(dir, stageName(name, stage), name, stage));
-  yield* unless("name_too_long", discarded); // no stage is made where its other names do not fit
+  yield* unless("name_too_long", discarded); // If the derived names are too long, the stage was never created.
 }

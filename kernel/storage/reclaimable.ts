@@ -1,8 +1,8 @@
 /**
- * Estimates the space that deleting a set of hidden trees would free. Versions share their unchanged files through hard links, so a
- * file counts only if all of its links are inside these trees.
+ * Estimates the space that deleting a set of hidden trees would free. Versions share their unchanged files through hard
+ * links, so a file counts only if all of its links are inside these trees.
  *
- * The result must not be too low, or an upload that would fit is refused (`history/eviction.ts`).
+ * The result must never be too low, or an upload that would fit is refused (`history/eviction.ts`).
  */
 import { usingTree } from "./base-directory.ts";
 import type { FileName, FileStat, Handle, StorageProgram } from "./call.ts";
@@ -11,19 +11,22 @@ import type { DiskRequest } from "./request.ts";
 import { allocatedBytes, PAGE_BYTES } from "./stage-size.ts";
 
 const NAMES_PER_CHECKPOINT = 64;
-/** Limits memory. Each link of a further file counts as its share of the file, which can only overestimate. */
+/**
+ * Limits memory use. Beyond this many files, each hard link counts as its fraction of the file's size, which can only
+ * overestimate.
+ */
 const TRACKED_FILES_MAX = 250_000;
 
 type Tally = {
   bytes: number;
-  /** Number of links found so far, by device and inode. */
+  /** The number of hard links found so far for each file, keyed by device and inode. */
   readonly links: Map<string, number>;
 };
 
 export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimable">): StorageProgram<number> {
   const tally: Tally = { bytes: 0, links: new Map() };
   for (const { path, stage } of trees) {
-    tally.bytes += 2 * PAGE_BYTES; // the top directory, and the record in the database
+    tally.bytes += 2 * PAGE_BYTES; // One page for the tree's root directory, and one for its record in the database.
     yield* unless(
       "missing",
       usingTree({ root, path }, stage, (tree) => countDirectory(tree, tally)),
@@ -35,7 +38,7 @@ export function* countReclaimable({ root, trees }: DiskRequest<"count_reclaimabl
 function* countDirectory(dir: Handle, tally: Tally): StorageProgram<void> {
   for (const [at, name] of (yield* list(dir)).entries()) {
     if (at % NAMES_PER_CHECKPOINT === 0) yield* checkpoint();
-    // Deletion does not enter mount points either.
+    // Skip mount points, because deletion does not enter them either.
     yield* unless("missing", unlessMounted(countEntry(dir, name, tally)));
   }
 }

@@ -1,8 +1,11 @@
-/** How a program says what is wrong in the words of `storage/`: thrown inside it, and turned into a result at its end. */
+/** Storage-level errors. A routine throws one, and the request's top-level routine converts it into a failed result. */
 import type { FsCode } from "./call.ts";
 import type { StorageCode } from "./request.ts";
 
-/** No `Error`, as little as an `FsFailure`: most say that something is not here yet. */
+/**
+ * A storage failure with a stable code. Like `FsFailure`, it does not extend `Error`, because most failures are
+ * expected and need no stack trace.
+ */
 export class StorageRefusal {
   readonly code: StorageCode | FsCode;
   readonly message: string;
@@ -13,6 +16,7 @@ export class StorageRefusal {
   }
 }
 
+/** Fails the current storage routine with a storage error code. */
 export function refuse(code: StorageCode, detail: string): never {
   throw new StorageRefusal(code, detail);
 }

@@ -1,8 +1,9 @@
 /**
- * Recursive deletion. Every tree that a storage program deletes goes through here.
+ * Recursive deletion. Every tree that a storage routine deletes goes through this module.
  *
- * It never follows a symbolic link and never enters a mount point, so it cannot delete anything outside the tree. An entry that
- * cannot be removed does not stop it: it removes everything else and then fails, naming the entries that remain.
+ * It never follows a symbolic link and never enters a mount point, so it cannot delete anything outside the tree. An
+ * entry that cannot be removed does not stop it: it removes everything else and then fails, naming the entries that
+ * remain.
  */
 import {
   describeLocation,
@@ -17,18 +18,21 @@ import {
 import { checkpoint, close, list, openDirectory, removeDirectory, unlink } from "./calls.ts";
 
 const NAMES_PER_CHECKPOINT = 256;
-/** Number of failures that a message spells out. */
+/** Maximum number of failures that the error message lists individually. */
 const NAMED_FAILURES_MAX = 3;
 
 /** The first failure in each directory, up to the limit, and the total number of entries that could not be removed. */
 type Failures = { readonly named: FsFailure[]; count: number };
 
-/** An open directory on the path from the top of the tree to the current entry. */
+/** An open directory on the path from the root of the tree to the current entry. */
 type Level = {
   readonly handle: Handle;
   readonly location: Location & { readonly name: FileName };
   readonly remaining: FileName[];
-  /** Value of `Failures.count` on entry. If it has grown, the directory is not empty. */
+  /**
+   * The value of `Failures.count` when this directory was entered. If the count has grown since, the directory is not
+   * empty.
+   */
   readonly failuresBefore: number;
   hasNamedFailure: boolean;
 };
@@ -67,7 +71,8 @@ function* removeOrEnter(walk: Walk, name: FileName): StorageProgram<void> {
   const dir = currentDirectory(walk);
   const unlinking = yield* failureOf(unlink(dir, name));
   if (unlinking === null) return;
-  // Linux checks permissions before the type, so any error may hide a directory whose contents can be removed.
+  // Linux checks permissions before the file type, so after any unlink error the name may still be a directory whose
+  // contents we can remove.
   const entering = yield* failureOf(enter(walk, name));
   if (entering === null) return;
   if (isMountPoint(entering)) record(walk, name, entering);
@@ -98,7 +103,10 @@ function currentDirectory({ top, levels }: Walk): Handle {
   return levels.at(-1)?.handle ?? top;
 }
 
-/** Null on success, and if the name is gone: another process may be deleting the same tree. */
+/**
+ * Runs a routine and returns its failure, or null on success. A missing name counts as success, because another process
+ * may be deleting the same tree.
+ */
 function* failureOf(program: StorageProgram<void>): StorageProgram<FsFailure | null> {
   try {
     yield* program;
@@ -109,7 +117,10 @@ function* failureOf(program: StorageProgram<void>): StorageProgram<FsFailure | n
   }
 }
 
-/** Mount points are named first, because an operator who deletes the tree by hand must know about them. */
+/**
+ * Records an entry that could not be removed. Mount points are listed first, because an operator who deletes the tree
+ * by hand must know about them.
+ */
 function record({ levels, failures }: Walk, name: FileName, failure: FsFailure): void {
   const level = levels.at(-1);
   const location = failure.location ?? { parent: level?.location ?? null, name };
@@ -123,7 +134,7 @@ function record({ levels, failures }: Walk, name: FileName, failure: FsFailure):
   failures.named.splice(NAMED_FAILURES_MAX);
 }
 
-/** A single failure with the code of the first one, and the others in its detail. */
+/** Combines the recorded failures into one, with the code of the first and a detail message that lists the others. */
 function summarize({ named, count }: Failures): FsFailure | null {
   const [first, ...others] = named;
   if (first?.location == null || count === 1) return first ?? null;

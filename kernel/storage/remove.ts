@@ -1,14 +1,12 @@
 /**
- * Removal of an image, tombstone first.
+ * Removes an image, writing its tombstone first.
  *
- *   judge    the state is still the one that was judged, and nothing is promised
- *   floor    what is removed is written down: decided from here on, also for a start after a power cut
- *   hide     the image is renamed out of sight, and its parent is synced
- *   forget   the state goes, and its directory is synced; then the floor says that it is done
+ *   recheck     the state file still has the version chosen for removal, and no upload is pending
+ *   tombstone   record the removal in the floor; from here on it is decided, even across a power failure
+ *   hide        rename the tree to a temporary name, and sync its parent
+ *   forget      delete the state file and sync its directory; then mark the tombstone as complete
  *
- * The tree itself is deleted later, like displaced trees: a reader may still hold it.
- *
- * These are the steps RM1 to RM4 in `docs/dev/architecture.md`.
+ * Like a replaced tree, the hidden tree is deleted later, because an application may still be reading it.
  */
 import { type VPath, type ImageId, nameOf } from "../ids.ts";
 import { versionOf } from "../catalog/version.ts";
@@ -26,9 +24,10 @@ import { refuse } from "./refusal.ts";
 import type { DiskRequest } from "./request.ts";
 
 /**
- * RM1 to RM4. `stage` names what the tree becomes.
+ * Removes the image at a path, and leaves its tree under the name of `stage`.
  *
- * Refuses: `state_changed`, `images_of_other_levels`, `removal_begun`. Fails with `missing` when the base directory is not there: its disk may not be mounted.
+ * Fails with `state_changed`, `images_of_other_levels` or `removal_begun`. Also fails with `missing` if the base
+ * directory does not exist, because its disk may not be mounted.
  */
 export function* remove(db: RootName, { place, floor, stage }: DiskRequest<"remove">): StorageProgram<void> {
   const { path } = place;
@@ -51,10 +50,11 @@ function* removeFrom(
     yield* finishRemoval(base, states, nameOf(path), floor, stage);
   } catch (failure) {
     if (!(failure instanceof FsFailure)) throw failure;
-    // Where the disk does not even answer that, the image may be gone, and the removal is tried again.
+    // Check whether the tree is still visible. If even this stat fails, the image may be gone, so the removal is
+    // retried.
     if ((yield* orElse(null, statName(base, imageName(nameOf(path))))) !== null) {
-      // Nothing of it was done, and a keep list may name the image before it is judged again. Where this fails too it
-      // stays decided for the next start.
+      // The image is untouched, so withdraw the tombstone: a keep list may name the image before the next attempt. If
+      // this write fails too, the next startup completes the removal.
       yield* orElse(undefined, putFloor(states, nameOf(path), orPublished(before, floor)));
       throw failure;
     }
@@ -62,7 +62,10 @@ function* removeFrom(
   }
 }
 
-/** 0.6.12 has left no floor, and none that says nothing can be written: what stays was published. */
+/**
+ * Returns the floor to restore after a failed removal. An image from 0.6.12 has no floor, and an empty one cannot be
+ * written, so we record the image as published.
+ */
 function orPublished(before: FloorFile, { timestamp, image }: Floor): FloorFile {
   if (before.removed !== null || before.published !== null) return before;
   return { ...before, published: { timestamp, image } };
@@ -71,7 +74,7 @@ function orPublished(before: FloorFile, { timestamp, image }: Floor): FloorFile 
 function* judge(states: Handle, path: VPath, { timestamp, image }: Floor): StorageProgram<void> {
   const name = nameOf(path);
   const own = yield* readOwn(states, stateFile(name), STATE_BYTES_MAX);
-  // An earlier try got past the state and failed at what comes after it.
+  // An earlier attempt deleted the state file, and then failed at a later step.
   if (own.kind === "missing" && (yield* hasFloor(states, name, timestamp, image))) return;
   const state = own.kind === "bytes" ? decodeState(own.bytes) : null;
   const version = state !== null && state.ok ? versionOf(state.value) : null;
@@ -87,7 +90,10 @@ function* hasFloor(states: Handle, name: string, timestamp: number, image: Image
   return removed.timestamp === timestamp && removed.image === image;
 }
 
-/** RM3 and RM4; also what recovery has left to do when the floor is there and the state still is. */
+/**
+ * Hides the tree and deletes the state file. Recovery also calls this when it finds both a tombstone and the state
+ * file.
+ */
 export function* finishRemoval(
   base: Handle,
   states: Handle,

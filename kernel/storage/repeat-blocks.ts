@@ -1,4 +1,4 @@
-/** U7: blocks that a stage has already are copied to the other places where the image has the same bytes. */
+/** Copies blocks that a stage already has to the other positions in the image with identical content. */
 import type { ByteString } from "../text.ts";
 import { usingTree } from "./base-directory.ts";
 import { hasHash, inFolder, readPart, usingFileAt, writeMarked } from "./block.ts";
@@ -14,7 +14,10 @@ export function* repeatBlocks(asked: Repeat): StorageProgram<void> {
   yield* usingTree(place, stage, (dir) => repeatIn(dir, asked));
 }
 
-/** One block at a time is in memory. It is compared with its hash again: the file may have changed since it was written. */
+/**
+ * Copies the blocks one at a time, to limit memory. Each is verified again, because its file may have changed since it
+ * was written.
+ */
 function* repeatIn(
   dir: Handle,
   { files, offsets, lengths, hashes, counts, to }: Repeat,

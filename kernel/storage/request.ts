@@ -1,6 +1,14 @@
 /**
- * What the kernel asks of a disk: names of images and stages, never descriptors. Each request is one storage program,
- * and each answer one `DiskResult`.
+ * The requests that the kernel sends to storage, and their results. Requests name images and stages, never file
+ * descriptors. Each request runs as one storage routine and produces one `DiskResult`.
+ *
+ * Request kinds and field names are frozen, so some use older terms:
+ *
+ *   place      location of an image            promise    upload record of a pending upload
+ *   kept       retained version                comeback   restore of a retained version
+ *   mark       hook state                      shelf      a client's scan cache
+ *   sums       weak or section checksums       stamps     stat fingerprints
+ *   descent    file ages of a tree             heritage   trees that a new stage can be built from
  */
 import type { UploadMode } from "../catalog/version.ts";
 import type { BlockHash, ImageId, UnixMs, VPath } from "../ids.ts";
@@ -20,10 +28,10 @@ import type { Known, Shelf } from "./known-digests.ts";
 import type { Observations } from "./stamps.ts";
 import type { CheckedProblem, StartCheck } from "./start-checks.ts";
 
-/** Where an image lives: its base directory below the configured one, and its own name. */
+/** The location of an image: its virtual path, and the configured directory that contains it. */
 export type Place = { readonly path: VPath; readonly root: RootName };
 
-/** Of an image that comes back to its path: the stage of its kept tree, and of all trees of the path that no reader finds. */
+/** Describes a restore: the stage ID of the retained tree, and the stage IDs of all hidden trees of the same path. */
 export type Comeback = { readonly kept: string; readonly hidden: readonly string[] };
 
 export type RequestKind = keyof Members;
@@ -31,234 +39,303 @@ export type DiskRequest<Kind extends RequestKind = RequestKind> = {
   [Each in Kind]: { readonly kind: Each } & Readonly<Members[Each]>;
 }[Kind];
 
-/** The members of each kind of request. The table in `program.ts` says how each one runs. */
+/** The fields of each kind of disk request. The table in `program.ts` defines how each kind runs. */
 type Members = {
-  /** Lock and database at a start, before anything else. `keys`: of the configured directories. */
+  /** Locks and reads the database at startup, before any other request. `keys` lists the configured directories. */
   recover: { keys: readonly string[]; tag: string };
-  /** Recovery and inventory of a directory, before it is served: nothing of its key is asked for meanwhile. */
+  /**
+   * Recovers a configured directory and lists its images before it is served. No other request for its key may run at
+   * the same time.
+   */
   adopt: {
     key: string;
     root: RootName;
     numLevels: number;
-    /** Never used before: names what is set aside, and the stage of a promise that 0.6.12 left. */
+    /** A unique tag, used to name backups of corrupt files and the stage of an upload record written by 0.6.12. */
     tag: string;
-    /** A tree that is left over and has so many entries is reported, and not deleted: that may take minutes. */
+    /**
+     * Leftover trees with at least this many entries are reported instead of deleted, because deleting them may take
+     * minutes.
+     */
     leftEntriesMin?: number;
   };
-  /** Succeeds if the cause of a start-up problem is gone. `tag`: as in `adopt`. */
+  /** Succeeds if the cause of a startup problem is gone. `tag` is a unique tag for temporary names. */
   check_start: { check: StartCheck; tag: string };
-  /** U3: makes an accepted upload durable. `stage` names the stage directory to be. */
+  /**
+   * Writes the upload record, which makes an accepted upload durable. `stage` is the ID of the stage that will be
+   * created.
+   */
   put_promise: {
     place: Place;
     state: SignedState;
     stage: string;
     mode: UploadMode;
-    /** Stays beside the state until another state takes its place. */
+    /** The canary plan, which is stored with the version until another state file replaces it. */
     canary?: CanaryPlan;
   };
-  /** New signatures of the image that is here already. `supersedes`: the stage of the promise that loses to them. */
+  /**
+   * Stores new signatures for the committed image. `supersedes` is the stage ID of a pending upload that they make
+   * obsolete.
+   */
   put_state: {
     place: Place;
     state: SignedState;
     supersedes: string | null;
-    /** Of the same version, while it is tried. */
+    /** The canary plan of this version, while its canary release is in progress. */
     canary?: CanaryPlan;
   };
-  /** Undoes failed `put_promise` and `put_state` requests. `committed`, `pending` and `published` are what the catalog has. */
+  /**
+   * Undoes failed `put_promise` and `put_state` requests, restoring the catalog's values of `committed`, `pending` and
+   * `published`.
+   */
   revert_records: {
     place: Place;
     committed: { readonly state: SignedState; readonly canary?: CanaryPlan } | null;
     pending: Readonly<Omit<Members["put_promise"], "place">> | null;
     published: Floor | null;
-    /** Stages of refused uploads, whose upload records are deleted. */
+    /** The stage IDs of refused uploads, whose upload records are deleted. */
     refusedStages: readonly string[];
     /** Images whose signatures are reset if they are later than those in the catalog. */
     resignedImages: readonly ImageId[];
   };
-  /** U4: checks an index against its id, parses it, and makes it durable. `like`: a stored one, to which only the difference is parsed. */
+  /**
+   * Verifies an index against its image ID, parses it and stores it durably. `like` names a similar stored index for
+   * incremental parsing.
+   */
   store_index: { image: ImageId; text: Uint8Array; like?: ImageId };
-  /** `orSumsOf`: where it is missing, answers with the `sums` of the sections of another one, if that has so many bytes. */
+  /**
+   * Loads an index. If it is missing and `orSumsOf` names another index of at least `bytesMin` bytes, returns that
+   * index's section checksums instead.
+   */
   load_index: { image: ImageId; orSumsOf?: { readonly like: ImageId; readonly bytesMin: number } };
   /**
-   * `textOnly`: refuses an image with a file whose path is not UTF-8, as in `prepare_stage`. `sums`: answers with a `difference` to the
-   * text that has them, if that is shorter.
+   * Reads the text of an index for a peer. `textOnly` rejects an image with a non-UTF-8 path, as in `prepare_stage`.
+   * Given the peer's section checksums in `sums`, it returns a delta if that is shorter.
    */
   read_index: { image: ImageId; textOnly?: true; sums?: Uint8Array };
-  /** The same of a text in memory. */
+  /** Computes the delta of an in-memory index text against the receiver's section checksums. */
   cut_index: { text: Uint8Array; sums: Uint8Array };
-  /** Sums of the sections of a text. */
+  /** Computes the section checksums of an index text. */
   sum_index: { text: Uint8Array };
-  /** The text that a difference makes of a stored index or of a text, not verified yet. */
+  /** Applies a delta to a stored index or to an index text. The result is not verified. */
   join_index: { like: ImageId | Uint8Array; difference: Uint8Array };
-  /** Folders of the indexes that there are, `00` to `ff`. */
+  /** Lists the index subdirectories that exist, from `00` to `ff`. */
   list_index_folders: object;
-  /** Names of one folder of the indexes, `00` to `ff`. */
+  /** Lists the indexes in one index subdirectory (`00` to `ff`). */
   list_indexes: { folder: string };
-  /** An index that nothing refers to any more. */
+  /** Deletes an index that is no longer referenced. */
   drop_index: { image: ImageId };
-  /** U5, U6: creates or resumes a stage, links what is reusable, and says which blocks are there. */
+  /** Creates or resumes a stage, links reusable files into it, and returns which blocks it contains. */
   prepare_stage: Staged & {
-    /** Committed images of the same base directory to link from, best first. */
+    /** Committed images in the same base directory whose files may be linked, best match first. */
     sources: readonly { readonly path: VPath; readonly image: ImageId }[];
-    /** No block in the stage may be used: it was not made durable, and that cannot be verified any more. */
+    /**
+     * If true, the existing stage is discarded, because its sync failed and its blocks can no longer be verified as
+     * durable.
+     */
     afresh: boolean;
-    /** Stage of a kept version that is this image: its files are linked. */
+    /** The stage ID of a retained version of this same image, whose files are linked into the new stage. */
     kept?: string;
-    /** That version is large: its files are not read before. */
+    /** Set if the retained version is large, in which case its files are linked without being verified. */
     isKeptTrusted?: true;
-    /** With `kept`: as in `Comeback`. */
+    /** When restoring a retained version: the stage IDs of all hidden trees of this path. */
     hidden?: Comeback["hidden"];
-    /** As in `commit`, whose copies the preparation predicts. */
+    /** The current wall-clock time, used to predict which hard links the commit will have to copy. */
     wall?: UnixMs;
-    /** Of a large image: the version that it replaces, and a tree whose unchanged parts are moved into a new stage. */
+    /**
+     * For a large image: the version being replaced, and a spare tree whose unchanged parts are moved into the new
+     * stage.
+     */
     heritage?: Heritage;
-    /** Files that lack so many bytes are named if an older version is here: `find_moved` may help. */
+    /**
+     * Files missing at least this many bytes are returned as candidates for `find_moved`, if an older version of them
+     * exists locally.
+     */
     movedBytesMin?: number;
-    /** Reserved space. Blocks are copied from other trees only if everything that the stage still needs fits into it. */
+    /**
+     * Reserved disk space. Blocks are copied from other trees only if everything that the stage still needs fits into
+     * it.
+     */
     copyBytesMax?: number;
-    /** Some server of the cluster may be one that ends at a file whose path is not UTF-8: such an image is refused. */
+    /**
+     * Rejects an image with a non-UTF-8 path. Set if the cluster may contain a server that would crash on such a path.
+     */
     textOnly?: true;
   };
-  /** U7: digests a received block and writes it where it belongs. */
+  /** Verifies a received block against its hash, and writes it to its position in the stage. */
   write_block: Block & Staged;
-  /** Many of them at once: none is written when the bytes of one are wrong. */
+  /** Verifies and writes a batch of blocks. If any block is wrong, none is written. */
   write_blocks: Blocks & {
     place: Place;
     stage: string;
-    /** Of each block 32 bytes. */
+    /** The expected hash of each block, 32 bytes each. */
     hashes: Uint8Array;
-    /** The blocks, one after the other. */
+    /** The contents of the blocks, concatenated. */
     bytes: Uint8Array;
   };
-  /** Blocks of a stage are copied to other places of it: of each block, `counts` says how many of `to` are its own. */
+  /**
+   * Copies blocks to the positions of their duplicates within a stage. `counts` gives the number of destinations in
+   * `to` for each block.
+   */
   repeat_blocks: Blocks & {
     place: Place;
     stage: string;
-    /** Of each block 32 bytes. */
+    /** The expected hash of each block, 32 bytes each. */
     hashes: Uint8Array;
     counts: readonly number[];
     to: Omit<Blocks, "lengths">;
   };
-  /** Copies wanted blocks of a file into a stage from wherever an older version has them. */
+  /** Searches an older version of a file for wanted blocks at any offset, and copies them into the stage. */
   find_moved: Staged & {
-    /** First block of the file. */
+    /** The number of the file's first block in the index. */
     block: number;
     older: OlderFile;
-    /** Of each block of the file `SUM_BYTES`, and one bit that says whether it is looked for. */
+    /**
+     * The weak checksum of each block of the file (`SUM_BYTES` each). `wanted` is a bitmap of the blocks to search for.
+     */
     sums: Uint8Array;
     wanted: Uint8Array;
-    /** After so many bytes of the older version without a find, only samples of it are searched. */
+    /** After this many bytes of the older file without a match, only samples of it are searched. */
     sampledAfterBytes: number;
   };
-  /** Weak sums of up to `SUMS_BLOCKS` blocks of a file, from this block of a committed image on. */
+  /** Computes the weak checksums of up to `SUMS_BLOCKS` blocks of a committed file, starting at `block`. */
   sum_blocks: { place: Place; image: ImageId; block: number };
-  /** The same of a range of a source's file. */
+  /** Computes the weak checksums of a range of a file in a client's source directory. */
   sum_source: Piece & { root: RootName };
-  /** When up to `TIMES_ENTRIES` entries of a committed image were changed, from this one on: `TIME_BYTES` each. */
+  /**
+   * Returns the modification times of up to `TIMES_ENTRIES` entries of a committed image, starting at `from`, as
+   * `TIME_BYTES` bytes each.
+   */
   list_times: { place: Place; image: ImageId; from: number };
-  /** U8 to U10 alone: a check looks at the complete tree, before `commit` gives that its name. */
+  /**
+   * Finalises, syncs and verifies a stage without making it visible, so that a check hook can inspect it before
+   * `commit`.
+   */
   ready_stage: Staged & { wall: UnixMs; comeback?: Comeback; inherited?: Inherited; copyBytesMax?: number };
-  /** U8 to U14: completes, verifies, syncs, publishes, and turns the promise into the state. */
+  /** Finalises, syncs and verifies a stage, switches it into place, and renames the upload record to the state file. */
   commit: Staged & {
     mode: UploadMode;
-    /** Something failed before: the image may be at its name already, and what it displaced at the stage's. */
+    /** True for a retry. The image may already be at its path, with the replaced tree under the stage's name. */
     again: boolean;
-    /** What the clock shows: files are not dated far ahead of it. */
+    /** The current wall-clock time. Files are never dated far ahead of it. */
     wall: UnixMs;
     comeback?: Comeback;
-    /** Of a large image: what its preparation has answered, or empty lists. The answer then has a descent. */
+    /**
+     * For a large image: the value that `prepare_stage` returned, or empty lists. If set, the result includes the file
+     * ages (`descent`).
+     */
     inherited?: Inherited;
-    /** Space that is reserved for replacing links with copies. */
+    /** Disk space in bytes that is reserved for replacing hard links with copies. */
     copyBytesMax?: number;
-    /** After `ready_stage`, and nothing has been written since. */
+    /** Set if `ready_stage` has finalised the stage and nothing has modified it since. */
     isReady?: true;
-    /** Written before the image can be seen. */
+    /** The hook state to persist before the image becomes visible. */
     mark?: HookMark;
   };
-  /** What a command has written into a tree since a time of the disk. `stage`: null for the visible image. */
+  /**
+   * Finds the files that a hook has modified in a tree since a file system timestamp. `stage` is null for the visible
+   * image.
+   */
   find_written: { place: Place; image: ImageId; stage: string | null; since: number };
   put_mark: { place: Place; mark: HookMark };
-  /** All marks of a key. */
+  /** Reads the hook state of every path under one configured directory. */
   read_marks: { key: string };
-  /** Lines for a hook: `added`, `changed` or `removed`, and a path as an index spells it. `before`: null for nothing. */
+  /**
+   * Lists changed files for a hook, one per line: `added`, `changed` or `removed`, then the escaped path. `before` is
+   * null if there is no previous image.
+   */
   list_changes: { image: ImageId; before: ImageId | null };
-  /** The tree that a commit displaced stays, also after a restart. `state`: of the version that it is. */
+  /** Durably retains the tree that a commit replaced. `state` holds the signatures of that version. */
   keep_version: { place: Place; state: SignedState; stage: string; isTakenBack: boolean; hasFailed?: true };
-  /** It does not stay: a start does not know it any more. Its tree goes with `delete_old`. */
+  /** Deletes the record of a retained version, so that a restart no longer finds it. `delete_old` deletes its tree. */
   forget_version: { place: Place; stage: string };
   /** Estimates the space that deleting all of these hidden trees would free. */
   count_reclaimable: { root: RootName; trees: readonly { readonly path: VPath; readonly stage: string }[] };
-  /** U15: deletes the tree that a commit displaced, with its record where it was kept. */
+  /** Deletes the tree that a commit replaced, and its retained-version record if it has one. */
   delete_old: { place: Place; stage: string };
-  /** U15 of a large image: deletes what that tree does not share with the present version, with its record where it was kept. */
+  /**
+   * Turns a large replaced tree into a spare tree, by deleting everything that it does not share with the current
+   * version, and its retained-version record.
+   */
   trim_spare: { place: Place; spare: Spare; present: Present };
-  /** RM1 to RM4: an image that is not kept any more. `stage` names its tree until `delete_old`. */
+  /** Removes an expired image and writes its tombstone. Its tree stays under the name of `stage` until `delete_old`. */
   remove: { place: Place; floor: Floor; stage: string };
-  /** Drops the promise, then the stage, unless that is a kept version. */
+  /** Aborts an upload: deletes its upload record, and then its stage unless that is retained (`isKept`). */
   abort: { place: Place; stage: string; isKept?: true };
   read_block: Piece & {
     place: Place;
-    /** Null for the committed tree. */
+    /** The ID of the stage to read from, or null for the committed tree. */
     stage: string | null;
   };
-  /** Many blocks of one tree, one after the other, up to the first that cannot be read. */
+  /** Reads and concatenates several blocks of one tree, stopping at the first block that cannot be read. */
   read_blocks: Blocks & { place: Place; stage: string | null };
-  /** Compares names, kinds, sizes, modes and links of a visible image with its index, which is part of the answer. */
+  /**
+   * Compares the names, types, sizes, modes and symbolic links of a visible image with its index. The result includes
+   * the index.
+   */
   scrub_shape: { place: Place; image: ImageId };
-  /** Reads some blocks of a visible image. */
+  /** Verifies a batch of blocks of a visible image against their hashes. */
   scrub_blocks: Pieces & { place: Place };
-  /** Counters that survive a restart. */
+  /** Persists the transfer counters, so that they survive a restart. */
   save_transfer: { transfer: Transfer };
-  /** What a wall clock shows that can be trusted. */
+  /** Persists a trusted wall-clock reading, so that the next startup can detect a clock change. */
   save_time: { time: UnixMs; listed: LastRun["listed"] };
-  /** The server ends, and nothing that changes the disk is on its way. */
+  /** Writes the clean-shutdown marker. Sent at shutdown, once no other write is in progress. */
   mark_clean: object;
-  /** A source tree of an uploader: lists it, with no digests but those on its shelf. */
+  /**
+   * Lists an uploader's source directory without hashing any files. Hashes are filled in only from the scan cache
+   * (`shelf`).
+   */
   walk: { root: RootName; shelf?: Shelf };
-  /** A tree has all of its digests, and this text: the next walk finds them. */
+  /** Saves a fully hashed tree and its index text to the scan cache, for the next walk. */
   keep_digests: { known: Known; tree: IndexBody; text: Uint8Array };
-  /** Digests of the entries numbered `from` up to before `to` of a walked tree, block after block, without those where `found` has 1. */
+  /**
+   * Hashes the blocks of the entries [`from`, `to`) of a walked tree, skipping entries that are set to 1 in `found`.
+   */
   digest_files: {
     root: RootName;
     tree: IndexBody;
     from: number;
     to: number;
     found?: Uint8Array;
-    /** From the walk: a file with another inode or mtime is refused. */
+    /** The stat fingerprints from the walk. A file whose inode or mtime differs is rejected. */
     stamps?: Uint32Array;
   };
-  /** Fails with `source_changed` unless the source still equals this digested tree. */
+  /** Fails with `source_changed` unless the source directory still matches this hashed tree. */
   verify_source: {
     root: RootName;
     tree: IndexBody;
     observed: Observations;
     skipped: readonly ByteString[];
-    /** Entries that matched the digest cache are not checked again. */
+    /** If true, entries that matched the digest cache are not checked again. */
     skipsCached: boolean;
   };
-  /** An index that a client or server sent: is it what its own footer says? */
+  /** Parses an index received from a client or server, and verifies it against the image ID in its own footer. */
   check_index: { text: Uint8Array; like?: ImageId | Older };
-  /** Prints the index of a tree whose digests are all there, and gives it its id. */
+  /** Serialises the index of a fully hashed tree, and computes its image ID. */
   seal_index: { tree: IndexBody; older?: Printed };
-  /** A block of a source, if it is still the one of its hash. */
+  /** Reads a block from a client's source directory. Fails if it no longer matches its hash. */
   read_source: Piece & { root: RootName; hash: BlockHash };
-  /** Many of them, one after the other, up to the first that is not there any more. `hashes`: of each 32 bytes. */
+  /**
+   * Reads and concatenates several source blocks, stopping at the first that is missing or changed. `hashes` has 32
+   * bytes per block.
+   */
   read_sources: Blocks & {
     root: RootName;
     hashes: Uint8Array;
-    /** They are not compared with their hashes here: the caller does that. */
+    /** If true, the blocks are not verified here, because the caller checks their hashes. */
     unchecked: boolean;
   };
-  /** A tree that a client brings home: a block of it, its end, or that it is given up. */
+  /** The three requests for a client's local copy of an image: write a block, finish the copy, or discard it. */
   copy_block: Block & Copy;
   finish_copy: Copy & { index: PackedIndex };
   drop_copy: Copy;
 };
 
-/** An image, and the stage in which it is put together. */
+/** Identifies an image and the stage in which it is assembled. */
 type Staged = { readonly place: Place; readonly image: ImageId; readonly stage: string };
 
-/** A received block, and where it belongs in its tree. */
+/** A received block, with its hash and its position in the tree. */
 export type Block = {
   readonly file: ByteString;
   readonly offset: number;
@@ -266,17 +343,23 @@ export type Block = {
   readonly bytes: Uint8Array;
 };
 
-/** Where each of some blocks is: blocks of one file, and files of one directory, stand together. */
+/**
+ * The positions of several blocks, as parallel arrays. Blocks of one file, and files of one directory, must be
+ * adjacent.
+ */
 export type Blocks = {
   readonly files: readonly ByteString[];
   readonly offsets: readonly number[];
   readonly lengths: readonly number[];
 };
 
-/** `name` in `root`, beside which it is written as `stage` says. */
+/**
+ * The destination of a client's local copy: `name` in the directory `root`. It is assembled next to that name, in the
+ * stage `stage`.
+ */
 export type Copy = { readonly root: RootName; readonly name: string; readonly stage: string };
 
-/** Block payload only, since the database exists. */
+/** Cumulative transfer counters since the database was created. They count only block payload. */
 export type Transfer = {
   readonly fetched: Amount;
   readonly reused: Amount;
@@ -288,7 +371,7 @@ export type Amount = { readonly bytes: number; readonly blocks: number };
 export type DiskValue =
   | ({ readonly kind: "recovered" } & LastRun)
   | ({ readonly kind: "adopted" } & Inventory)
-  /** Sorted. */
+  /** The names of the index subdirectories, sorted. */
   | { readonly kind: "folders"; readonly folders: readonly string[] }
   | { readonly kind: "images"; readonly images: readonly ImageId[] }
   | {
@@ -304,8 +387,8 @@ export type DiskValue =
   | { readonly kind: "sealed"; readonly index: PackedIndex; readonly text: Uint8Array }
   | { readonly kind: "done" }
   /**
-   * `isThere`: an earlier try has given the image its name already. Else `at` says when the tree was complete, in milliseconds as the
-   * file system counts them.
+   * The result of finalising a stage. `isThere` is true if an earlier attempt already made the image visible. Otherwise
+   * `at` is the file system time, in milliseconds, at which the tree was complete.
    */
   | { readonly kind: "ready"; readonly isThere: boolean; readonly at?: number; readonly descent?: Descent }
   | { readonly kind: "committed"; readonly descent: Descent }
@@ -316,89 +399,112 @@ export type DiskValue =
   | { readonly kind: "index"; readonly index: PackedIndex }
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   | { readonly kind: "difference"; readonly bytes: Uint8Array }
-  /** `wrong`: what is not as the index says. */
+  /** The result of a scrub step. `wrong` describes the first mismatch with the index, or is null if there is none. */
   | { readonly kind: "shape"; readonly wrong: string | null; readonly index: PackedIndex }
   | { readonly kind: "scrubbed"; readonly wrong: string | null }
-  /** `SUM_BYTES` a block, or those of the sections of an index. */
+  /** Weak checksums (`SUM_BYTES` per block), or the section checksums of an index. */
   | { readonly kind: "sums"; readonly sums: Uint8Array }
-  /** One bit for each block of the file: it was found, and is in the stage. */
+  /** Bitmap of the file's blocks that the search found and copied into the stage. */
   | { readonly kind: "found"; readonly found: Uint8Array }
-  /** One bit a block, least significant first: set when the block is in the stage and verified. */
+  /**
+   * A prepared stage. `stored` is a bitmap, least significant bit first, of the blocks that are present and verified.
+   */
   | {
       readonly kind: "stage";
       readonly stored: Uint8Array;
-      /** `ringsOf` its index; without it no block is known to equal another. */
+      /** The circular lists of identical blocks, from `ringsOf`. If absent, all blocks are treated as distinct. */
       readonly rings?: Uint32Array;
-      /** As asked for by `movedBytesMin`. */
+      /** The files worth searching for shifted blocks, if the request set `movedBytesMin`. */
       readonly movable?: readonly Movable[];
       readonly linkedBlocks: number;
       readonly linkedBytes: number;
       readonly reusedBlocks: number;
       readonly reusedBytes: number;
-      /** Size of the image that is at the path, if it is among the sources. */
+      /** The size of the image currently at this path, if it was among the sources. */
       readonly replacedBytes?: number;
-      /** For the commit of a new stage with a `heritage`. */
+      /**
+       * The ages and recycled entries to pass to the commit. Set only for a new stage that was prepared with a
+       * `heritage`.
+       */
       readonly inherited?: Inherited;
-      /** Links that the commit will replace with copies. They are neither in `linkedBytes` nor in `reusedBytes`. */
+      /**
+       * Hard links that the commit will replace with copies. They are counted in neither `linkedBytes` nor
+       * `reusedBytes`.
+       */
       readonly pendingCopies?: Amount & { readonly diskBytes: number };
-      /** Space for the directories that the stage did not have before this preparation. */
+      /** Disk space needed for the directories that the stage did not have before this preparation. */
       readonly directoryBytes?: number;
       /** Other trees may have some of the missing blocks, but `copyBytesMax` was too low to copy them. */
       readonly hasDeferredCopies?: true;
     };
 
-/** The first of each: files of the image that are not as its index says, and names that it does not have. */
+/**
+ * Examples of what a hook modified: `files` that no longer match the index, and `others` that are not in the index at
+ * all.
+ */
 export type Written = { readonly files: readonly ByteString[]; readonly others: readonly ByteString[] };
 
-/** The first block of a file, and where an older version of it is. */
+/** A file to search for shifted blocks, identified by its first block, and the location of its older version. */
 export type Movable = { readonly block: number; readonly older: OlderFile };
-/** In a committed image of the same base directory. */
+/** The location of a file in a committed image of the same base directory. */
 export type OlderFile = { readonly path: VPath; readonly image: ImageId; readonly file: ByteString };
 
-/** What the server that ran before has left of itself. */
+/** The state that the previous server process left in the database. */
 export type LastRun = {
   readonly transfer: Transfer;
-  /** It has ended in order. */
+  /** True if the previous process shut down cleanly. */
   readonly wasClean: boolean;
-  /** What its clock showed at the end, or not long before; null where none has run, "unknown" where the disk does not say. */
+  /**
+   * The previous process's last saved clock reading. Null if no server has run here, and "unknown" if the file is
+   * unreadable.
+   */
   readonly ranUntil: UnixMs | "unknown" | null;
-  /** Directories whose keep list has had names. */
+  /** The directories whose keep list has ever been non-empty. */
   readonly listed: readonly string[];
 } & Pick<Inventory, "problems" | "complete" | "checks">;
 
-/** A replaced version that stays: its tree has the name of this stage. */
+/** A retained version, whose tree is stored under the name of this stage. */
 export type KeptTree = {
   readonly path: VPath;
   readonly state: SignedState;
   readonly stage: string;
   readonly isTakenBack: boolean;
-  /** The command `after` had failed for it. */
+  /** Set if the `after` hook failed for this version. */
   readonly hasFailed?: true;
 };
 
 export type LeftTree = { readonly path: VPath; readonly stage: string };
 
-/** What a look through the disk has found. */
+/** The images, retained versions and problems that recovery found in one configured directory. */
 export type Inventory = {
   readonly found: readonly FoundImage[];
   readonly kept: readonly KeptTree[];
-  /** Large trees that are still to be deleted. */
+  /** Large leftover trees that still have to be deleted. */
   readonly left?: readonly LeftTree[];
   readonly problems: readonly string[];
-  /** Parts that could not be read now, in words: the inventory of that directory is incomplete. */
+  /**
+   * Descriptions of the parts that a possibly transient error made unreadable. If there are any, the directory's
+   * inventory is incomplete.
+   */
   readonly unread: readonly { readonly key: string; readonly what: string }[];
-  /** For entries of `problems` and `unread`: how to detect that the cause is gone. */
+  /** For the entries of `problems` and `unread`, the checks that detect when their cause is gone. */
   readonly checks?: readonly CheckedProblem[];
-  /** Apart from that, all states of the database are known: no index is needed by one that could not be read. */
+  /**
+   * True if recovery has accounted for every state file, apart from `unread`, so that unreferenced indexes are safe to
+   * delete.
+   */
   readonly complete: boolean;
 };
 
 export type FoundImage = {
   readonly path: VPath;
   readonly committed: SignedState | null;
-  /** `committed` is promised, but nothing stands at its name: it has to be fetched again. */
+  /** True if the state file names a committed image but its tree is missing, so that it must be fetched again. */
   readonly missing: boolean;
-  /** Another tree stands there than was committed last, as after a backup was put back: it may be another image. */
+  /**
+   * True if the tree is not the one last committed, for example after a backup was restored, so that it may hold
+   * another image.
+   */
   readonly isOther: boolean;
   readonly promised: {
     readonly state: SignedState;
@@ -406,38 +512,44 @@ export type FoundImage = {
     readonly mode: UploadMode;
     readonly canary?: CanaryPlan;
   } | null;
-  /** Of `committed`: its plan, if that was not over. */
+  /** The canary plan of the committed version, if its release had not finished. */
   readonly canary?: CanaryPlan;
-  /** What was removed here last. `removing`, and it is committed: the start could not end its removal. */
+  /**
+   * The tombstone of the last version removed here. If `removing` is set, recovery could not finish removing the
+   * committed image.
+   */
   readonly floor: RemovedFloor | null;
-  /** The greatest that was committed here; null where nothing was since floors say so. */
+  /** The high-water mark: the newest version ever committed here, or null if no floor file records one. */
   readonly published: Floor | null;
 };
 
-/** `code` is an `FsCode`, an index refusal, or one of the codes of `storage/`. */
+/**
+ * The result of a disk request. On failure, `code` is an operating system error (`FsCode`) or a storage error
+ * (`StorageCode`).
+ */
 export type DiskResult =
   | { readonly ok: true; readonly value: DiskValue }
   | { readonly ok: false; readonly code: FsCode | StorageCode; readonly detail: string };
 
 export type StorageCode =
-  | "already_exists" // a foreign tree stands where an append wants to go
+  | "already_exists" // A foreign tree occupies the destination of an append.
   | "block_hash_mismatch"
-  | "clock_behind" // files of the version before are dated ahead of the clock: later ones have to wait for it
-  | "copy_unreserved" // a link has to be replaced with a copy for which no space is reserved
-  | "images_of_other_levels" // they are kept, and would be written into, or taken away with what is replaced or removed
-  | "index_conflict" // the file system of the destination takes two names of the image for one
-  | "index_invalid" // detail has the code of the index parser
+  | "clock_behind" // The previous version's files are dated ahead of the clock, so the commit must wait.
+  | "copy_unreserved" // A hard link must be replaced with a copy, but no space is reserved for it.
+  | "images_of_other_levels" // The request would modify or delete images stored under another `num-levels`.
+  | "index_conflict" // Two names in the image collide on the destination file system.
+  | "index_invalid" // The index failed to parse or verify; the detail has the parser's error code.
   | "index_missing"
-  | "index_too_large" // the uploader's tree has more blocks than an index can name
-  | "index_not_text" // a file of the image has a path that is not UTF-8, and not every server can ask for it
-  | "index_name_too_long" // the file system of the destination does not take a name of the image
-  | "older_than_present" // a greater version has its state there, which the start could not read
-  | "state_changed" // an image that was to be removed has been signed again, or is about to be replaced
-  | "removal_begun" // the tree is out of sight, and what comes after that has failed
-  | "stage_incomplete" // the re-read before publishing found a difference
-  | "stage_linked" // another program has made a hard link to an incomplete file
-  | "stage_unsynced" // a sync of it failed, and it could not be deleted: another sync would promise what is lost
-  | "source_changed" // a file of the uploader's tree is not what it was when it was listed, or digested
-  | "exchange_unsupported" // the file system of a configured directory cannot swap two names
+  | "index_too_large" // The uploader's tree has more blocks than an index can list.
+  | "index_not_text" // The image has a non-UTF-8 path, which not every server supports.
+  | "index_name_too_long" // A name in the image is too long for the destination file system.
+  | "older_than_present" // The disk has a newer version, whose state file startup could not read.
+  | "state_changed" // The image to be removed has been signed again, or is about to be replaced.
+  | "removal_begun" // The removal hid the tree, but a later step failed.
+  | "stage_incomplete" // Verification before the atomic switch found a mismatch with the index.
+  | "stage_linked" // Another process has created a hard link to an incomplete file.
+  | "stage_unsynced" // The stage could be neither synced nor deleted; a second sync would falsely report success.
+  | "source_changed" // A source file has changed since it was listed or hashed.
+  | "exchange_unsupported" // The file system of a configured directory cannot swap two names atomically.
   | "queue_full"
-  | "locked"; // another daemon has this database
+  | "locked"; // Another server process holds the lock on this database.

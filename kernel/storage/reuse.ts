@@ -1,11 +1,12 @@
 /**
- * U6: a stage gets what committed images of this disk have already.
+ * Fills a stage with data that committed images on the same disk already have.
  *
- *   link     whole files, here or under another name
- *   copy     single blocks of files that changed, also if they were renamed and begin as before
+ *   link   whole files, at the same path or under another name
+ *   copy   individual blocks of changed files, including renamed files that start with the same block
  *
- * All links come first, because only then is it known how much space the copies need. A file that cannot be linked (mode, owner,
- * link count, another file system) is copied too. Each copied block is verified; a block that no source has intact is fetched.
+ * All links come first, because only then do we know how much space the copies need. A file that cannot be linked
+ * (because of its mode, owner, link count or file system) is copied too. Each copied block is verified, and a block
+ * that no source has intact is downloaded.
  */
 import { type ImageId, type VPath, nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -32,15 +33,18 @@ import { LINKED_NOW } from "./pending-copies.ts";
 import { isStored, isWhole, type Prepared, setAbsent, setLinked, setStored } from "./prepared.ts";
 import { StorageRefusal } from "./refusal.ts";
 
-/** Files, or blocks of one, between two places where others may run. */
+/** Number of files, or of blocks in one file, processed between checkpoints, at which other routines may run. */
 const FILES_AT_ONCE = 64;
 
 export type SourceImage = { readonly path: VPath; readonly image: ImageId };
 export type ReusedImage = { readonly name: FileName; readonly path: VPath; readonly index: PackedIndex };
-/** A file of a source. */
+/** A file in a source image that may supply data for the stage. */
 type Candidate = { readonly source: ReusedImage; readonly entry: number };
 
-/** Only blocks of one size and one algorithm can be compared. */
+/**
+ * Loads the indexes of the source images. Skips any that are unreadable, or that use another block size or hash
+ * algorithm.
+ */
 export function* loadSources(
   db: RootName,
   index: PackedIndex,
@@ -61,21 +65,21 @@ export function* loadSources(
   return found;
 }
 
-/** A stage that is being filled from other trees of its base directory. */
+/** A stage that is being filled from other trees in its base directory. */
 export type ReuseTarget = {
   readonly base: Handle;
   readonly stage: Handle;
-  /** Name of the tree that the stage replaces. */
+  /** The directory name of the tree that the stage will replace. */
   readonly current: FileName;
   readonly index: PackedIndex;
   readonly prepared: Prepared;
-  /** See `Prediction` in `pending-copies.ts`. */
+  /** Output: marks the hard links that the commit may have to copy. See `Prediction` in `pending-copies.ts`. */
   readonly copyCandidates: Uint8Array;
 };
 
 /**
- * Links the files that a source has at the same path.
- * @param isTrusted  files are not read
+ * Hard-links the files that a source has at the same path with the same content.
+ * @param isTrusted  link the files without verifying their contents
  */
 export function* linkSamePaths(
   { base, stage, current, index, prepared, copyCandidates }: ReuseTarget,
@@ -88,10 +92,13 @@ export function* linkSamePaths(
   yield* orElse(undefined, alike);
 }
 
-/** An incomplete file of the stage, and the files that may have some of its blocks, best first. */
+/** An incomplete file in the stage, and the local files that may contain some of its blocks, best first. */
 export type BlockCopy = { readonly entry: number; readonly candidates: readonly Candidate[] };
 
-/** Links incomplete files from any path of the sources. Returns the block copies that may fill the others. */
+/**
+ * Hard-links incomplete files to files with the same content at any path in the sources. Returns the block copies that
+ * may fill the remaining files.
+ */
 export function* linkByContent(
   { base, stage, index, prepared, copyCandidates }: ReuseTarget,
   sources: readonly ReusedImage[],
@@ -113,7 +120,7 @@ export function* linkByContent(
       ...samePath.filter((each) => sameContent(index, entry, each.source.index, each.entry)),
       ...(byContent.get(contentKey(index, entry)) ?? []),
     ];
-    // The exec bit belongs to the file, which a link would share: one with the other bit is copied.
+    // Hard links share the executable bit, so a file whose bit differs must be copied instead.
     const linkable = whole.filter((each) => kindOf(each.source.index, each.entry) === kindOf(index, entry));
     if (yield* linkFirst(base, stage, index, entry, linkable, prepared.stored)) {
       setLinked(index, entry, prepared);
@@ -128,7 +135,10 @@ export function* linkByContent(
   return copies;
 }
 
-/** Exact for two files of one block, which are the most common; otherwise assumes that they do. */
+/**
+ * Returns true if two files may share a block. The result is exact for single-block files, which are the most common;
+ * larger files are assumed to.
+ */
 function sharesBlocks(index: PackedIndex, entry: number, { source, entry: from }: Candidate): boolean {
   const areSmall = Math.max(sizeOf(index, entry), sizeOf(source.index, from)) <= index.blockBytes;
   return !areSmall || sameContent(index, entry, source.index, from);
@@ -144,7 +154,10 @@ export function* copyFromSources(
   }
 }
 
-/** First hash and size: equal contents have equal keys, and the hash lists are compared after. */
+/**
+ * Returns a lookup key made of a file's size and first block hash. Equal files have equal keys, but the caller must
+ * still compare all hashes.
+ */
 function contentKey(index: PackedIndex, entry: number): string {
   return `${sizeOf(index, entry)} ${firstHash(index, entry)}`;
 }
@@ -153,13 +166,16 @@ function firstHash(index: PackedIndex, entry: number): ByteString {
   return byteString(hashesOf(index, entry).subarray(0, 32));
 }
 
-/** Three bytes of it, as a number: that rules out nearly all files of a source without a text for each. */
+/**
+ * Returns the first three bytes of a file's first hash as a number. This rules out almost all source files without
+ * allocating a string for each.
+ */
 function hashBeginning({ hashes, firstBlocks }: PackedIndex, entry: number): number {
   const at = (firstBlocks[entry] ?? 0) * 32;
   return (hashes[at] ?? 0) | ((hashes[at + 1] ?? 0) << 8) | ((hashes[at + 2] ?? 0) << 16);
 }
 
-/** Where the sources have the wanted contents, whatever the names; best source first. */
+/** Finds the source files with the same content as each wanted file, regardless of name, best source first. */
 function filesByContent(
   index: PackedIndex,
   wanted: readonly number[],
@@ -181,10 +197,10 @@ function filesByContent(
   }
   return found;
 }
-/** Of one content: more than a few names that all fail are not worth a look. */
+/** Maximum number of local candidates to try for one file. If the first few all fail, more are unlikely to help. */
 const CANDIDATES_MAX = 4;
 
-/** Where the sources have files of several blocks with the same first one. */
+/** Finds the multi-block source files that start with the same block as each wanted file. */
 function filesByBeginning(
   index: PackedIndex,
   wanted: readonly number[],
@@ -244,7 +260,7 @@ function* linkSame(
   return true;
 }
 
-/** Copies the missing blocks of a file that its candidates have, at whatever offset. */
+/** Copies the missing blocks of a file from its candidates, wherever they occur in those files. */
 function* copyBlocks(
   base: Handle,
   stage: Handle,
@@ -269,7 +285,7 @@ function* copyBlocks(
         if (bytes === null) break;
         const made = yield* digest(index.hashName, bytes);
         if (!sameHash(made, 0, index.hashes, block)) continue;
-        // From here on a failure is one of our own stage, and is told.
+        // Errors in reading the source are ignored, but an error in writing our own stage must propagate.
         yield* usingStageFolder(stage, index, entry, (dir, name) => writeInto(dir, name, offset, bytes));
         setStored(prepared.stored, block);
         prepared.reusedBlocks += 1;

@@ -1,11 +1,12 @@
 /**
- * Undoes what a failed `put_promise` or `put_state` left in the database (see `publish/record-revert.ts`).
+ * Undoes the changes that a failed `put_promise` or `put_state` left in the database (see `publish/record-revert.ts`).
  *
- * Each file is compared before it is written, so the program is idempotent and needs no free space when nothing was changed. It
- * leaves alone whatever the failed writes cannot have caused: the database may hold records that the catalog never loaded.
+ * Each file is compared before it is written, so the routine is idempotent and needs no free space if nothing was
+ * changed. It does not touch anything that the failed writes cannot have caused, because the database may hold records
+ * that the catalog never loaded.
  *
- * The upload record is restored first and the floor last. After a power cut in between, the files are therefore in a state that the
- * failed write itself could have left.
+ * The upload record is restored first and the floor last. A power failure in between therefore leaves the files in a
+ * state that the failed write itself could have left.
  */
 import { compareVersions, type Rank, versionOf } from "../catalog/version.ts";
 import { type ImageId, nameOf, type VPath } from "../ids.ts";
@@ -30,7 +31,7 @@ export function* revertRecords(db: RootName, request: RevertRequest): StoragePro
     yield* revertUploadRecord(states, path, stored, request);
     yield* revertState(states, path, stored, request);
     yield* revertFloor(states, nameOf(path), request);
-    // The failed write may have renamed the old record back without a sync.
+    // Sync even if nothing changed here, because the failed write may have renamed the old record back without a sync.
     yield* sync(states);
   });
   // The failed write cannot have created files in a directory that is missing, or under a name that is too long.
@@ -51,7 +52,7 @@ function* revertUploadRecord(
 ): StorageProgram<void> {
   const name = nameOf(path);
   const record = yield* readPromise(states, name);
-  // A commit that failed in its last sync has already renamed the record to the state.
+  // A commit that failed in its last sync has already renamed the upload record to the state file.
   const isRenamed = stored?.image === pending?.state.image && stored?.image !== committed?.state.image;
   if (pending !== null && !isRenamed) {
     if (record !== null && record.stage === pending.stage && !isSignedLater(record.state, pending.state))
@@ -73,7 +74,10 @@ function* revertState(
   yield* replaceFile(states, stateFile(nameOf(path)), bytes, TEMPORARY_TAG);
 }
 
-/** This is the only place that lowers a floor. The version that it forgets was refused, so it was never announced. */
+/**
+ * Restores the high-water mark. This is the only code that lowers it, which is safe because the refused version was
+ * never announced.
+ */
 function* revertFloor(
   states: Handle,
   name: string,

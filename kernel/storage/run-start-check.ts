@@ -1,8 +1,8 @@
 /**
- * Checks whether the cause of a start-up problem is gone.
+ * Checks whether the cause of a startup problem is gone.
  *
- * A check runs while the directory is being served. So it deletes only a name that recovery has identified as a leftover: to list
- * the directory again would mistake the stages of running downloads for leftovers.
+ * A check runs while the directory is being served, so it deletes only a name that recovery has identified as a
+ * leftover. Listing the directory again would mistake the stages of running downloads for leftovers.
  */
 import { unreachable } from "../assert.ts";
 import { keyOf, levelOf, type VPath } from "../ids.ts";
@@ -41,7 +41,7 @@ import type { Configured, DirectoryPath } from "./start-checks.ts";
 import { TIME_FILE } from "./time.ts";
 import { TRANSFER_FILE } from "./transfer.ts";
 
-/** Succeeds if the cause is gone. */
+/** Runs one check, which succeeds if the cause of its startup problem is gone. */
 export function runStartCheck(
   db: RootName,
   { check, tag }: DiskRequest<"check_start">,
@@ -66,7 +66,10 @@ export function runStartCheck(
   }
 }
 
-/** Tests with two temporary directories whether the file system can exchange names. Every replace needs that. */
+/**
+ * Uses two temporary directories to test whether the file system can exchange names atomically, which every replace
+ * requires.
+ */
 export function* canExchange(dir: Handle, tag: string): StorageProgram<boolean> {
   const [a, b] = [probeName(tag, "a"), probeName(tag, "b")];
   try {
@@ -104,7 +107,10 @@ function* readKey(db: RootName, configured: Configured): StorageProgram<void> {
   );
 }
 
-/** Syncs first, so that a power cut cannot bring the tree back under an earlier name, without its files. */
+/**
+ * Deletes a leftover tree. The parent is synced first, so that a power failure cannot bring the tree back under an
+ * earlier name without its files.
+ */
 function* syncAndRemove(dir: Handle, name: FileName): StorageProgram<void> {
   yield* sync(dir);
   yield* removeTree(dir, name);
@@ -117,7 +123,10 @@ function* readRecords(dir: Handle): StorageProgram<void> {
   }
 }
 
-/** Reads the states in and below the directory of `path`, and lists their base directories. */
+/**
+ * Tests readability by reading the state files in and below the directory of `path`, and listing their base
+ * directories.
+ */
 function* readLevel(states: Handle, path: VPath, configured: Configured): StorageProgram<void> {
   if (levelOf(path) < configured.numLevels - 1) {
     for (const [name, inner] of yield* subdirectoriesOf(states, path))

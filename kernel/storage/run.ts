@@ -1,4 +1,7 @@
-/** Drives a program over a file system, at once or a call at a time. */
+/**
+ * Interpreter for storage routines: runs a routine against a file system, either to completion or from one checkpoint
+ * to the next.
+ */
 import {
   type Apart,
   type DrivenProgram,
@@ -10,12 +13,15 @@ import {
 } from "./call.ts";
 
 export type Step<T> =
-  /** The program stands at a checkpoint: others may run. */
+  /** The routine has reached a checkpoint, so other routines may run. */
   | { readonly kind: "paused" }
   | { readonly kind: "ended"; readonly value: T }
   | { readonly kind: "failed"; readonly failure: FsFailure };
 
-/** A program down to its calls. What runs apart is a level of its own: its calls pass through no program above. */
+/**
+ * Flattens a routine into its file-system calls. Subroutines started with `apart` run on an explicit stack, so that
+ * their calls bypass the enclosing generators.
+ */
 export function* driven<T>(program: StorageProgram<T>): DrivenProgram<T> {
   const above: StorageProgram<unknown>[] = [];
   let level: StorageProgram<unknown> = program;
@@ -52,7 +58,10 @@ export function* driven<T>(program: StorageProgram<T>): DrivenProgram<T> {
   }
 }
 
-/** Runs to the next checkpoint, the end, or a failure that the program does not catch. Bugs are thrown. */
+/**
+ * Runs a routine until its next checkpoint, its end, or an uncaught file-system failure. Any other exception is a bug
+ * and is rethrown.
+ */
 export function resume<T>(fs: FileSystem, program: DrivenProgram<T>): Step<T> {
   try {
     let next = program.next();
@@ -75,7 +84,7 @@ export function resume<T>(fs: FileSystem, program: DrivenProgram<T>): Step<T> {
   }
 }
 
-/** Runs to the end through all checkpoints; a failure is thrown. */
+/** Runs a routine to completion, ignoring checkpoints. A file-system failure is thrown. */
 export function runProgram<T>(fs: FileSystem, program: StorageProgram<T>): T {
   const steps = driven(program);
   for (;;) {

@@ -1,9 +1,11 @@
 /**
- * Reads a visible image against its index: bits that a disk has lost, and files that another program has changed. First
- * names, kinds, sizes, modes and links, then blocks, some at a time. Of the image nothing is changed; an index file that is
- * not what its name says is set aside, as whenever one is loaded.
+ * Scrubbing: compares a visible image with its index, to detect bit rot and files that another process has changed.
  *
- * Volumes that are mounted inside the image are not damage, and are skipped. If the image itself is a mount point, the scrub fails.
+ * The metadata (names, types, sizes, modes and symbolic links) is checked first, and then the blocks in batches. The
+ * image is never modified, but a corrupt index file is moved to a backup name, as on any load.
+ *
+ * Volumes mounted inside the image do not count as corruption, and are skipped. If the image itself is a mount point,
+ * the scrub fails.
  */
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -18,11 +20,11 @@ import { ownIndex } from "./parsed-indexes.ts";
 import type { DiskRequest, Place } from "./request.ts";
 import { shapeDifference } from "./verify.ts";
 
-/** What is not as the index says, in words; null when nothing was found. */
+/** A description of the first mismatch with the index, or null if none was found. */
 type Wrong = string | null;
 type ScrubBlocks = DiskRequest<"scrub_blocks">;
 
-/** What tells that a tree is not the image, and not that the disk fails. */
+/** Errors which show that the tree differs from the image, as opposed to a failing disk. */
 const OTHER: readonly string[] = ["missing", "not_a_directory", "is_a_link", "is_a_directory", "is_special"];
 
 export function* scrubShape(
@@ -46,7 +48,10 @@ function* inImage(place: Place, compare: (tree: Handle) => StorageProgram<Wrong>
   );
 }
 
-/** Bytes that cannot be read are lost, as those that read otherwise are. */
+/**
+ * Converts errors that indicate corruption into a mismatch. Unreadable data (EIO) is treated like data with the wrong
+ * content.
+ */
 function* orWhyNot(program: StorageProgram<Wrong>): StorageProgram<Wrong> {
   try {
     return yield* program;

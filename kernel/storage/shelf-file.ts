@@ -1,6 +1,10 @@
 /**
- * The file in which a client keeps an index that it has read, or a source for its next upload: the arrays of its tree, the stamp of each entry and the text of its
- * index, one after the other, behind a head with the length and the digest of each. Where one of these is wrong, or the format is another one, all count as absent.
+ * The file format of a client's scan cache, which holds a scanned source directory for its next upload, or an index
+ * that the client has read.
+ *
+ * The file contains the arrays of the tree, the stat fingerprint of each entry, and the index text. A header gives the
+ * length and hash of each part. If any part is corrupt or the format version differs, the whole file is treated as
+ * absent.
  */
 import type { IndexBody } from "../index/builder.ts";
 import { BLOCK_BYTES } from "../index/packed.ts";
@@ -24,24 +28,30 @@ import {
   write,
 } from "./calls.ts";
 
-/** Where digests of one source are kept: a file of a folder that is the user's alone. */
+/** The location of one source's scan cache: a file in a directory that is private to the user. */
 export type Shelf = { readonly folder: RootName; readonly file: FileName };
 
-/** `stamps`: `STAMP_WORDS` an entry; zeros where its bytes or names may change and its stamp does not. `text`: empty of a very large one. */
+/**
+ * The contents of a scan cache. `stamps` has `STAMP_WORDS` words per entry, zeroed if the fingerprint cannot be
+ * trusted. `text` is empty for a very large index.
+ */
 export type Kept = { readonly tree: IndexBody; readonly stamps: Uint32Array; readonly text: Uint8Array };
 
-/** Of one source: 3 million blocks, or 800,000 small files. What has more is digested each time. */
+/**
+ * Size limit of one scan cache file, enough for 3 million blocks or 800,000 small files. A larger source is hashed
+ * again for every upload.
+ */
 export const SHELF_BYTES_MAX = 96 * 1024 * 1024;
-/** Of all sources together; the oldest go first. */
+/** Limits on the number and total size of all scan cache files. The oldest are evicted first. */
 export const SHELVES_MAX = 32;
 export const SHELVES_BYTES_MAX = 256 * 1024 * 1024;
 
 const MODE = 0o600;
 export const SHELF_SUFFIX = ".digests";
 const ASIDE = ".new";
-/** "cird", the version of the format, a word that another byte order has otherwise, and the bytes of a block. */
+/** The file header: the magic number "cird", the format version, a byte-order marker and the block size. */
 const HEAD = [0x64726963, 3, 0x01020304, BLOCK_BYTES] as const;
-/** The arrays of a tree in their order, the widest numbers first: so each begins at a multiple of its width. */
+/** The arrays in file order. The widest element types come first, so that every array is aligned. */
 const ARRAYS = {
   sizes: Float64Array,
   stamps: Uint32Array,
@@ -64,14 +74,14 @@ const WORD = 4;
 const DIGESTS_AT = Math.ceil((HEAD.length + NAMES.length) / 2) * 2 * WORD;
 const START = DIGESTS_AT + NAMES.length * HASH_BYTES;
 
-/** Null where it is absent, whatever the reason. */
+/** Reads a scan cache file. Returns null if it is missing or unusable for any reason. */
 export function* readShelf({ folder, file }: Shelf): StorageProgram<Kept | null> {
   const dir = yield* orElse(null, root(folder));
   const bytes = dir === null ? null : yield* orElse(null, using(openFile(dir, file), readOwn));
   return bytes === null ? null : yield* parse(bytes);
 }
 
-/** Of another user, or open to others: it may say anything. */
+/** Reads the file only if it is private to this user, because another user could have forged its contents. */
 function* readOwn(file: Handle): StorageProgram<Uint8Array | null> {
   const { kind, size, mode, own } = yield* stat(file);
   const isOurs = kind === "file" && own && mode === MODE && size <= SHELF_BYTES_MAX;
@@ -96,7 +106,7 @@ function* parse(bytes: Uint8Array): StorageProgram<Kept | null> {
   }
   const { stamps, text, ...arrays } = found as Arrays;
   const counts = { entryCount: arrays.kinds.length, blockCount: arrays.hashes.length / HASH_BYTES };
-  // A walk counts the bytes of what it copies itself.
+  // `totalBytes` is left at 0, because the walk adds up the sizes of the entries that it copies.
   return {
     stamps,
     text,
@@ -104,7 +114,7 @@ function* parse(bytes: Uint8Array): StorageProgram<Kept | null> {
   };
 }
 
-/** Whatever goes wrong, an upload goes on without. */
+/** Writes a scan cache file. Disk errors are ignored, because an upload works without the cache. */
 export function* writeShelf(shelf: Shelf, { tree, stamps, text }: Kept): StorageProgram<void> {
   const arrays: Arrays = { ...tree, stamps, text };
   const parts = NAMES.map((name) => bytesIn(arrays[name]));
@@ -123,14 +133,15 @@ function bytesIn({ buffer, byteOffset, byteLength }: ArrayBufferView): Uint8Arra
   return new Uint8Array(buffer, byteOffset, byteLength);
 }
 
-/** Not synced: what a power cut leaves of it is found out by its digest. */
+/** Replaces the cache file without syncing it. The hashes in its header detect any damage from a power failure. */
 function* replace({ folder, file }: Shelf, parts: readonly Uint8Array[]): StorageProgram<void> {
   const dir = yield* root(folder);
   const aside = `${file}${ASIDE}` as FileName;
-  yield* unless("missing", unlink(dir, aside)); // of a client that was killed
+  yield* unless("missing", unlink(dir, aside)); // A killed client may have left its temporary file behind.
   try {
     yield* using(createFile(dir, aside), (made) => fill(made, parts));
-    yield* unless("missing", unlink(dir, file)); // ext4 writes a file out at once when it takes the place of another one
+    // Delete the old file first, because ext4 flushes a file immediately when it is renamed over another.
+    yield* unless("missing", unlink(dir, file));
     yield* rename(dir, aside, dir, file, "replace");
   } catch (failure) {
     if (failure instanceof FsFailure) yield* unless("missing", unlink(dir, aside));
@@ -148,7 +159,7 @@ function* fill(made: Handle, parts: readonly Uint8Array[]): StorageProgram<void>
   }
 }
 
-/** All but the one that was just written, until the rest is within its bounds. */
+/** Evicts the oldest cache files until the limits are met. The file that was just written is never evicted. */
 function* dropOldest(dir: Handle, newest: FileName): StorageProgram<void> {
   const others: { readonly name: FileName; readonly size: number; readonly modified: number }[] = [];
   for (const name of yield* list(dir)) {

@@ -1,13 +1,14 @@
 /**
- * Source scan: turns a local directory into a tree with digests that is a state the directory really had.
+ * Source scan: lists and hashes a local directory, and guarantees that the result is a state that the directory really
+ * had.
  *
  *   waiting -> walking -> digesting -> verifying -> ended
  *      ^          |           |            |
  *      +----------+-----------+------------+   the source changed: back off and scan again, up to `SCANS_MAX` scans
  *
- * The caller runs the disk requests of `planScan` and passes each result to `finishScanStep`. A rescan reuses the digests of
- * files whose stamps are unchanged. It verifies every entry, and no sooner than `SETTLE_MS` after its walk, because a fast scan can fit
- * between two writes of a running build.
+ * The caller runs the disk requests from `planScan` and passes each result to `finishScanStep`. A rescan reuses the
+ * hashes of files whose stat fingerprints are unchanged. It verifies every entry, and no sooner than `SETTLE_MS` after
+ * its walk, because a fast scan can fit between two writes of a running build.
  */
 import { assert, unreachable } from "../assert.ts";
 import type { MonoMs } from "../ids.ts";
@@ -20,25 +21,28 @@ import { FILE_AS_BYTES, reuseDigests, type StampedTree } from "./known-digests.t
 import type { DiskRequest, DiskResult, DiskValue } from "./request.ts";
 import { clearStamp, RACY, stampsWithout } from "./stamps.ts";
 
-/** Scans of a source that keeps changing, before it is refused. */
+/** Maximum number of times that we scan a source that keeps changing before we give up. */
 export const SCANS_MAX = 4;
-/** The wait before the first rescan; it doubles with each further one. */
+/** Delay before the first rescan. It doubles with each further rescan. */
 const RESCAN_DELAY_MS = 250;
 /** Once a change has been seen, the source must stay unchanged for this long before a scan is accepted. */
 export const SETTLE_MS = 500;
-/** Bytes of files that are digested as one request. */
+/** Target number of file bytes to hash in one disk request. */
 const DIGEST_CHUNK_BYTES = 8 * 1024 * 1024;
 const DIGESTS_AT_ONCE = 8;
-/** A digest pass is brief if it reads at most this much per entry of the tree, a fraction of the cost of the walk. */
+/**
+ * A hashing pass counts as brief if it reads at most this many bytes per tree entry, which is a fraction of the cost of
+ * the walk.
+ */
 const BRIEF_BYTES_PER_ENTRY = 256;
 
 export type ScannedTree = Extract<DiskValue, { kind: "tree" }>;
 
 export type SourceScan = {
   readonly root: RootName;
-  /** Number of the current scan, from 1. */
+  /** The number of the current scan attempt, starting at 1. */
   attempt: number;
-  /** The digests of the last scan that failed. */
+  /** The hashes from the last failed scan, which the next attempt reuses for unchanged files. */
   previous: StampedTree | null;
   phase:
     | { readonly kind: "waiting"; readonly until: MonoMs }
@@ -48,17 +52,17 @@ export type SourceScan = {
 
 type DigestPass = {
   readonly walked: ScannedTree;
-  /** The earliest time for the verification. */
+  /** The earliest time at which the verification pass may start. */
   readonly verifyAt: MonoMs;
-  /** 1 for each entry that needs no digest or has one already; null if all files have to be read. */
+  /** 1 for each entry that is already hashed or needs no hash. Null if every file has to be read. */
   readonly found: Uint8Array | null;
-  /** Entries before this one have been requested. */
+  /** Hashing has been requested for all entries before this entry number. */
   requested: number;
   running: number;
   digestedBytes: number;
-  /** The work of reading files, in bytes. */
+  /** The estimated cost of hashing the files, in bytes, including a fixed overhead per file. */
   cost: number;
-  /** Ranges in which a file changed. The others are still digested, so that the rescan is short. */
+  /** The ranges in which a file changed. The other ranges are still hashed, so that the rescan is short. */
   readonly failed: (DigestRange & { readonly file: string })[];
 };
 
@@ -69,7 +73,7 @@ export type ScanStep =
   | ({ readonly kind: "digest" } & DigestRange);
 export type ScanRequest = { readonly step: ScanStep; readonly request: DiskRequest };
 
-/** `file` changed, and scan number `attempt` of `attempts` follows. */
+/** Reports that `file` changed during a scan, and that attempt number `attempt` of `attempts` will follow. */
 export type Rescan = { readonly file: string; readonly attempt: number; readonly attempts: number };
 
 export type ScanOutcome =
@@ -84,27 +88,27 @@ export function createScan(root: RootName): SourceScan {
   return { root, attempt: 1, previous: null, phase: { kind: "waiting", until: 0 as MonoMs } };
 }
 
-/** How long to wait after the source changed during scan number `attempt`; null if that was the last one. */
+/** Returns the delay before rescanning after attempt number `attempt`, or null if that was the last attempt. */
 export function rescanDelayMs(attempt: number): number | null {
   return attempt < SCANS_MAX ? RESCAN_DELAY_MS * 2 ** (attempt - 1) : null;
 }
 
-/** How long the source must stay unchanged during scan number `attempt`. */
+/** Returns how long the source must stay unchanged during attempt number `attempt`. */
 export function settleMs(attempt: number): number {
   return attempt > 1 ? SETTLE_MS : 0;
 }
 
-/** When `planScan` has requests again, for a scan that has none in flight. */
+/** For a scan with no requests in flight, returns the time at which `planScan` will have more work. */
 export function resumesAt({ phase }: SourceScan): MonoMs {
   if (phase.kind === "waiting") return phase.until;
   assert(
     phase.kind === "digesting",
-    "a scan without requests waits for its next attempt or its verification",
+    "an idle scan is waiting for its next attempt or for its verification",
   );
   return phase.pass.verifyAt;
 }
 
-/** The disk requests to start now. */
+/** Advances the scan, and returns the disk requests to start now. */
 export function planScan(scan: SourceScan, now: MonoMs): readonly ScanRequest[] {
   const { root, phase } = scan;
   if (phase.kind === "waiting" && now >= phase.until) {
@@ -127,9 +131,11 @@ export function planScan(scan: SourceScan, now: MonoMs): readonly ScanRequest[] 
 }
 
 /**
- * An entry that matched the cache during the walk was in that state when the walk began. If the other entries predate the walk too,
- * verifying only those proves that the tree is the state of that moment, and a small update needs no second stat of every file.
- * After a long digest pass that state may be outdated, and the stat calls cost little in comparison.
+ * Returns true if verification may skip the entries that matched the cache.
+ *
+ * Such an entry was in its cached state when the walk began. If the other entries predate the walk too, verifying only
+ * those proves that the tree is the state of that moment, so a small update needs no second stat of every file. After a
+ * long hashing pass that state may be outdated, and the stat calls cost little in comparison.
  */
 function canSkipCached({ walked: { tree, observed }, cost }: DigestPass): boolean {
   return observed.predatesWalk && cost <= tree.entryCount * BRIEF_BYTES_PER_ENTRY;
@@ -153,7 +159,7 @@ function planDigests(root: RootName, pass: DigestPass): readonly ScanRequest[] {
     pass.running += 1;
     requests.push({
       step: { kind: "digest", from, to },
-      // Slices, because the request may be copied to another thread.
+      // Send only the relevant slices of the arrays, because the request may be copied to another thread.
       request: {
         kind: "digest_files",
         root,
@@ -184,7 +190,7 @@ export function finishScanStep(
     scan.phase = { kind: "digesting", pass: beginPass(scan, result.value, now) };
     return CONTINUES;
   }
-  assert("pass" in phase, "digests and verification follow a walk");
+  assert("pass" in phase, "hashing and verification run only after a walk");
   const { pass } = phase;
   switch (step.kind) {
     case "digest": {
@@ -205,14 +211,15 @@ export function finishScanStep(
   }
 }
 
-/** Null if the failure has another cause than a change of the source. */
+/** Returns the path whose change caused a failure, or null if the failure has another cause. */
 function changedPath(
   scan: SourceScan,
   step: ScanStep,
   { code, detail }: Extract<DiskResult, { ok: false }>,
 ): string | null {
   if (code === "source_changed") return textOfByteString(detail as ByteString) ?? detail;
-  // A root is missing while it is swapped by two renames. If it stays missing, the last scan reports that.
+  // The root is briefly missing while it is swapped by two renames, so rescan. If it stays missing, the last attempt
+  // reports the error.
   const hasExisted = scan.attempt > 1 || step.kind !== "walk";
   return code === "missing" && hasExisted && scan.attempt < SCANS_MAX ? "/" : null;
 }
@@ -265,14 +272,14 @@ function end(scan: SourceScan): void {
   scan.previous = null;
 }
 
-/** Null unless files are being read. */
+/** Returns the tree and the number of bytes hashed so far, or null unless the scan is hashing or verifying. */
 export function scanProgress({
   phase,
 }: SourceScan): { readonly tree: IndexBody; readonly bytes: number } | null {
   return "pass" in phase ? { tree: phase.pass.walked.tree, bytes: phase.pass.digestedBytes } : null;
 }
 
-/** The first entry at or after `from` that has to be digested, or the number of entries. */
+/** Returns the first entry at or after `from` that still has to be hashed, or the entry count if there is none. */
 function nextUnknown({ walked, found }: DigestPass, from: number): number {
   const entry = found?.indexOf(0, from) ?? from;
   return entry < 0 ? walked.tree.entryCount : entry;
@@ -285,7 +292,10 @@ function unknownBytes(pass: DigestPass, { from, to }: DigestRange): number {
   return bytes;
 }
 
-/** @param digests  of the files in the range that had none, concatenated */
+/**
+ * Stores the result of a hash request in the tree.
+ * @param digests  the concatenated block hashes of the files in the range that had none
+ */
 function putDigests(pass: DigestPass, { from, to }: DigestRange, digests: Uint8Array): void {
   const { tree } = pass.walked;
   if (pass.found === null) return tree.hashes.set(digests, firstBlockOf(tree, from) * 32);

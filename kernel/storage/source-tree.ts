@@ -1,11 +1,13 @@
 /**
- * An uploader's tree: listed without digests, digested piece by piece, and read back block by block. Links below the
- * root are recorded and never followed. What cannot be read ends the walk; what has no content is skipped and named.
+ * Reads an uploader's source directory: lists it, hashes its files in batches, and reads blocks back for sending.
  *
- * The walk records a stamp for each entry. Digests are taken only from the file with that stamp, and `verify-source.ts` checks
- * afterwards that nothing changed in between.
+ * Symbolic links below the root are recorded and never followed. An unreadable entry fails the walk. Special files,
+ * such as sockets and devices, are skipped and reported.
  *
- * The entries and their order are those of 0.6.12, so that both compute the same image id for a tree.
+ * The walk records a stat fingerprint for each entry. Only a file that still has that fingerprint is hashed, and
+ * `verify-source.ts` checks afterwards that nothing changed in between.
+ *
+ * The entries and their order must match 0.6.12, so that both compute the same image ID for a tree.
  */
 import {
   type IndexBody,
@@ -70,7 +72,7 @@ import { readShelf, type Shelf } from "./shelf-file.ts";
 import { isSameExceptCtime, type Observations, UNCACHEABLE } from "./stamps.ts";
 
 const EXECUTABLE_BIT = 0o100;
-/** With one of them a program runs as the owner or the group of its file. */
+/** The setuid and setgid mode bits. */
 const PRIVILEGE_BITS = 0o6000;
 /** Mode bits that other users (neither owner nor group) need to read a file, and to list a directory and enter it. */
 const OPEN_FILE = 0o004;
@@ -82,15 +84,18 @@ type ReadSource = DiskRequest<"read_source">;
 export type Walked = {
   readonly tree: IndexBody;
   readonly skipped: readonly ByteString[];
-  /** Files and directories that other users may not read here. What is below one that is named is not. */
+  /** Files and directories that are not world-readable in the source. Entries below a listed directory are omitted. */
   readonly closed: readonly ByteString[];
-  /** Programs that run as the user or group of their file here. An index has no such bit. */
+  /** Executables with the setuid or setgid bit in the source, which an index cannot represent. */
   readonly privileged: readonly ByteString[];
   readonly observed: Observations;
   readonly known?: Known;
 };
 
-/** @param shelf  where an earlier upload may have left the same directory: only what has changed since is listed and digested */
+/**
+ * Lists a source directory recursively, without hashing its files.
+ * @param shelf  the scan cache of an earlier upload, so that only changed entries need to be listed and hashed
+ */
 export function* walk(rootName: RootName, shelf?: Shelf): StorageProgram<Walked> {
   const top = yield* repinRoot(rootName);
   const kept = shelf === undefined ? null : yield* readShelf(shelf);
@@ -111,7 +116,7 @@ export function* walk(rootName: RootName, shelf?: Shelf): StorageProgram<Walked>
   if (((yield* stat(top)).mode & OPEN_DIRECTORY) !== OPEN_DIRECTORY) walking.closed.push("/" as ByteString);
   yield* walkFolder(top, { prefix: "/" as ByteString, depth: 0, isClosed: false }, walking);
   copyTaken(copying);
-  // Entries that were copied count too.
+  // Check the limits again, because entries copied from the cache were not checked individually.
   checkEntries(builder.entryCount);
   checkSize(builder, pathOf(builder, builder.entryCount - 1), 0);
   const tree = build(builder);
@@ -137,20 +142,20 @@ type Walking = {
   readonly closed: ByteString[];
   readonly privileged: ByteString[];
   readonly copying: Copying;
-  /** By the clock of the local file systems. */
+  /** The start time of the walk, according to the clock that local file systems use for timestamps. */
   readonly startedAtMs: number;
-  /** As in `Observations`. */
+  /** True while every entry seen so far was last changed before the walk began. */
   predatesWalk: boolean;
-  /** As in `Recalled`. */
+  /** Number of names in cacheable directories that had to be listed. It helps decide whether to rewrite the cache. */
   listed: number;
-  /** Since others could run. */
+  /** Number of entries examined since the last checkpoint. */
   looks: number;
 };
 
-/** `isClosed`: the folder, or one above it, is named in `closed`. */
+/** A directory to walk. `isClosed` is true if it, or an ancestor, is already reported as not world-readable. */
 type Visit = { readonly prefix: ByteString; readonly depth: number; readonly isClosed: boolean };
 
-/** Files and links first, then the directories: the order of an index. */
+/** Walks one directory in index order: files and symbolic links first, then subdirectories. */
 function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgram<void> {
   const { prefix, depth } = visit;
   const { builder, copying } = walking;
@@ -159,13 +164,13 @@ function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgra
   const skipped = walking.skipped.length;
   let folders: readonly Visit[];
   if (looked?.same[0] === 1) {
-    // A folder with the same stamp has the same names.
+    // The directory's fingerprint is unchanged, so it has the same names and need not be listed.
     take(copying, looked.entry, looked.entry + 1);
     folders = yield* addNames(dir, othersOf(looked), looked, visit, walking);
   } else {
     copyTaken(copying);
     addDirectory(builder, (depth === 0 ? prefix : prefix.slice(0, -1)) as ByteString);
-    // The stamp is taken first: what changes it later is listed next time.
+    // Take the fingerprint before listing, so that any later change causes the next walk to list the directory again.
     const own = yield* atEntry(prefix, statNames(dir, []));
     observe(copying, entry, own, 0);
     noteAge(walking, own, 0);
@@ -192,7 +197,10 @@ function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgra
   }
 }
 
-/** Null for a folder that the shelf lacks. Files that the user is warned of count as changed, so that they are named again. */
+/**
+ * Compares a directory with the scan cache, or returns null if it is not cached. Files that cause a warning count as
+ * changed, so that the warning is repeated.
+ */
 function* lookAt(dir: Handle, { prefix, isClosed }: Visit, walking: Walking): StorageProgram<Looked | null> {
   const kept = walking.copying.kept;
   const folder = walking.copying.folders.get(prefix);
@@ -201,7 +209,10 @@ function* lookAt(dir: Handle, { prefix, isClosed }: Visit, walking: Walking): St
   return yield* lookAgain(dir, kept, folder, { set: isClosed ? 0 : OPEN_FILE, clear: PRIVILEGE_BITS });
 }
 
-/** Adds the files and links among some names, with the unchanged ones between them. Returns the directories. */
+/**
+ * Adds the files and symbolic links among `names` to the tree, merged in order with unchanged cached entries. Returns
+ * the subdirectories.
+ */
 function* addNames(
   dir: Handle,
   names: readonly FileName[],
@@ -258,7 +269,10 @@ function checkEntries(count: number): void {
   if (count > ENTRIES_MAX) throw new FsFailure("unsupported", "list", "too many entries");
 }
 
-/** Before there is room made for its digests: a sparse file may tell any size. */
+/**
+ * Rejects a file that would exceed the block limit. This must precede allocating its hashes, because a sparse file can
+ * have any size.
+ */
 function checkSize({ blockCount, blockBytes }: IndexBuilder, path: ByteString, size: number): void {
   if (blockCount + blocksOf(size, blockBytes) <= BLOCKS_MAX) return;
   refuse(
@@ -267,7 +281,10 @@ function checkSize({ blockCount, blockBytes }: IndexBuilder, path: ByteString, s
   );
 }
 
-/** Runs calls on an entry that was seen before. If it is gone or has another type, the source has changed; other errors get its path. */
+/**
+ * Runs a routine on an entry that was seen earlier. If the entry is gone or has another type, it fails with
+ * `source_changed`; other errors get the path added.
+ */
 export function* atEntry<T>(path: ByteString, program: StorageProgram<T>): StorageProgram<T> {
   try {
     return yield* program;
@@ -279,7 +296,7 @@ export function* atEntry<T>(path: ByteString, program: StorageProgram<T>): Stora
   }
 }
 
-/** Digests of the files among the entries from `from` up to before `to`, but for those that are known. */
+/** Hashes the files among the entries [`from`, `to`), skipping files whose hashes are already known. */
 export function* digestFiles(request: DigestFiles): StorageProgram<Uint8Array> {
   const { tree, from, to, found, stamps } = request;
   const top = yield* repinRoot(request.root);
@@ -298,7 +315,7 @@ export function* digestFiles(request: DigestFiles): StorageProgram<Uint8Array> {
   return joined(parts);
 }
 
-/** Nothing of what is no file. */
+/** Hashes a single entry. Returns no bytes if the entry is not a regular file. */
 function* digestAlone(
   top: Handle,
   tree: IndexBody,
@@ -315,7 +332,10 @@ function* digestAlone(
 }
 const NOTHING = new Uint8Array();
 
-/** Digests a file of the tree in its open directory. Refuses a file that differs from the walk's record, but ignores the ctime. */
+/**
+ * Hashes a file of the tree, given its open directory. Fails if the file's fingerprint, ignoring the ctime, has changed
+ * since the walk.
+ */
 export function digestEntry(
   dir: Handle,
   tree: IndexBody,
@@ -335,7 +355,7 @@ function* digestOpen(
   try {
     return yield* digestFile(file, sizeOf(tree, at), tree.blockBytes, tree.hashName);
   } catch (failure) {
-    // A file that is truncated during the read fails like a bad disk.
+    // Truncating a file during the read looks like a disk error, so check whether the file has changed.
     if (failure instanceof FsFailure) yield* checkUnchanged(file, tree, at, stamps);
     throw failure;
   }
@@ -357,7 +377,7 @@ function* checkUnchanged(
   if (!isSame) refuse("source_changed", pathOf(tree, at));
 }
 
-/** Errors of an open after another program has removed a file, or put another thing in its place or above it. */
+/** Errors from an open which mean that another process has removed or replaced the file or one of its ancestors. */
 const TAKEN_AWAY: readonly string[] = [
   "missing",
   "not_a_directory",
@@ -366,7 +386,7 @@ const TAKEN_AWAY: readonly string[] = [
   "is_special",
 ];
 
-/** A block that is still what was digested: every server would refuse another one. */
+/** Reads a source block, and fails if it no longer matches its hash, because every server would reject it. */
 export function* readSource(asked: ReadSource): StorageProgram<Uint8Array> {
   const { file, hash } = asked;
   const top = yield* root(asked.root);
@@ -377,7 +397,7 @@ export function* readSource(asked: ReadSource): StorageProgram<Uint8Array> {
   return bytes !== null && (yield* isBlock(bytes, hash)) ? bytes : refuse("source_changed", file);
 }
 
-/** Null where the file ends before. */
+/** Reads a byte range in full. Returns null if the file is too short or is not a regular file. */
 function* readWhole(handle: Handle, { offset, length }: ReadSource): StorageProgram<Uint8Array | null> {
   const { kind, size } = yield* stat(handle);
   return kind === "file" && offset + length <= size ? yield* read(handle, offset, length) : null;

@@ -1,16 +1,19 @@
 /**
- * A replaced tree whose readers have had their time is the spare of its path, and the next version is made of it.
+ * Tree recycling: once its readers have had time to finish, a replaced tree becomes its path's spare tree, from which
+ * the next stage is built.
  *
- *   trim   U15: all goes that the present version does not have. What stays takes no room but for its folders
- *   take   U5: a folder in which nothing has changed moves into the stage by one rename. Any other folder is made anew, so that no
- *          folder ever shows two versions, and its unchanged files move one by one
+ *   trim   delete everything that the current version does not share; only the directories then use extra space
+ *   take   move each unchanged directory into the new stage with one rename; recreate every other directory, so that no
+ *          directory ever holds two versions, and move its unchanged files one by one
  *
- * Only the very files of the present version are moved, and only out of folders in which no other program has changed a name
- * (`descent.ts`). They are not read. What cannot be moved is linked or fetched as in any other stage. The present version is never
- * touched, so after a power cut a stage is resumed like any other one, and the spare is deleted.
+ * Only hard links to the current version's files are moved, and only from directories whose fingerprints show that no
+ * other process has changed them (`descent.ts`). The files are not read. Anything that cannot be moved is linked or
+ * downloaded as usual. The current version is never touched, so after a power failure the stage is resumed normally and
+ * the spare tree is deleted.
  *
- * A tree with a mount point is never trimmed or taken. A mount moves with a renamed ancestor, and a bind-mounted file changes no
- * stamp, so the mount would reappear in the new version. The tree is deleted instead, which reports the mount point.
+ * A tree that contains a mount point is never trimmed or taken. A mount moves with a renamed ancestor, and a
+ * bind-mounted file changes no fingerprint, so the mount would reappear in the new version. The tree is deleted
+ * instead, which reports the mount point.
  */
 import { nameOf } from "../ids.ts";
 import type { PackedIndex } from "../index/packed.ts";
@@ -57,22 +60,25 @@ import { type Prepared, setLinked } from "./prepared.ts";
 import { removeTree } from "./remove-tree.ts";
 import type { DiskRequest, Place } from "./request.ts";
 
-/** Names between two places where others may run. */
+/** Number of names processed between checkpoints, at which other routines may run. */
 const NAMES_AT_ONCE = 256;
 
-/** A spare beside a version: it has the entries of `ageMin` and more. */
+/** Relates a spare tree to a version: the two share exactly the entries whose age is at least `ageMin`. */
 type Shared = {
   readonly index: PackedIndex;
   readonly ages: Uint8Array;
   readonly ageMin: number;
   readonly stamps: Stamps;
-  /** Stamps of the folders that were trimmed, or moved. */
+  /** Output: the fingerprints of the directories that have been trimmed or moved. */
   readonly noted: number[];
 };
 
 type Taking = Shared & { readonly prepared: Prepared; readonly settled: Uint8Array };
 
-/** The stamps of the spare afterwards. */
+/**
+ * Deletes everything from a spare tree that the current version does not share. Returns the tree's updated directory
+ * fingerprints.
+ */
 export function* trimSpare(
   db: RootName,
   { place, spare, present }: DiskRequest<"trim_spare">,
@@ -81,7 +87,8 @@ export function* trimSpare(
   const { stamps } = spare;
   const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, noted: [] };
   const top = topOf(index);
-  yield* dropRecord(db, place.path, spare.stage); // a start would take what is left for a kept version
+  // Delete the record first, or a restart would mistake the trimmed tree for a retained version.
+  yield* dropRecord(db, place.path, spare.stage);
   yield* usingTree(place, spare.stage, (dir) => trimTree(dir, top, shared));
   return withStamps(stamps, shared.noted);
 }
@@ -118,7 +125,7 @@ function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgra
   yield* checkpoint();
 }
 
-/** False where the spare has no such folder. */
+/** Trims one subdirectory. Returns false if the spare tree has no such directory. */
 function* trimInner(dir: Handle, folder: InnerFolder, shared: Shared): StorageProgram<boolean> {
   const inner = yield* folderBefore(dir, folder.name);
   if (inner === null) return false;
@@ -130,7 +137,7 @@ function* trimInner(dir: Handle, folder: InnerFolder, shared: Shared): StoragePr
   }
 }
 
-/** A new stage, and what it is made for. `ages`: of its version. */
+/** The new stage that a spare tree is moved into. `ages` holds the entry ages of the stage's version. */
 export type Taker = {
   readonly place: Place;
   readonly dir: Handle;
@@ -139,7 +146,10 @@ export type Taker = {
   readonly prepared: Prepared;
 };
 
-/** Never fails: what could not be moved is not settled. */
+/**
+ * Moves the unchanged parts of a spare tree into a new stage. Disk errors are ignored: entries that could not be moved
+ * are simply not marked as recycled.
+ */
 export function* takeSpare(
   db: RootName,
   base: Handle,
@@ -157,7 +167,7 @@ export function* takeSpare(
   return { ages, settled, stamps: withStamps(NOTHING_INHERITED.stamps, taking.noted) };
 }
 
-/** `to` is a new folder. */
+/** Moves the unchanged entries of the spare directory `from` into the newly created directory `to`. */
 function* takeFolder(from: Handle, to: Handle, folder: Folder, taking: Taking): StorageProgram<void> {
   const names = isUntouched(taking, folder, yield* stat(from)) ? entryNames(folder) : [];
   for (let nth = 0; nth < names.length; nth++) {
@@ -196,7 +206,10 @@ function* takeWhole(
   return true;
 }
 
-/** Without further programs between: changes in all folders bring a rename for each file of the image. */
+/**
+ * Renames one entry, and returns false on failure. It yields the call directly for speed, because it may run once for
+ * every file in the image.
+ */
 function* isMoved(fromDir: Handle, toDir: Handle, name: FileName): StorageProgram<boolean> {
   try {
     yield { call: "rename", fromDir, from: name, toDir, to: name, mode: "keep" };
@@ -216,7 +229,7 @@ function isShared({ ages, ageMin }: Shared, entry: number): boolean {
   return (ages[entry] ?? 0) >= ageMin;
 }
 
-/** No other program has changed a name in this folder. */
+/** Returns true if the directory's fingerprint shows that no other process has added, removed or replaced an entry. */
 function isUntouched({ stamps }: Shared, folder: Folder, found: FileStat): boolean {
   return isAmong(stamps, stampOf(folder, found));
 }

@@ -1,21 +1,24 @@
-/** Disk space that a stage still needs. The disk program and the space accounting (`chores/grants.ts`) must agree, so both use this module. */
+/**
+ * Computes the disk space that a stage still needs. The storage routine and the space accounting (`chores/grants.ts`)
+ * must agree, so both use this module.
+ */
 import type { PackedIndex } from "../index/packed.ts";
 import { firstBlockOf, sizeOf } from "../index/view.ts";
 import { isStored, type Prepared } from "./prepared.ts";
 
-/** Allocation unit of the common file systems. A directory takes at least one. */
+/** The allocation unit of common file systems. A directory takes at least one unit. */
 export const PAGE_BYTES = 4_096;
 
 export function allocatedBytes(size: number): number {
   return Math.ceil(size / PAGE_BYTES) * PAGE_BYTES;
 }
 
-/** Upper bound for a stage that shares nothing with other images. */
+/** Returns the most disk space that a stage can need, which is when it shares nothing with other images. */
 export function stageBytesMax(index: PackedIndex): number {
   return index.totalBytes + index.entryCount * PAGE_BYTES;
 }
 
-/** Space for the blocks that are not set in `stored`. */
+/** Returns the disk space needed for the blocks that are not set in the bitmap `stored`. */
 export function missingBytes(index: PackedIndex, stored: Uint8Array): number {
   let bytes = 0;
   for (let entry = 0, block = 0; entry < index.entryCount; entry++) {
@@ -29,7 +32,10 @@ export function missingBytes(index: PackedIndex, stored: Uint8Array): number {
   return bytes;
 }
 
-/** Space for everything that follows the preparation: missing blocks, directories, and the copies that the commit makes. */
+/**
+ * Returns the disk space that a prepared stage still needs for missing blocks, directories, and the copies that the
+ * commit makes.
+ */
 export function remainingBytes(
   index: PackedIndex,
   stage: Pick<Prepared, "stored" | "directoryBytes" | "pendingCopies">,

@@ -1,35 +1,46 @@
 /**
- * Stamps: the identity, size and timestamps of a source entry (`STAMP_WORDS` words), and the rules for trusting them.
+ * Stat fingerprints ("stamps"): the identity, size and timestamps of a source entry in `STAMP_WORDS` words, and the
+ * rules for trusting them.
  *
- * File systems round timestamps to a clock tick, so a second write within the tick of the first leaves the stamp unchanged. An entry
- * that is observed before that tick has ended is called racy: only reading it again shows that it did not change.
+ * File systems round timestamps to a clock tick, so a second write within the same tick leaves the fingerprint
+ * unchanged. An entry that is observed before that tick has ended is called racy, and only reading it again can show
+ * that it did not change.
  */
 import type { Run } from "../index/runs.ts";
 import { STAMP_WORDS } from "./call.ts";
 
-/** The status that a walk recorded for each entry, so that a later pass can detect changes. */
+/** The file status that a walk recorded for each entry, so that a later pass can detect changes. */
 export type Observations = {
   readonly stamps: Uint32Array;
-  /** One byte per entry: `RACY`, `UNCACHEABLE` and `REMOTE` bits. */
+  /** One byte of flags per entry, with the bits `RACY`, `UNCACHEABLE` and `REMOTE`. */
   readonly flags: Uint8Array;
-  /** Entries whose stamps matched the digest cache. */
+  /** The ranges of entries whose stat fingerprints matched the digest cache. */
   readonly cached: readonly Run[];
-  /** Every entry was last changed before the walk began. */
+  /** True if every entry was last changed before the walk began. */
   readonly predatesWalk: boolean;
 };
 
+/**
+ * Flag for an entry that was observed within the clock tick of its last change, so that its fingerprint may hide
+ * another write.
+ */
 export const RACY = 1;
-/** A later process cannot rely on the stamp, so it stays out of the digest cache. */
+/** Flag for an entry whose fingerprint a later process cannot rely on, so that it is excluded from the digest cache. */
 export const UNCACHEABLE = 2;
-/** The entry is on a network or FUSE file system, which may use another clock or invent timestamps. */
+/** Flag for an entry on a network or FUSE file system, which may use another clock or invent timestamps. */
 export const REMOTE = 4;
 
-/** Linux takes timestamps from a clock that advances every 10 ms or faster. The rest is a margin for a late tick. */
+/**
+ * Linux takes file timestamps from a clock that ticks at least every 10 ms. The extra time is a margin for a late tick.
+ */
 const FINE_TICK_MS = 30;
-/** FAT has the coarsest timestamps. */
+/** The coarsest timestamp resolution of any file system, which is that of FAT. */
 export const COARSE_TICK_MS = 2_000;
 
-/** The time from which any further change alters the stamp. A ctime without a fraction reveals a coarse file system. */
+/**
+ * Returns the time after which any further change alters the fingerprint. A ctime without a fractional second indicates
+ * a file system with coarse timestamps.
+ */
 export function settledAtMs(changedMs: number): number {
   return changedMs + (hasFraction(changedMs) ? FINE_TICK_MS : COARSE_TICK_MS);
 }
@@ -40,10 +51,16 @@ export function hasFraction(timeMs: number): boolean {
 
 const IDENTITY_WORDS = 3;
 const CTIME_WORD = 7;
-/** Its upper half extends the seconds of the mtime, its lower half those of the ctime. */
+/**
+ * The fingerprint word with the high bits of the timestamps' seconds: the upper half for the mtime, the lower half for
+ * the ctime.
+ */
 const HIGH_SECONDS_WORD = 9;
 
-/** Whether two stamps have the same device and inode. `entry` and `otherEntry` count stamps, not words. */
+/**
+ * Returns true if two fingerprints have the same device and inode. `entry` and `otherEntry` are entry numbers, not word
+ * offsets.
+ */
 export function isSameInode(
   stamps: Uint32Array,
   entry: number,
@@ -53,7 +70,9 @@ export function isSameInode(
   return hasEqualWords(stamps, entry * STAMP_WORDS, other, otherEntry * STAMP_WORDS, IDENTITY_WORDS);
 }
 
-/** Creating or removing a hard link anywhere changes the ctime of a file, but none of the other fields. */
+/**
+ * Compares two fingerprints, ignoring the ctime, which changes whenever a hard link to the file is created or removed.
+ */
 export function isSameExceptCtime(
   stamps: Uint32Array,
   entry: number,
@@ -79,7 +98,9 @@ function hasEqualWords(
   return true;
 }
 
-/** A copy of the stamps in which those of entries with one of the flags in `mask` are zeros, which match no file. */
+/**
+ * Returns a copy of the fingerprints in which entries with any flag in `mask` are zeroed, so that they match no file.
+ */
 export function stampsWithout({ stamps, flags }: Observations, mask: number): Uint32Array {
   const copy = stamps.slice();
   for (let entry = 0; entry < flags.length; entry++) if (hasFlag(flags, entry, mask)) clearStamp(copy, entry);

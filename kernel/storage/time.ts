@@ -1,7 +1,9 @@
 /**
- * `time` in the database: what the wall clock showed a moment ago, so that a start sees that it was set meanwhile. A CBOR
- * map of milliseconds since 1970, and of a check of them. Damaged it says nothing. Beside them stand the directories whose
- * keep list has had names: an empty one does not count there, since its writer may have stopped half way.
+ * The file `time` in the database, which holds a recent wall-clock reading so that startup can detect a clock change.
+ *
+ * It is a CBOR map with the time in milliseconds since 1970 and a checksum of it. A corrupt file is ignored. The file
+ * also lists the directories whose keep list has ever been non-empty. An empty keep list is not trusted there, because
+ * its writer may have been interrupted.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import type { UnixMs } from "../ids.ts";
@@ -14,10 +16,10 @@ import { root } from "./calls.ts";
 import type { DiskRequest, LastRun } from "./request.ts";
 
 export const TIME_FILE = "time" as FileName;
-const BYTES_MAX = 256 * 1024; // a number and a check have less than 50, the name of a directory at most 255
-const LISTED_MAX = 1_000; // directories that are remembered
+const BYTES_MAX = 256 * 1024; // The time and checksum take under 50 bytes, and each directory name at most 255.
+const LISTED_MAX = 1_000; // Maximum number of directories with keep lists that the file records.
 const TAG = "clock";
-const CHECK_BYTES = 16; // against damage, not against people
+const CHECK_BYTES = 16; // The checksum detects corruption, not tampering.
 
 export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time">): StorageProgram<void> {
   const members = new Map<string, Cbor>([
@@ -28,7 +30,10 @@ export function* saveTime(db: RootName, { time, listed }: DiskRequest<"save_time
   yield* replaceFile(yield* root(db), TIME_FILE, encodeCbor(members), TAG);
 }
 
-/** Null where the file does not say: then it is set aside. Where there is none, no server has run. */
+/**
+ * Reads the saved clock. A corrupt file is moved to a backup name, and null is returned. A missing file means that no
+ * server has run here.
+ */
 export function* loadTime(
   db: Handle,
   tag: string,
@@ -39,7 +44,7 @@ export function* loadTime(
   const read = own.kind === "bytes" ? decodeTime(own.bytes) : null;
   if (read !== null) return read;
   const backup = yield* setAside(db, TIME_FILE, tag);
-  // The text before the colon becomes the `about` of the problem, which scripts may match.
+  // The text before the colon becomes the problem's `about` field, which scripts may match, so keep it stable.
   report(`when this server last ran is unreadable: kept as ${backup}`, backup);
   return null;
 }

@@ -1,4 +1,7 @@
-/** Counters that survive a restart: a CBOR map of [bytes, blocks]. They prove nothing: lost ones start anew. */
+/**
+ * Persists the transfer counters across restarts, as a CBOR map of [bytes, blocks] pairs. They are only statistics, so
+ * lost counters restart at zero.
+ */
 import { type Cbor, decodeCbor, encodeCbor } from "../wire/cbor.ts";
 import { type Members, readMembers, readUnsigned } from "../wire/shape.ts";
 import { readOwn, replaceFile, setAside } from "./own-file.ts";
@@ -36,7 +39,7 @@ export function* loadTransfer(
   const transfer = own.kind === "bytes" ? decodeTransfer(own.bytes) : null;
   if (transfer !== null) return transfer;
   const backup = yield* setAside(db, TRANSFER_FILE, tag);
-  // This text becomes the `about` of the problem, which scripts may match.
+  // This text becomes the problem's `about` field, which scripts may match, so keep it stable.
   report(`transfer counters unreadable, start at 0; kept as ${backup}`, backup);
   return NO_TRANSFER;
 }

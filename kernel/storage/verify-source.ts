@@ -1,14 +1,15 @@
 /**
- * The last pass of a source scan: checks that no entry changed since the walk observed it.
+ * The last pass of a source scan: checks that no entry has changed since the walk observed it.
  *
- * Every entry was read before this pass began. If each is still the same afterwards, the tree is the state that the source had at
- * the start of the pass.
+ * Every entry was read before this pass began. If each is still the same afterwards, the tree is the state that the
+ * source had at the start of the pass.
  *
- *   same stamp                       unchanged
- *   only the ctime differs, or racy  read it again; two equal reads accept it
- *   anything else                    refused with `source_changed`
+ *   same stat fingerprint             unchanged
+ *   only the ctime differs, or racy   read again, and accepted if both reads are equal
+ *   anything else                     fails with `source_changed`
  *
- * A different mtime is never excused by equal content: a source that alternates between two states could yield the same mixture twice.
+ * A different mtime fails even if the content is equal, because a source that alternates between two states could yield
+ * the same mixture twice.
  */
 import type { IndexBody } from "../index/builder.ts";
 import { type Gap, gapsOf } from "../index/runs.ts";
@@ -28,17 +29,22 @@ type VerifyRequest = DiskRequest<"verify_source">;
 
 type Verification = VerifyRequest & {
   readonly top: Handle;
-  /** The open directories from the root down. Entries are in depth-first order, so each directory is opened once. */
+  /**
+   * The stack of open directories below the root. Entries are in depth-first order, so each directory is opened once.
+   */
   readonly open: { readonly name: FileName; readonly handle: Handle }[];
-  /** Built when the first directory has to be listed again. */
+  /** The tree's directories by path. The map is built lazily, when the first directory has to be listed again. */
   directories: ReadonlyMap<string, KeptFolder> | null;
-  /** Entries checked since the last checkpoint. */
+  /** Number of entries checked since the last checkpoint. */
   checked: number;
 };
 
 const ANY_MODE = { set: 0, clear: 0 } as const;
 
-/** Also pins the root: blocks are later read from the directory that was verified, even if another one takes its name. */
+/**
+ * Verifies that the source is unchanged. It also pins the root, so that blocks are later read from this directory even
+ * if another one takes its name.
+ */
 export function* verifySource(request: VerifyRequest): StorageProgram<void> {
   const { tree } = request;
   const top = yield* repinRoot(request.root);
@@ -56,13 +62,16 @@ export function* verifySource(request: VerifyRequest): StorageProgram<void> {
   }
 }
 
-/** The root is always included, because it shows whether the source was swapped for another directory. */
+/**
+ * Returns the entry ranges to verify. The root is always included, because it shows whether the source was swapped for
+ * another directory.
+ */
 function rangesToVerify({ tree, observed, skipsCached }: VerifyRequest): readonly Gap[] {
   const ranges = gapsOf(skipsCached ? observed.cached : [], "after", tree.entryCount);
   return ranges[0]?.first === 0 ? ranges : [{ first: 0, end: 1 }, ...ranges];
 }
 
-/** The entries from `from` up to before `to` belong to one directory. */
+/** Verifies the entries [`from`, `to`), which must all be in one directory. */
 function* verifyRange(verification: Verification, from: number, to: number): StorageProgram<void> {
   const { tree, observed } = verification;
   const path = pathOf(tree, entryOfDirectory(tree, tree.directoryOf[from] ?? 0));
@@ -85,7 +94,10 @@ function* verifyRange(verification: Verification, from: number, to: number): Sto
   yield* checkpoint();
 }
 
-/** The first entry from `entry` on whose stamp does not prove it unchanged. `same` starts at the entry `first`. */
+/**
+ * Returns the first entry at or after `entry` whose fingerprint does not prove it unchanged. `same` is indexed from the
+ * entry `first`.
+ */
 function nextSuspect(flags: Uint8Array, same: Uint8Array, first: number, entry: number): number {
   let at = entry;
   while (same[at - first] === 1 && !hasFlag(flags, at, RACY)) at += 1;

@@ -1,4 +1,4 @@
-/** Codes of a refused file operation in words: what happened, and what an operator can do. */
+/** Messages for disk error codes: what went wrong, and what the operator can do about it. */
 import { escapeBytes } from "../index/escape.ts";
 import { type ByteString, textOfByteString } from "../text.ts";
 
@@ -10,7 +10,9 @@ const MOUNTED: Words = [
   "unmount it; to store versions on a separate volume, mount it at the base directory",
 ];
 
-/** `docs/reference/server.md` has the same table. */
+/**
+ * The description and remedy for each disk error code. Keep this in sync with the table in `docs/reference/server.md`.
+ */
 export const DISK_WORDS = {
   no_space: ["the disk is full", "free up disk space, inodes or quota"],
   read_only: ["the file system is read-only", "check the kernel log (dmesg), then remount it read-write"],
@@ -68,7 +70,7 @@ export const DISK_WORDS = {
 
 const NAMED_MAX = 3;
 
-/** Some files of an image, for a message. */
+/** Formats the first few file paths of a list for an error message. */
 export function namesOf(paths: readonly ByteString[]): string {
   const names = paths.slice(0, NAMED_MAX).map((path) => {
     const inside = path.slice(1) as ByteString;
@@ -79,7 +81,10 @@ export function namesOf(paths: readonly ByteString[]): string {
 
 const WORDS: ReadonlyMap<string, Words> = new Map(Object.entries(DISK_WORDS));
 
-/** The code and the answer of the system stay, in brackets: a search finds them. */
+/**
+ * Formats a disk error for an operator. The error code and the operating system's message are included in brackets, so
+ * that they can be searched for.
+ */
 export function wordsOfDisk({ code, detail }: { readonly code: string; readonly detail: string }): string {
   const words = WORDS.get(code);
   if (words === undefined) return `${code}: ${detail}`;

@@ -1,9 +1,10 @@
 /**
- * What a command of the operator has written into a tree. Unchanged files of a new version are those of other images, so that a
- * command that writes into one changes these as well, also where the size stays.
+ * Detects files that a hook command has modified in a tree. Unchanged files of a new version are hard links into other
+ * images, so writing to one corrupts those images too, even if its size stays the same.
  *
- * Each file is looked at once, and read only where its times say that it was written. The server gives its files whole milliseconds, which
- * no write leaves and hardly any copy of a time; and a link that another image gets or loses changes the change time alone.
+ * Each file gets one stat call, and is read only if its timestamps suggest a write. The server sets modification times
+ * in whole milliseconds, which an ordinary write or a copied timestamp almost never produces. Adding or removing a hard
+ * link changes only the ctime.
  */
 import { KIND_LINK, type PackedIndex } from "../index/packed.ts";
 import { kindOf, pathOf, sizeOf } from "../index/view.ts";
@@ -19,7 +20,7 @@ import type { DiskRequest, Written } from "./request.ts";
 import { differs } from "./verify.ts";
 
 const FILES_AT_ONCE = 64;
-/** Of each kind: a message needs some examples. */
+/** Maximum number of modified files, and of extra names, to report. A message needs only a few examples. */
 const NAMED_MAX = 10;
 
 type Found = { readonly [Kind in keyof Written]: ByteString[] };
@@ -69,7 +70,8 @@ function* lookIn(
       yield* close(handle);
     }
   }
-  if (found.files.length >= NAMED_MAX) return; // not all names of the image were looked at
+  // We stopped early, so the remaining names may still belong to the image.
+  if (found.files.length >= NAMED_MAX) return;
   for (const name of [...names]
     .filter((each) => !leadsToMount(mounts, folder, each))
     .slice(0, NAMED_MAX - found.others.length))

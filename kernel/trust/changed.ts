@@ -1,4 +1,4 @@
-/** The operator has changed the keys of the cluster or the mode. */
+/** Applies a change of the cluster keys or the security mode to a running server. */
 import { leaveRoom } from "../gossip/state.ts";
 import type { NodeState } from "../node/state.ts";
 import { problem } from "../problems/state.ts";
@@ -7,8 +7,11 @@ import { endRevoked } from "./revoked.ts";
 import { sealBytes } from "./state.ts";
 
 /**
- * Proofs by a key that was removed stay, so that its server is not believed in plain again. In mode `open` nothing is proved. A
- * closed server ends connections without a proof: clients and peers open new ones, with TLS, and go on.
+ * Closes the connections that the new settings do not allow, and updates the datagram envelope.
+ *
+ * A peer that authenticated with a removed key stays marked as authenticated, so that its plaintext is not accepted
+ * again. Open mode discards all authentication state. Closed mode closes unauthenticated connections, and clients and
+ * peers reconnect over TLS.
  */
 export function securityChanged(node: NodeState): void {
   const { config, gossip, links, trust } = node;

@@ -1,7 +1,9 @@
 /**
- * Directories that only other servers list. Only those servers know which keys may read them, so they are asked:
- * `/readable/?key=HEX&key=HEX` answers with the keys of their directories that a user with these SSH keys may read.
- * A server that does not answer, or is of an older release, shows its directories to no user of this one.
+ * Authorises a user to see directories that only other servers are configured for.
+ *
+ * Only those servers know which keys may read their directories, so we query them: `/readable/?key=HEX&key=HEX` returns
+ * the directories that a user with these SSH keys may read. If a server does not respond or is too old, its directories
+ * stay hidden from our users.
  */
 import { peersOf } from "../gossip/view.ts";
 import { type Address, keyOf } from "../ids.ts";
@@ -12,19 +14,21 @@ import { showsOtherServers } from "./narrowed.ts";
 import { readableBy, seesAll } from "./reading.ts";
 
 const READABLE = "/readable/?key=";
-/** For one page of a user. */
+/** Maximum number of servers queried for one page request from a user. */
 const ASKED_MAX = 16;
 
 export type Question = { readonly addresses: readonly Address[]; readonly target: string };
 
-/** What other servers have to tell before a user gets a page; null: nothing. */
+/**
+ * Returns the query to send to other servers before this user's page request can be served, or null if none is needed.
+ */
 export function questionFor(node: NodeState, proof: Proof, target: string): Question | null {
   if (proof.by !== "user" || seesAll(node, proof) || !showsOtherServers(target)) return null;
   const own = new Set(node.config.directories.map(({ key }) => key));
   const met = new Set(own);
   const first: Address[] = [];
   const further: Address[] = [];
-  // One server for each directory comes first, and one that was heard lately.
+  // Prefer recently seen peers, and cover every directory once before adding redundant peers.
   for (const { address, configs } of peersOf(node.gossip.view).toSorted((a, b) => b.heardAt - a.heardAt)) {
     const foreign = Array.from(configs, keyOf).filter((key) => !own.has(key));
     if (foreign.length > 0) (foreign.every((key) => met.has(key)) ? further : first).push(address);
@@ -34,7 +38,7 @@ export function questionFor(node: NodeState, proof: Proof, target: string): Ques
   return addresses.length === 0 ? null : { addresses, target: READABLE + proof.keys.join("&key=") };
 }
 
-/** The answer; null for any other target. */
+/** Serves the `/readable/` page. Returns null if `target` is any other page. */
 export function readablePage(
   node: NodeState,
   target: string,

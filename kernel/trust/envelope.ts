@@ -1,13 +1,14 @@
 /**
- * What is inside a sealed datagram between servers:
+ * The envelope inside a sealed (encrypted and authenticated) datagram between servers:
  *
- *   flags | number for the receiver | its own number back | receiver      | count of keys | their ids    | packet
- *         | 8 bytes, with flag 1    | 8 bytes, flag 2     | 4 bytes, 4    | 1 byte        | 4 bytes each | may be empty
+ *   flags | challenge       | response        | receiver        | key count | key IDs      | packet
+ *         | 8 bytes, flag 1 | 8 bytes, flag 2 | 4 bytes, flag 4 | 1 byte    | 4 bytes each | may be empty
  *
- * The receiver is the beginning of its machine id, where the sender knows it: so a packet counts at no other server.
- * The ids are the first bytes of the fingerprints of all keys that the sender accepts, in its order. So each server can tell when
- * a step of a rotation is complete.
- * The flags 8 and 16 tell the mode of the sender. Older releases set neither, and ignore both.
+ * - The challenge is a nonce for the receiver to echo, and the response echoes the receiver's own nonce.
+ * - The receiver is the start of its machine ID, if the sender knows that, so that no other server accepts the packet.
+ * - The key IDs are fingerprint prefixes of all keys that the sender accepts, in its order. They let each server see
+ *   when a step of a key rotation is complete.
+ * - Flags 8 and 16 give the sender's security mode. Older releases neither set nor read them.
  */
 import type { MachineId } from "../ids.ts";
 import type { KeyedMode, KeyId } from "../security.ts";
@@ -19,25 +20,25 @@ const RECEIVER = 4;
 const MODES = { mixed: 8, closed: 16 } as const satisfies Record<KeyedMode, number>;
 const NUMBER_BYTES = 8;
 const ID_BYTES = 4;
-/** Of more keys only the first ones are told: a rotation has two. */
+/** Maximum number of key IDs in an envelope. Further keys are omitted; a rotation needs only two. */
 const KEYS_MAX = 8;
 
 export type Envelope = {
-  /** Sixteen hex digits. */
+  /** The challenge nonce, followed by the echoed nonce of a response. Each is sixteen hex digits, or null. */
   readonly ask: string | null;
   readonly answer: string | null;
-  /** Eight hex digits; null when the sender does not know which server is there. */
+  /** The first eight hex digits of the receiver's machine ID, or null if the sender does not know it. */
   readonly receiver: string | null;
-  /** Of the sender; null when it does not tell it. */
+  /** The sender's security mode, or null if it does not report one. */
   readonly mode: KeyedMode | null;
-  /** Short ids in hex, one behind the other. */
+  /** The short IDs of the keys that the sender accepts, concatenated in hex. */
   readonly accepts: string;
   readonly packet: Uint8Array;
 };
 
 const NO_PACKET = new Uint8Array();
 
-/** Eight hex digits. */
+/** Returns the short ID of a key: the first four bytes of its fingerprint, as eight hex digits. */
 export function shortId(key: KeyId): string {
   const bytes = fromBase64(`${key.slice(key.indexOf(":") + 1)}=`) ?? NO_PACKET;
   return toHex(bytes.subarray(0, ID_BYTES)).padEnd(2 * ID_BYTES, "0");
@@ -47,7 +48,7 @@ export function shortIds(keys: readonly KeyId[]): string {
   return keys.slice(0, KEYS_MAX).map(shortId).join("");
 }
 
-/** What an envelope adds to a packet. */
+/** Returns the number of bytes that an envelope adds to a packet. */
 export function envelopeBytes(accepts: string): number {
   return 2 + ID_BYTES + accepts.length / 2;
 }
@@ -81,7 +82,7 @@ export function wrap({
   return bytes;
 }
 
-/** Null for bytes of another form. */
+/** Parses an envelope. Returns null if it is malformed. */
 export function unwrap(bytes: Uint8Array): Envelope | null {
   const flags = bytes[0] ?? 0;
   let at = 1;

@@ -1,12 +1,13 @@
 /**
- * A new server with a key and without a mode of its operator must not open a closed cluster:
+ * Discovers the cluster's security mode for a new server that has a cluster key but no configured mode. Such a server
+ * must not expose a closed cluster by accepting plaintext.
  *
- *   quiet: asks the listed servers over TLS, and says nothing in plain -> one is closed: closed, for good
- *     `-> all were asked, or 3 seconds have passed: mixed, and follows -> one is closed: closed, for good
- *                                                          `-> each listed server has a key and is mixed: mixed, for good
+ *   quiet: queries listed servers over TLS, sends no plaintext -> any is closed: closed, permanently
+ *     `-> all were queried, or 3 seconds have passed: provisionally mixed -> any is closed: closed, permanently
+ *                                                          `-> all have a key and are mixed: mixed, permanently
  *
- * While it follows, it takes nothing from a server with a key before it knows that this one is mixed. What comes in plain decides
- * nothing, since any host can make it up.
+ * Until the mode is settled (`follows`), we accept nothing from a server with a key unless we know that it is in mixed
+ * mode. Plaintext never decides the mode, because any host can forge it.
  */
 import { placeAt } from "../gossip/second-address.ts";
 import { roundSoon } from "../gossip/state.ts";
@@ -17,11 +18,15 @@ import type { KeyedMode } from "../security.ts";
 import { compareText } from "../text.ts";
 import { ASK_AGAIN_MS, askMode, modeRead } from "./modes.ts";
 
-const QUIET_MS = 3_000; // servers that are down must not keep this one from starting
-/** Between two questions to a server whose datagrams wait for the answer. */
+const QUIET_MS = 3_000; // servers that are down must not block our start
+/** Minimum interval between mode queries to a server whose datagrams we are dropping until it responds. */
 const HEARD_AGAIN_MS = 1_000;
 
-/** Whether a sealed datagram may count. @param told  the mode that it tells */
+/**
+ * Returns true if a sealed datagram may be accepted, which during mode discovery requires a sender in mixed mode.
+ *
+ * @param told the mode that the datagram reports
+ */
 export function mayTake(node: NodeState, from: Address, told: KeyedMode | null): boolean {
   if (node.config.security.follows !== true || told === "mixed") return true;
   const address = placeAt(node.gossip.view, from)?.address;
@@ -31,7 +36,10 @@ export function mayTake(node: NodeState, from: Address, told: KeyedMode | null):
   return mode === "mixed";
 }
 
-/** The same of a connection that a server with a key has opened, from any port of its host. */
+/**
+ * Like `mayTake`, for a connection from a server with a key. It is matched by host, because its source port is
+ * arbitrary.
+ */
 export function mayTakeNews({ config, trust, gossip }: NodeState, from: Address): boolean {
   if (config.security.follows !== true) return true;
   const host = from.slice(0, from.lastIndexOf(":") + 1);
@@ -49,7 +57,9 @@ function follow(node: NodeState, address: Address): void {
   node.out.push({ kind: "settle_mode", mode: "closed" });
 }
 
-/** Once a round. A closed server that does not list this one sends no datagram, so it is asked. */
+/**
+ * Queries the peers' modes once per gossip round, because a closed server that does not list us sends us no datagrams.
+ */
 export function lookForClosed(node: NodeState): void {
   const { trust, gossip, config } = node;
   if (config.security.follows !== true) return;
@@ -64,7 +74,9 @@ export function lookForClosed(node: NodeState): void {
     node.out.push({ kind: "settle_mode", mode: "mixed" });
 }
 
-/** After each step of a running server, until it has said that it is ready. */
+/**
+ * Ends the quiet period and emits `ready` once the peers have been queried or the time is up. Called after every step.
+ */
 export function endQuiet(node: NodeState): void {
   const { trust, gossip, config } = node;
   if (trust.quiet === null || node.out.some(({ kind }) => kind === "settle_mode")) return;

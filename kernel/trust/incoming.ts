@@ -1,6 +1,9 @@
 /**
- * Which datagrams count. In mode `open` all in plain do, in `closed` none of them. In `mixed` they count until the listed server
- * from whose address they come has proved a key, and again after a reload.
+ * Authenticates incoming datagrams, and decides which ones to accept.
+ *
+ * Open mode accepts all plaintext datagrams, and closed mode none. Mixed mode accepts plaintext from an address until
+ * the server there has authenticated with a cluster key, and again after a reload. A sealed datagram is accepted only
+ * from a process that has responded to a challenge, and only once.
  */
 import type { Event } from "../event.ts";
 import { placeAt } from "../gossip/second-address.ts";
@@ -18,10 +21,10 @@ import { hasProved } from "./proved.ts";
 import { answeredFrom, isNew, runAt } from "./runs.ts";
 import { modeToTell } from "./state.ts";
 
-/** Between two datagrams with a number to one address. */
+/** Minimum interval between two challenges to the same address. */
 const AGAIN_MS = 1_000;
 
-/** The packet in a datagram; null when it does not count, or there is none. */
+/** Returns the gossip packet in a datagram, or null if the datagram is rejected or carries no packet. */
 export function packetOf(
   node: NodeState,
   { from, bytes, seal }: Extract<Event, { kind: "datagram" }>,
@@ -30,7 +33,7 @@ export function packetOf(
   const { refused } = node.trust;
   if (seal === undefined) {
     if (mode === "open") return bytes;
-    // The program there may have started just now, and know nothing yet of what was proved before.
+    // Challenge a peer that offers encryption. It may have just restarted and lost its authentication state.
     if (hasOffer(bytes) && placeAt(node.gossip.view, from) !== null)
       reply(node, from, challenge(node, from), null);
     if (mode === "mixed" && !hasOffer(bytes) && !hasProved(node, from)) modeHeard(node, from, "open");
@@ -47,13 +50,14 @@ export function packetOf(
   }
   const run = runAt(node.trust, from, seal);
   const isKnown = run !== null || hasAnswered(node, from, seal, envelope);
-  // Also a late number is answered: it may have been overtaken by what proves its sender.
+  // Respond even to a stale challenge, because it may have been overtaken by the datagram that authenticated its
+  // sender.
   reply(node, from, isKnown ? null : challenge(node, from), envelope.ask);
   if (!isKnown) {
     refused.unproved += 1;
     return null;
   }
-  // Before it is counted: datagrams for other servers would make the late ones for this server too old.
+  // Check the receiver first, so that datagrams replayed from other servers cannot advance our replay window.
   if (envelope.receiver !== null && envelope.receiver !== receiverOf(node.config.machine)) {
     refused.misdirected += 1;
     return null;
@@ -71,7 +75,10 @@ export function packetOf(
   return envelope.packet.length === 0 ? null : envelope.packet;
 }
 
-/** Only this server knows the numbers that it has drawn: another one may have sent them back as if they were its own. */
+/**
+ * Returns true if the nonce is one of our own outstanding challenges. Responding would let another host reflect it back
+ * to us.
+ */
 function isOwn({ trust }: NodeState, ask: string): boolean {
   for (const { number } of trust.challenges.values()) if (number === ask) return true;
   return false;
@@ -83,7 +90,7 @@ function hasAnswered({ trust }: NodeState, from: Address, seal: Seal, { answer }
   return answeredFrom(trust, from, seal);
 }
 
-/** The number for an address that has to prove itself; null when it was sent a moment ago. */
+/** Returns the nonce with which to challenge an address, or null if challenges to it are being rate-limited. */
 function challenge(node: NodeState, from: Address): string | null {
   const { challenges } = node.trust;
   const before = challenges.get(from);
@@ -107,6 +114,9 @@ function reply(node: NodeState, to: Address, ask: string | null, answer: string 
   node.out.push({ kind: "send_datagram", to, bytes: wrap({ ask, answer, mode, accepts }), sealed: true });
 }
 
+/**
+ * Returns true if we may respond to this address. Responses to unlisted addresses draw on a budget per gossip round.
+ */
 function mayCause(node: NodeState, from: Address): boolean {
   if (placeAt(node.gossip.view, from) !== null) return true;
   if (node.trust.spare === 0) return false;

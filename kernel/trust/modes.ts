@@ -1,6 +1,8 @@
 /**
- * The modes of the other servers. A cluster is as open as its most open server, so modes that differ for long are a problem.
- * Sealed datagrams tell the mode of their sender. A server of an older release is asked for its status page instead, over TLS.
+ * Tracks the security modes of the other servers. A cluster is only as secure as its most open server, so modes that
+ * differ for a long time are reported as a problem.
+ *
+ * Sealed datagrams carry their sender's mode. For older releases we fetch the status page over TLS instead.
  */
 import { placeAt } from "../gossip/second-address.ts";
 import type { ListedAddress } from "../gossip/view.ts";
@@ -13,22 +15,26 @@ import type { KeyedMode, SecurityMode } from "../security.ts";
 import { namesOf } from "./names.ts";
 import type { ToldMode } from "./state.ts";
 
-/** A change-over takes less. */
+/** How long modes may differ before we report it. A migration to closed mode takes less time. */
 const DIFFER_MS = 86_400_000;
-/** So long the word of a server counts, and so often one of an older release is asked. */
+/** How long a reported mode stays valid, which is also how often a server of an older release is queried. */
 const TOLD_MS = 3_600_000;
-/** Between two questions to a server whose mode is unknown, or another one. */
+/** Interval between queries to a server whose mode is unknown or differs from ours. */
 export const ASK_AGAIN_MS = 10_000;
 const ASKS_MAX = 8;
 
-/** @param mode  null: a sealed datagram that does not tell it; `open`: a datagram of a server without a key */
+/**
+ * Records the mode that a datagram reveals about its sender.
+ *
+ * @param mode null for a sealed datagram that carries no mode, or `open` for a datagram from a server without a key
+ */
 export function modeHeard(node: NodeState, from: Address, mode: SecurityMode | null): void {
   const address = placeAt(node.gossip.view, from)?.address;
   if (address === undefined) return;
-  // A server that begins to speak may have been down at the last question.
+  // Allow an immediate query to a newly seen server, which may have been down during the last one.
   if (mode === null && !node.trust.modes.has(address)) node.trust.modeAskedAt.delete(address);
   const told = toldAt(node, address);
-  // Another program may run there now.
+  // If its datagrams stop carrying a mode, forget the old one, because a different release may be running there now.
   if (mode !== null || told.isTelling) told.mode = mode;
   told.isTelling = mode !== null;
 }
@@ -40,7 +46,7 @@ function toldAt({ trust: { modes }, now }: NodeState, address: Address): ToldMod
   return told;
 }
 
-/** Unless it was asked within this time, or too many questions are open. */
+/** Queries a server's mode, unless it was queried within `againMs` or too many queries are in flight. */
 export function askMode(node: NodeState, address: Address, againMs: number): void {
   const { trust } = node;
   const askedAt = trust.modeAskedAt.get(address);
@@ -51,7 +57,7 @@ export function askMode(node: NodeState, address: Address, againMs: number): voi
   node.out.push({ kind: "http_get", op, address, path: "/status/", tls: true });
 }
 
-/** The mode on the status page of another server; null without one. */
+/** Records and returns the mode on another server's status page. Returns null if the page reports none. */
 export function modeRead(node: NodeState, address: Address, body: Uint8Array | null): KeyedMode | null {
   node.trust.modeAsks -= 1;
   const { run, security } = pageOf(body) ?? {};
@@ -61,7 +67,10 @@ export function modeRead(node: NodeState, address: Address, body: Uint8Array | n
   return mode;
 }
 
-/** Once a round. */
+/**
+ * Refreshes the peers' modes, and reports those that have differed from ours for too long. Called once per gossip
+ * round.
+ */
 export function lookAtModes(node: NodeState): void {
   const { modes, modeAskedAt } = node.trust;
   const { listed } = node.gossip.view;
@@ -70,7 +79,7 @@ export function lookAtModes(node: NodeState): void {
   const late: ListedAddress[] = [];
   for (const [address, told] of modes) {
     const place = listed.get(address);
-    // Beside a closed server one without a key is a problem at once.
+    // Forget a keyless peer unless we are in mixed mode: a closed server already reports it as a separate problem.
     const isStale = node.now.mono - told.heardAt >= TOLD_MS || (told.mode === "open" && own !== "mixed");
     if (place === undefined || place.isLeft || isStale) {
       modes.delete(address);

@@ -1,10 +1,10 @@
-/** A few servers by name, for a sentence. */
+/** Formats a short list of server names for use in a message. */
 import type { ListedAddress } from "../gossip/view.ts";
 import { compareText } from "../text.ts";
 
 const NAMED_MAX = 4;
 
-/** Null of no server. */
+/** Returns the first few servers' names and a count of the rest, or null if the list is empty. */
 export function namesOf(places: readonly ListedAddress[]): string | null {
   if (places.length === 0) return null;
   const names = places

@@ -1,6 +1,9 @@
 /**
- * Pages for users of a closed cluster: `/status/?only=site&only=blog` has what those two directories show. A page that has no
- * such form here is for servers and page tokens alone, and so is each member that is not named here.
+ * Filters status pages for users of a closed cluster, so that they see only the directories that they may read. For
+ * example, `/status/?only=site&only=blog` is restricted to those two directories.
+ *
+ * The filters are allowlists. A page without a filter here, and any field that a filter does not name, is available
+ * only to servers and to holders of a page token.
  */
 import { directoryOfProblem } from "../about.ts";
 import { keyOf, type VPath } from "../ids.ts";
@@ -16,12 +19,12 @@ const whole: Narrow = (value) => value;
 const byKey: Narrow = (value, isShown) => pick(value, isShown);
 const byPath: Narrow = (value, isShown) => pick(value, (path) => ofPath(isShown, path));
 const keys: Narrow = (value, isShown) => listOf(value).filter((key) => isShown(String(key)));
-/** Paths, pairs of path and image, or objects with a path. */
+/** Filters a list whose rows are paths, pairs of path and image, or objects with a `path` field. */
 const rows: Narrow = (value, isShown) =>
   listOf(value).filter((row) =>
     ofPath(isShown, Array.isArray(row) ? row[0] : isPage(row) ? row["path"] : row),
   );
-/** Problems of the way between servers keep every directory away, and name none. */
+/** Connectivity problems, which every user may see because they affect all directories and name none. */
 const OF_THE_WAY = /^(?:network$|key of |connections of )/;
 const problems: Narrow = (value, isShown) =>
   listOf(value).filter((row) => {
@@ -30,7 +33,7 @@ const problems: Narrow = (value, isShown) =>
     return key === null ? OF_THE_WAY.test(about) : isShown(key);
   });
 
-/** What clients look at. */
+/** The status fields that clients need. */
 const OF_SERVER = {
   ...unchanged("machine_id", "hostname", "run", "state", "features", "zone", "peers"),
   problems,
@@ -46,7 +49,7 @@ const overview = members({
 const relayed = members({ ...unchanged("address", "name", "state", "heard"), page: overview });
 const changes = members({ ...unchanged("last", "later"), changes: rows });
 
-/** Pages with names of this server's directories alone. */
+/** Filters for the pages that mention only this server's directories. */
 const OF_HERE: ReadonlyMap<string, Narrow> = new Map([
   ["/status/", members({ ...OF_SERVER, after_pending: rows })],
   ["/downloading/", byPath],
@@ -58,7 +61,7 @@ const OF_HERE: ReadonlyMap<string, Narrow> = new Map([
   ["/overview/", overview],
 ]);
 
-/** Pages that may also have directories of other servers. */
+/** Filters for the pages that may also mention directories of other servers. */
 const OF_CLUSTER: ReadonlyMap<string, Narrow> = new Map<string, Narrow>([
   ["/watched/", byPath],
   ["/cluster/downloading/", eachServer(byPath)],
@@ -109,7 +112,10 @@ function listOf(value: unknown): readonly unknown[] {
 }
 
 const ONLY = "only=";
-/** Behind it stands the user's own query, encoded: so that query cannot name further directories. */
+/**
+ * The parameter that carries the user's own query string. It is encoded, so that the user cannot inject further
+ * directories.
+ */
 const ASKED = "asked=";
 
 function partsOf(target: string): readonly [path: string, query: string] {
@@ -121,7 +127,9 @@ export function showsOtherServers(target: string): boolean {
   return OF_CLUSTER.has(partsOf(target)[0]);
 }
 
-/** The target of a page with these directories alone; null where there is none. */
+/**
+ * Returns the request target that restricts a page to the given directories, or null if the page cannot be filtered.
+ */
 export function narrowedTarget(target: string, shown: readonly string[]): string | null {
   const [path, query] = partsOf(target);
   if (shown.length === 0 || query.startsWith(ONLY) || !(OF_HERE.has(path) || OF_CLUSTER.has(path)))
@@ -130,7 +138,7 @@ export function narrowedTarget(target: string, shown: readonly string[]): string
   return `${path}?${[...words, ...(query === "" ? [] : [ASKED + encodeURIComponent(query)])].join("&")}`;
 }
 
-/** The page of any target: of a narrowed one it is made from the whole page. */
+/** Renders the page for any request target. If the target is restricted, renders the full page and then filters it. */
 export function narrowedPage(target: string, pageOf: (target: string) => unknown): unknown {
   const [path, query] = partsOf(target);
   if (!query.startsWith(ONLY)) return pageOf(target);

@@ -1,4 +1,7 @@
-/** What leaves a server, sealed and over TLS where the mode and the other side ask for it. In mode `open` nothing changes. */
+/**
+ * Protects outgoing traffic: seals datagrams and enables TLS wherever our security mode or the peer requires it. In
+ * open mode, effects are left unchanged.
+ */
 import type { Effect } from "../effect.ts";
 import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
@@ -7,7 +10,10 @@ import { receiverOf, wrap } from "./envelope.ts";
 import { speaksTls } from "./proved.ts";
 import { modeToTell } from "./state.ts";
 
-/** The one place that decides it, at the end of each step. */
+/**
+ * Rewrites a step's network effects to use encryption where required. This runs last in every step, and nothing else
+ * decides it.
+ */
 export function protect(node: NodeState): void {
   if (node.config.security.mode === "open") return;
   for (const [at, effect] of node.out.entries()) {
@@ -22,8 +28,8 @@ export function protect(node: NodeState): void {
 type Datagram = Extract<Effect, { kind: "send_datagram" }>;
 
 /**
- * A server that has proved a key may speak from another address than its listed one. It listens to sealed datagrams alone, so the
- * number by which it is recognised has to reach it in one.
+ * Returns true if `to` may be an authenticated server that sends from an unlisted address. Such a server accepts only
+ * sealed datagrams, so the nonce by which we recognise it must also be sent sealed.
  */
 function mayBeNewcomer({ trust, gossip: { view } }: NodeState, to: Address): boolean {
   return trust.hasNewcomer && view.listed.get(to)?.occupant === null;
@@ -43,7 +49,7 @@ function protectedEffect(node: NodeState, effect: Effect): Effect {
     case "http_get":
       return speaksTls(node, effect.address) ? { ...effect, tls: true } : effect;
     case "send_datagram": {
-      if (effect.sealed === true) return effect; // it was made for a seal
+      if (effect.sealed === true) return effect; // the datagram already has its envelope
       if (!speaksTls(node, effect.to)) return { ...effect, bytes: withOffer(effect.bytes) };
       return sealed(node, effect);
     }

@@ -1,4 +1,7 @@
-/** What an operator sees of a change-over to a closed cluster, and of a rotation of its keys. */
+/**
+ * Builds the `security` section of the status page, which guides an operator through closing a cluster or rotating its
+ * keys.
+ */
 import type { ListedAddress } from "../gossip/view.ts";
 import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
@@ -27,10 +30,10 @@ type ServerKeys = {
   readonly accepts: readonly string[];
 };
 
-const SERVERS_MAX = 1_000; // as many as silent ones
+const SERVERS_MAX = 1_000; // the same limit as for silent peers
 const ID_DIGITS = 8;
 
-/** The member `security` of the status page. */
+/** Returns the `security` field of the status page. */
 export function securityPage(node: NodeState): SecurityPage {
   const { mode, keys, follows = false } = node.config.security;
   const datagrams_refused = { ...node.trust.refused };
@@ -46,7 +49,7 @@ export function securityPage(node: NodeState): SecurityPage {
   };
 }
 
-/** Listed servers but for this one, sorted. */
+/** Returns the listed servers other than this one, sorted by address. */
 function placesOf(node: NodeState): readonly ListedAddress[] {
   return [...node.gossip.view.listed.values()]
     .filter((place) => !place.isLeft && !isOwnPlace(node, place))
@@ -67,7 +70,7 @@ function serverOf({ trust, config }: NodeState, { address, name }: ListedAddress
   };
 }
 
-/** Of a key that this server lacks it knows four bytes: they fix five characters of the fingerprint. */
+/** Formats the short ID of a key that we do not have. Its four bytes determine five characters of the fingerprint. */
 function beginningOf(id: string): string {
   return `SHA256:${toBase64(fromHex(id)).slice(0, 5)}...`;
 }
@@ -78,7 +81,10 @@ function idsOf(accepts: string): readonly string[] {
   );
 }
 
-/** The step that can begin now, or the servers that the present one waits for. Null: there is nothing to do. */
+/**
+ * Returns the operator's next step, or the servers that the current step is waiting for. Returns null if nothing
+ * remains.
+ */
 function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | null {
   const { trust } = node;
   const { mode, keys } = node.config.security;

@@ -1,6 +1,8 @@
 /**
- * Listed servers whose datagrams do not count: they come in plain, or sealed with a key that this server lacks. Any sender can
- * make up such a datagram, so it is a problem only while the server itself proves no key.
+ * Reports listed servers whose datagrams we reject because they are plaintext or sealed with a key that we do not have.
+ *
+ * Anyone can forge such a datagram, so it is a problem only while the server at that address sends no authenticated
+ * ones.
  */
 import type { About } from "../about.ts";
 import { placeAt } from "../gossip/second-address.ts";
@@ -10,11 +12,14 @@ import { problem } from "../problems/state.ts";
 import type { Seal } from "../security.ts";
 import { type Doubted, SPARE } from "./state.ts";
 
-/** A server that has just started speaks in plain until the first numbers have gone back and forth. */
+/**
+ * Grace period before a report, because a server that has just started sends plaintext until its handshake completes.
+ */
 const PATIENCE_MS = 5_000;
-/** A number for an address is another one after that. */
+/** Lifetime of a challenge nonce, after which the address gets a new one. */
 const CHALLENGE_MS = 60_000;
 
+/** Records that a datagram from a listed address was rejected. */
 export function doubt(node: NodeState, from: Address, why: Doubted["why"]): void {
   const place = placeAt(node.gossip.view, from);
   if (place === null) return;
@@ -24,13 +29,15 @@ export function doubt(node: NodeState, from: Address, why: Doubted["why"]): void
   else Object.assign(before, { at: node.now.mono, why });
 }
 
-/** A datagram came that its server cannot have sealed with a key that is here. */
+/** Handles a sealed datagram that none of our cluster keys can open. */
 export function unopenedHeard(node: NodeState, from: Address): void {
   node.trust.refused.unopened += 1;
   doubt(node, from, "unopened");
 }
 
-/** A datagram counts: it was sealed with a key of the cluster, by a run that has answered from there. */
+/**
+ * Records an authenticated datagram: one sealed with a cluster key by a process that has responded to our challenge.
+ */
 export function trusted(node: NodeState, from: Address, seal: Seal, accepts: string): void {
   const address = placeAt(node.gossip.view, from)?.address;
   if (address === undefined) return;
@@ -41,7 +48,7 @@ export function trusted(node: NodeState, from: Address, seal: Seal, accepts: str
   if (doubted.delete(address)) problem(node, aboutKey(address), null);
 }
 
-/** Once a round. */
+/** Expires challenges and authentication records, and updates the key problems. Called once per gossip round. */
 export function lookAtTrust(node: NodeState): void {
   const { trust, gossip, config } = node;
   trust.spare = SPARE;
@@ -66,7 +73,9 @@ export function lookAtTrust(node: NodeState): void {
   }
 }
 
-/** It has proved a key, and speaks in plain since then: an older program runs there now, or it has lost the key. */
+/**
+ * Returns true if a server that had authenticated now sends plaintext, because it was downgraded or has lost its key.
+ */
 export function hasGoneBack({ trust, life }: NodeState, address: Address): boolean {
   const doubted = trust.doubted.get(address);
   return (
@@ -74,7 +83,10 @@ export function hasGoneBack({ trust, life }: NodeState, address: Address): boole
   );
 }
 
-/** At a reload of the operator: servers without a proof are believed in plain, and the others prove it in their next datagram. */
+/**
+ * Forgets who has authenticated, on a reload. Plaintext is then accepted until each server's next sealed datagram
+ * arrives.
+ */
 export function forgetProofs(node: NodeState): void {
   const { proved, doubted } = node.trust;
   for (const address of doubted.keys()) problem(node, aboutKey(address), null);

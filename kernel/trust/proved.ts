@@ -1,9 +1,12 @@
-/** What servers have proved since this one started or was reloaded, for those that connect to them. */
+/**
+ * Reports which peers have authenticated with a cluster key since this server started or was reloaded, and therefore
+ * need TLS.
+ */
 import { placeAt } from "../gossip/second-address.ts";
 import type { Address } from "../ids.ts";
 import type { NodeState } from "../node/state.ts";
 
-/** Whether a connection to this address has to use TLS, with proofs of both sides. */
+/** Returns true if a connection to this address must use TLS with mutual authentication. */
 export function speaksTls(node: NodeState, address: Address): boolean {
   const { mode } = node.config.security;
   return mode === "closed" || (mode === "mixed" && hasProved(node, address));

@@ -1,8 +1,8 @@
 /**
- * What the two sides of a connection may see of a closed cluster. Servers of the cluster may see everything. A user may read a
- * directory with a key of its `download-keys`, where these are enforced, and otherwise with a key that may upload there.
+ * Access control for a closed cluster: decides what the other end of a connection may see.
  *
- * In the modes `open` and `mixed` everything is allowed.
+ * Servers of the cluster may see everything. A user may read a directory with one of its `download-keys` if those are
+ * enforced, and otherwise with any key that may upload there. In open and mixed mode, everything is allowed.
  */
 import { directoryAt, type DirectoryConfig } from "../config.ts";
 import { type ConnId, parseVPath, type VPath } from "../ids.ts";
@@ -14,37 +14,44 @@ import { proofOf } from "../rpc/links.ts";
 import type { Proof } from "../security.ts";
 import type { PublicKey } from "../signature/public-key.ts";
 
-/** A server of the cluster, or anything else where the cluster is not closed. */
+/** Returns true if access is unrestricted: the other end is a server of the cluster, or the cluster is not closed. */
 export function seesAll({ config: { security } }: NodeState, proof: Proof | null): boolean {
   return security.mode !== "closed" || (proof?.by === "cluster" && security.keys.includes(proof.key));
 }
 
-/** Whether a client or server may have a connection at all. */
+/** Returns true if a client or server with these credentials may connect at all. */
 export function mayOpen(node: NodeState, proof: Proof | null): boolean {
   return seesAll(node, proof) || directoriesOf(node).some((each) => isOneOf(proof, usersOf(node, each)));
 }
 
-/** @param path  an image, a base directory or a directory of the configuration */
+/**
+ * Returns true if these credentials may read the path.
+ *
+ * @param path an image, a base directory or a configured top-level directory
+ */
 export function mayRead(node: NodeState, proof: Proof | null, path: VPath): boolean {
   return seesAll(node, proof) || isAmong(node, proof, path, readersOf);
 }
 
-/** Whether its user may upload there: then the upload gets its answer and its reports, also where the user may not read. */
+/** Returns true if the user may upload to the path, and so receive responses and receipts even without read access. */
 export function mayUploadTo(node: NodeState, proof: Proof | null, path: VPath): boolean {
   return seesAll(node, proof) || isAmong(node, proof, path, uploadersOf);
 }
 
-/** Whether the other side of a connection may hear the name of a path. Any user can name an image that lies there. */
+/**
+ * Returns true if a path may be revealed on this connection. Any user can name an image that is stored at that path.
+ */
 export function mayHearOf(node: NodeState, conn: ConnId, path: VPath): boolean {
   const proof = proofOf(node.links, conn);
   return mayUploadTo(node, proof, path) || mayRead(node, proof, path);
 }
 
 /**
- * The target whose page is the answer to this one; null where there is none. A page of one directory is for its readers. A page of
- * all directories becomes one of those that the user may read.
+ * Authorises a request for a status page. Returns the request target to serve, or null if access is denied. A page
+ * about one directory requires read access to it. A page about all directories is restricted to those that the user may
+ * read.
  *
- * @param elsewhere  keys of the directories that other servers let this user read; for its own ones this server decides
+ * @param elsewhere the directories that other servers let this user read. Entries for our own directories are ignored.
  */
 export function pageFor(
   node: NodeState,
@@ -64,28 +71,31 @@ export function pageFor(
     return narrowedTarget(target, [...readable, ...foreign]);
   }
   const named = target.slice(ofPath.length - 1).replace(/\/$/, "");
-  // The page takes the path in either form.
+  // Check the path both raw and percent-decoded, because the page accepts either form.
   const paths = [named, percentDecode(named)].flatMap((text) => parseVPath(text) ?? []);
   return paths.length > 0 && paths.every((path) => mayRead(node, proof, path)) ? target : null;
 }
 const PAGES_OF_PATHS = ["/list-dir/", HISTORY, CONFIRMATION];
 const WITHOUT_NAMES = ["/", "/peers/", "/livez", "/readyz"];
-/** Whole for a user that may read all directories of this server: they name no others. */
+/** Pages served unfiltered to a user who may read all directories of this server, since they mention no others. */
 const OF_OPERATOR = ["/status/", "/metrics"];
 
-/** Keys of the directories of this server that a proof may read. */
+/** Returns the names of this server's directories that the credentials may read. */
 export function readableBy(node: NodeState, proof: Proof | null): readonly string[] {
   return directoriesOf(node)
     .filter((each) => seesAll(node, proof) || isOneOf(proof, readersOf(node, each)))
     .map(({ key }) => key);
 }
 
-/** With those that a reload is about to serve. */
+/** Returns the configured directories, including those that a reload in progress is about to add. */
 function directoriesOf({ directories, config }: NodeState): readonly DirectoryConfig[] {
   return directories.wanted ?? config.directories;
 }
 
-/** A directory that is not configured here has nothing to read: any user may hear which servers have it. */
+/**
+ * Checks credentials against a directory's keys. If the directory is not configured here there is nothing to read, so
+ * any user passes and may learn which servers have it.
+ */
 function isAmong(
   node: NodeState,
   proof: Proof | null,
@@ -111,7 +121,7 @@ function uploadersOf(node: NodeState, { uploadKeys }: DirectoryConfig): readonly
 function mastersOf(node: NodeState): readonly PublicKey[] {
   return [...node.trust.keys.master, ...keysNow(node, [MASTER])];
 }
-const MASTER = null; // the name that keys with a date have which count for all directories
+const MASTER = null; // the `name` of an expiring key that applies to all directories
 
 function readersOf(node: NodeState, directory: DirectoryConfig): readonly PublicKey[] {
   const { key, downloadKeys = [] } = directory;
@@ -119,7 +129,7 @@ function readersOf(node: NodeState, directory: DirectoryConfig): readonly Public
   return isEnforced ? keysNow(node, downloadKeys) : uploadersOf(node, directory);
 }
 
-/** Without those that have ended or are retired. */
+/** Returns the keys in the named key files, excluding those that have expired or been retired. */
 function keysNow(
   { trust: { keys }, life }: NodeState,
   names: readonly (string | null)[],

@@ -1,21 +1,28 @@
-/** Which datagrams of a run are new. Datagrams overtake each other, so some late ones count, each once. */
+/**
+ * Replay protection for sealed datagrams. Each sending process (called a run in the seal) numbers its datagrams. They
+ * can be reordered in transit, so a sliding window accepts recent numbers in any order, but each only once.
+ */
 import { setNewest } from "../bounded.ts";
 import type { Address } from "../ids.ts";
 import type { Seal } from "../security.ts";
 import type { Run, TrustState } from "./state.ts";
 
-/** Of one run. A sender counts the datagrams to all its peers, so these are the last ones that came here, not the last it sent. */
+/**
+ * Window size, in datagrams received. The numbers have gaps, because a sender uses one counter for all of its peers.
+ */
 const COUNTS_MAX = 32;
-/** Addresses: as many as a peer list has at most, each with another one. */
+/** Maximum number of tracked addresses: two for each entry of the largest peer list. */
 const RUNS_MAX = 20_000;
 
-/** Null: this run has not answered from there. */
+/**
+ * Returns the replay window of the sending process, or null if it has not responded to a challenge from this address.
+ */
 export function runAt({ runs }: TrustState, from: Address, { run: name }: Seal): Run | null {
   const run = runs.get(from);
   return run?.name === name ? run : null;
 }
 
-/** False for a datagram that has come already, or is too late. */
+/** Records a sequence number. Returns false if it is a duplicate or is older than the window. */
 export function isNew(run: Run, count: number): boolean {
   const { counts } = run;
   if (count <= run.floor || counts.includes(count)) return false;
@@ -26,9 +33,10 @@ export function isNew(run: Run, count: number): boolean {
 }
 
 /**
- * A run has answered from an address. Of what it has sent before nothing counts any more: it may have been recorded.
+ * Starts a replay window for a process that has responded to a challenge. Its earlier datagrams are rejected from now
+ * on, because an attacker may have recorded them.
  *
- * @returns false when that answer has come already, from another address of the same server
+ * @returns false if this response has already arrived from another address of the same server
  */
 export function answeredFrom({ runs }: TrustState, from: Address, { run: name, count }: Seal): boolean {
   const known = [...runs.values()].find((run) => run.name === name);

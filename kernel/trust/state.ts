@@ -1,8 +1,11 @@
 /**
- * Which servers have proved that they have a key of the cluster, and which of their datagrams have come already. A sealed
- * datagram may be an old one that another program has recorded. So a number goes first to the address from which it came:
+ * The state of cluster authentication: which servers have authenticated with a cluster key, and which of their
+ * datagrams have already arrived.
  *
- *   unknown run, or a known one at another address -> challenged -> a sealed datagram brings the number back: believed
+ * A sealed datagram could be an old one that an attacker has recorded. We therefore first send a nonce to its source
+ * address:
+ *
+ *   unknown process, or a known one at a new address -> challenged -> a sealed datagram echoes the nonce -> authenticated
  */
 import type { KeyRing } from "../config.ts";
 import type { Address, MonoMs, UnixMs } from "../ids.ts";
@@ -10,31 +13,33 @@ import { type KeyedMode, type KeyId, SEAL_BYTES, type Security, type SecurityMod
 import { envelopeBytes, shortIds } from "./envelope.ts";
 
 export type TrustState = {
-  /** The keys of users. Replaced as a whole when the operator changes them. */
+  /** The users' public keys. The whole set is replaced when the operator changes them. */
   keys: KeyRing;
-  /** Short ids of the keys of this server, which all its sealed datagrams carry. */
+  /** The short IDs of this server's cluster keys, which every sealed datagram that it sends carries. */
   accepts: string;
-  /** The run of the program that has answered from an address last. */
+  /** For each address, the replay window of the process that last responded to a challenge from there. */
   readonly runs: Map<Address, Run>;
-  /** One of these addresses is not listed. */
+  /** True if, in mixed mode, a server has authenticated from an address that is not in the peer list. */
   hasNewcomer: boolean;
-  /** Numbers that did not come back yet, by the address to which they were sent; the oldest first. */
+  /** The outstanding challenges, keyed by the address to which they were sent, oldest first. */
   readonly challenges: Map<Address, Challenge>;
-  /** Listed servers that have proved a key, by their listed address. */
+  /** The servers that have authenticated with a cluster key, keyed by their listed address. */
   readonly proved: Map<Address, Proved>;
-  /** Listed servers with datagrams that do not count, by their listed address. */
+  /** The servers whose datagrams we are rejecting, keyed by their listed address. */
   readonly doubted: Map<Address, Doubted>;
-  /** What listed servers have told of their modes, by their listed address. */
+  /** The security mode that each server has reported, keyed by its listed address. */
   readonly modes: Map<Address, ToldMode>;
-  /** When listed servers were last asked for their mode. */
+  /** When each listed server was last queried for its security mode. */
   readonly modeAskedAt: Map<Address, MonoMs>;
-  /** Of these questions those without an answer yet. */
+  /** The number of mode queries in flight. */
   modeAsks: number;
-  /** Each name of the peer list has an address. */
+  /** True if every name in the peer list has resolved to an address. */
   isListWhole: boolean;
-  /** Of a new server that has not said anything in plain yet: until when it waits, once it has read its disks. */
+  /**
+   * Set while a new server must send no plaintext. `until` is the end of that period, which starts after the disk scan.
+   */
   quiet: { until: MonoMs | null } | null;
-  /** Datagrams that unlisted addresses may cause until the next round. */
+  /** The number of responses that we may still send to unlisted addresses in this gossip round. */
   spare: number;
   readonly refused: {
     plain: number;
@@ -45,26 +50,29 @@ export type TrustState = {
   };
 };
 
-/** A count up to `floor` is too old to be looked at, and the ones in `counts` have come, in their order. */
+/**
+ * The replay window of one process. Sequence numbers up to `floor` are too old, and `counts` holds the received ones,
+ * sorted.
+ */
 export type Run = { readonly name: string; floor: number; readonly counts: number[] };
 
 export type Challenge = { readonly number: string; readonly since: MonoMs; sentAt: MonoMs };
 
 export type Proved = {
-  /** The key that its last datagram was sealed with. */
+  /** The cluster key with which the peer sealed its last datagram. */
   uses: KeyId;
-  /** Short ids of the keys that it accepts. */
+  /** The short IDs of the cluster keys that the peer accepts. */
   accepts: string;
   heardAt: MonoMs;
 };
 
 export type ToldMode = {
-  /** Null: its datagrams do not tell it, and its status page has not come yet. */
+  /** The peer's mode, or null if its datagrams do not carry it and its status page has not arrived yet. */
   mode: SecurityMode | null;
-  /** Its datagrams tell it. Of older releases only the status page does. */
+  /** True if the peer's datagrams carry its mode. Older releases report it only on their status page. */
   isTelling: boolean;
   heardAt: MonoMs;
-  /** Since when this server has another mode. */
+  /** Since when the peer's mode has differed from ours. */
   differsSince: UnixMs | null;
 };
 
@@ -73,11 +81,13 @@ export type TrustWaiting = { readonly kind: "mode"; readonly address: Address };
 export type Doubted = {
   readonly since: MonoMs;
   at: MonoMs;
-  /** In plain, or sealed with a key that this server lacks. */
+  /**
+   * Why the datagram was rejected: it was plaintext (`plain`), or sealed with a key that we do not have (`unopened`).
+   */
   why: "plain" | "unopened";
 };
 
-/** Any sender can make up an address. */
+/** Maximum number of responses to unlisted addresses per gossip round, because source addresses can be forged. */
 export const SPARE = 64;
 
 export function createTrust({ keys, follows }: Security): TrustState {
@@ -99,7 +109,7 @@ export function createTrust({ keys, follows }: Security): TrustState {
   };
 }
 
-/** The files of the operator have other keys of users. */
+/** Replaces the users' keys after the operator's key files have changed. */
 export function putKeys(trust: TrustState, keys: KeyRing): void {
   trust.keys = keys;
 }
@@ -108,12 +118,12 @@ export function listResolved(trust: TrustState, isWhole: boolean): void {
   trust.isListWhole = isWhole;
 }
 
-/** The mode for sealed datagrams. */
+/** Returns the mode to announce in sealed datagrams, or null in open mode. */
 export function modeToTell({ mode }: Security): KeyedMode | null {
   return mode === "open" ? null : mode;
 }
 
-/** What a sealed packet has around it. One in plain gets less, in mode `mixed`. */
+/** Returns the overhead in bytes of sealing a packet. The overhead of a plaintext packet in mixed mode is smaller. */
 export function sealBytes({ mode, keys }: Security): number {
   return mode === "open" ? 0 : SEAL_BYTES + envelopeBytes(shortIds(keys));
 }

@@ -1,4 +1,4 @@
-/** The plan of a canary release as a member of messages and states. */
+/** CBOR encoding of a canary plan, as embedded in messages and state files. */
 import { SIGNATURES_MAX } from "./limits.ts";
 import type { Cbor } from "./cbor.ts";
 import type { CanaryPlan, Retreat } from "../canary-plan.ts";
@@ -6,7 +6,7 @@ import type { MachineId } from "../ids.ts";
 import { fromHex, toHex } from "../text.ts";
 import { cborOfSignatures, readImageId, readMembers, readSignatureBytes, readUnsigned } from "./shape.ts";
 
-/** Steps are few, and the servers in them a part of a cluster. */
+/** Limits on the number of steps in a canary plan, and on the total number of servers in them. */
 export const STEPS_MAX = 16;
 export const CANARIES_MAX = 10_000;
 
@@ -26,7 +26,7 @@ export function cborOfPlan({ steps, retreat }: CanaryPlan): Cbor {
   ]);
 }
 
-/** Null without a plan, undefined when it has another shape. */
+/** Decodes a canary plan. Returns null if the field is absent, and undefined if it is malformed. */
 export function readPlan(value: unknown): CanaryPlan | null | undefined {
   if (value === undefined || value === null) return null;
   const members = readMembers(value);
@@ -38,7 +38,7 @@ export function readPlan(value: unknown): CanaryPlan | null | undefined {
   return isWhole && machines.flat().length <= CANARIES_MAX ? { steps: machines, retreat } : undefined;
 }
 
-/** One after the other, without anything between them. */
+/** Decodes a byte string of concatenated 16-byte machine IDs. */
 function readMachines(value: unknown): readonly MachineId[] | null {
   if (!(value instanceof Uint8Array) || value.length % MACHINE_BYTES !== 0) return null;
   return Array.from({ length: value.length / MACHINE_BYTES }, (_, at) =>

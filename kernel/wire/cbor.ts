@@ -1,4 +1,7 @@
-/** CBOR by cbor-x behind the guard. What comes out of `decodeCbor` is `unknown` until one parser has shaped it. */
+/**
+ * CBOR encoding and decoding with the cbor-x library. Input is validated by `guard.ts` first, and decoded values stay
+ * `unknown` until a typed decoder has checked them.
+ */
 import { Encoder, type Options } from "cbor-x/index-no-eval";
 import { assert } from "../assert.ts";
 import { type Result, accepted, refused } from "../result.ts";
@@ -10,13 +13,13 @@ import { closeStrings } from "./open-strings.ts";
 const options: Options & { readonly useTag259ForMaps: boolean } = {
   useRecords: false,
   mapsAsObjects: false,
-  useTag259ForMaps: false, // missing from the package's types
+  useTag259ForMaps: false, // this option is missing from the package's type declarations
   variableMapSize: true,
   tagUint8Array: false,
 };
 const codec = new Encoder(options);
 
-/** What may be encoded: maps keep the order of their entries. */
+/** The values that can be encoded. Maps are written in insertion order. */
 export type Cbor =
   | number
   | boolean
@@ -31,8 +34,8 @@ export function encodeCbor(value: Cbor): Uint8Array<ArrayBuffer> {
 }
 
 /**
- * A value whose last item is a byte string, given with an empty one in its place: the bytes are copied once, which
- * counts for blocks.
+ * Encodes `value`, whose last item must be an empty byte string, with `bytes` in its place. This copies block data only
+ * once.
  */
 export function encodeCborEndingIn(value: Cbor, bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   const before = encodeCbor(value);
@@ -45,7 +48,7 @@ export function encodeCborEndingIn(value: Cbor, bytes: Uint8Array): Uint8Array<A
   return out;
 }
 
-/** A value whose last item is a map, given with an empty one in its place. */
+/** Encodes `value`, whose last item must be an empty map, with the pre-encoded `map` in its place. */
 export function encodeCborEndingInMap(value: Cbor, map: Uint8Array): Uint8Array<ArrayBuffer> {
   const before = encodeCbor(value);
   assert(before.at(-1) === MAP, "the value ends with an empty map");
@@ -55,10 +58,10 @@ export function encodeCborEndingInMap(value: Cbor, map: Uint8Array): Uint8Array<
   return out;
 }
 
-const BYTES = 0x40; // major type 2
-const MAP = 0xa0; // major type 5
+const BYTES = 0x40; // CBOR major type 2 (byte string)
+const MAP = 0xa0; // CBOR major type 5 (map)
 
-/** RFC 8949, section 3: the shortest form of a length. */
+/** Returns the shortest CBOR header for a byte string of this length (RFC 8949, section 3). */
 function headOfBytes(length: number): readonly number[] {
   if (length < 24) return [BYTES + length];
   if (length < 0x100) return [BYTES + 24, length];
@@ -66,7 +69,7 @@ function headOfBytes(length: number): readonly number[] {
   return [BYTES + 26, length >>> 24, (length >>> 16) & 0xff, (length >>> 8) & 0xff, length & 0xff];
 }
 
-/** Whether a number is in it that the codec would write as a float. */
+/** Returns true if `value` contains an integer of 2^32 or more, which cbor-x would encode as a float. */
 function isWide(value: Cbor): boolean {
   if (typeof value === "number") {
     assert(Number.isSafeInteger(value) && value >= 0, "only unsigned integers are sent");
@@ -79,7 +82,9 @@ function isWide(value: Cbor): boolean {
   return false;
 }
 
-/** The codec writes numbers from 2^32 up as floats, unless they are bigints; bigints always take nine bytes. */
+/**
+ * Converts integers of 2^32 or more to bigints, so that they are not encoded as floats. Bigints always take nine bytes.
+ */
 function widened(value: Cbor): unknown {
   if (typeof value === "number") return value > 0xffff_ffff ? BigInt(value) : value;
   if (Array.isArray(value)) return value.map(widened);
@@ -87,7 +92,10 @@ function widened(value: Cbor): unknown {
   return value;
 }
 
-/** Arrays, `Map`s, strings, views of the given bytes, numbers (bigint where eight bytes were used), booleans, null. */
+/**
+ * Validates and decodes CBOR. Maps become `Map`s, byte strings become views of `bytes`, and 8-byte integers become
+ * bigints.
+ */
 export function decodeCbor(
   bytes: Uint8Array,
   trailing: "refuse" | "ignore",
@@ -97,7 +105,7 @@ export function decodeCbor(
   if (!guarded.ok) return guarded;
   let value: unknown;
   try {
-    // A view of its own: the codec leaves a property on what it decodes.
+    // Decode a fresh view, because cbor-x adds a property to the array that it is given.
     const item = bytes.subarray(0, guarded.value.end);
     value = codec.decode(guarded.value.openStrings ? closeStrings(item) : item);
   } catch (error) {
@@ -108,7 +116,10 @@ export function decodeCbor(
     : refused("cbor_duplicate_key");
 }
 
-/** Entries of all maps with different keys: the codec keeps the last of equal text keys, but all equal byte strings. */
+/**
+ * Counts distinct keys in all maps, to detect duplicates. cbor-x merges equal text keys but keeps equal byte string
+ * keys.
+ */
 function distinctEntries(value: unknown): number {
   let sum = 0;
   if (Array.isArray(value)) {

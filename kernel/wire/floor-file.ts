@@ -1,10 +1,12 @@
 /**
- * `NAME.floor` beside the states of a base directory: what was removed there last, and what was published. It outlives
- * the image and its state, so that an old signature, sent again by any client, brings nothing back. 0.6.12 reads only
- * `*.state`.
+ * The format of `NAME.floor`, which protects a path against replayed signatures.
  *
- * Two facts that do not touch each other: of what was removed, it and all smaller versions stay away; of what was
- * published, it is welcome again, and only smaller ones stay away.
+ * The file is stored beside the state files and outlives the image and its state. Ciruela 0.6.12 ignores it, because it
+ * only reads `*.state`. It records two independent limits:
+ *
+ * - The tombstone (`removed`) rejects the removed version and all older ones.
+ * - The high-water mark (`published`) rejects only older versions, so the published version itself may be uploaded
+ *   again.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import type { ImageId } from "../ids.ts";
@@ -13,21 +15,24 @@ import { equalBytes, fromHex } from "../text.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "./cbor.ts";
 import { readBytes, readImageId, readMembers, readUnsigned } from "./shape.ts";
 
-/** A version at a path. `timestamp` in milliseconds since 1970. */
+/** Identifies a version by its image and its signing time (Unix time in ms). */
 export type Floor = { readonly timestamp: number; readonly image: ImageId };
-/** `removing`: decided, and perhaps not done. Afterwards a state below the floor is of a 0.6.12 that ran here. */
+/**
+ * A tombstone. `removing` means that the removal may be incomplete; without it, an older state file was written by
+ * 0.6.12.
+ */
 export type RemovedFloor = Floor & { readonly removing: boolean };
-/** At least one of the first two. */
+/** The contents of a floor file. At least one of `removed` and `published` is set. */
 export type FloorFile = {
   readonly removed: RemovedFloor | null;
   readonly published: Floor | null;
-  /** Modification time of the folder that was committed last, in seconds: another one has another. Null: not known. */
+  /** Modification time (in seconds) of the last committed directory, for detecting a swapped one. Null if unknown. */
   readonly treeTime: number | null;
 };
 
-const CHECK_BYTES = 16; // against damage, not against people
+const CHECK_BYTES = 16; // the checksum detects corruption, not tampering
 
-/** What says nothing of a publication is as it was before there were any. */
+/** Encodes a floor file. Absent values are omitted, so a file with only a tombstone is readable by older releases. */
 export function encodeFloor(floor: FloorFile): Uint8Array<ArrayBuffer> {
   const { removed, published, treeTime } = floor;
   const members = new Map<string, Cbor>();
@@ -44,7 +49,7 @@ export function encodeFloor(floor: FloorFile): Uint8Array<ArrayBuffer> {
   return encodeCbor(members.set("check", checkOf(removed, published)));
 }
 
-/** Whole, of the right shape, and undamaged; further members are ignored. */
+/** Decodes a floor file and verifies its checksum. Unknown fields are ignored. */
 export function decodeFloor(bytes: Uint8Array): Result<FloorFile, "floor_invalid"> {
   const decoded = decodeCbor(bytes, "refuse");
   if (!decoded.ok) return refused("floor_invalid", decoded.code);
@@ -56,7 +61,7 @@ export function decodeFloor(bytes: Uint8Array): Result<FloorFile, "floor_invalid
   const removed = version === null || typeof removing !== "boolean" ? null : { ...version, removing };
   if ((removed === null && published === null) || check === null)
     return refused("floor_invalid", "not an image with a timestamp and a check");
-  // Half of a fact is no fact, and then the check, which is of all of them, does not hold.
+  // An incomplete tombstone or high-water mark was decoded as null above, so it also fails the checksum.
   if (!equalBytes(check, checkOf(removed, published))) return refused("floor_invalid", "damaged");
   return accepted({ removed, published, treeTime: readUnsigned(members?.get("tree_time")) });
 }
@@ -66,7 +71,7 @@ function readFloor(time: unknown, id: unknown): Floor | null {
   return timestamp === null || image === null ? null : { timestamp, image };
 }
 
-/** Not of the time of a tree: a wrong one costs no more than a reading of it. */
+/** Computes the checksum. It excludes `treeTime`, because a wrong value only causes the tree to be read again. */
 function checkOf(removed: RemovedFloor | null, published: Floor | null): Uint8Array {
   const facts: Cbor[] = [];
   if (removed !== null) facts.push(removed.timestamp, fromHex(removed.image), removed.removing);

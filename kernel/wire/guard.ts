@@ -1,8 +1,9 @@
 /**
- * The structural guard in front of the CBOR decoder: one pass over the bytes that builds nothing. It refuses what our
- * decoder would turn into work, memory or surprise (tags, big numbers, floats, deep nesting, lengths that are not
- * there) and lets through what 0.6.12 sends and tolerates: any member order, byte-string keys, non-shortest integers,
- * indefinite lengths.
+ * Validates the structure of untrusted CBOR in one allocation-free pass, before it reaches the decoder.
+ *
+ * It rejects anything that could cost the decoder excessive time or memory, or produce unexpected types: tags, big
+ * numbers, floats, deep nesting, and lengths that exceed the input. It accepts everything that ciruela 0.6.12 sends or
+ * tolerates: any field order, byte string keys, non-minimal integers and indefinite lengths.
  *
  * Source: RFC 8949.
  */
@@ -10,11 +11,12 @@ import { type Result, accepted, refused } from "../result.ts";
 import { CBOR_DEPTH_MAX } from "./limits.ts";
 
 export type CborRefusal =
-  | "cbor_malformed" // a head that CBOR does not have, or a kind of value that no message has
-  | "cbor_truncated" // a length that is longer than what is left
+  | "cbor_malformed" // an invalid header, or a type that no message uses
+  | "cbor_truncated" // a declared length exceeds the remaining input
   | "cbor_too_deep"
   | "cbor_too_many_items"
-  | "cbor_bad_utf8" // or a byte order mark in front, which our decoder drops from a long text: another name would be read
+  // Also covers a leading byte order mark, which the decoder would strip from a long string and so change a name.
+  | "cbor_bad_utf8"
   | "cbor_duplicate_key"
   | "cbor_trailing";
 
@@ -28,17 +30,15 @@ const BREAK = 0xff;
 const INDEFINITE = 31;
 
 export type Guarded = {
-  /** Bytes of the first item. */
+  /** The offset at which the first top-level item ends. */
   readonly end: number;
-  /** Entries of all maps together, so that a decoder that swallows equal keys is found out. */
+  /** Total number of entries in all maps. Comparing it with the decoded value reveals duplicate keys. */
   readonly mapEntries: number;
-  /** There are strings of open length, which the codec cannot read. */
+  /** True if the input has indefinite-length strings, which cbor-x cannot decode. */
   readonly openStrings: boolean;
 };
 
-/**
- * Refuses with the first trouble met. Linear in the length of the input, without allocation.
- */
+/** Validates CBOR and returns the first error found. Runs in linear time and does not allocate. */
 export function guardCbor(
   bytes: Uint8Array,
   trailing: "refuse" | "ignore",
@@ -60,7 +60,7 @@ type Walk = {
   openStrings: boolean;
 };
 
-/** Recursion is bounded by `depth`, not by the input. */
+/** Validates and skips one item. `depth` limits the recursion, whatever the input. */
 function skipItem(walk: Walk, depth: number): CborRefusal | null {
   const { bytes } = walk;
   if (depth === 0) return "cbor_too_deep";
@@ -71,7 +71,8 @@ function skipItem(walk: Walk, depth: number): CborRefusal | null {
   const info = head & 31;
   if (major === MAJOR_SIMPLE) {
     walk.at += 1;
-    return head === 0xf4 || head === 0xf5 || head === 0xf6 ? null : "cbor_malformed"; // false, true, null
+    // The only simple values allowed are false, true and null.
+    return head === 0xf4 || head === 0xf5 || head === 0xf6 ? null : "cbor_malformed";
   }
   if (
     major !== MAJOR_UNSIGNED &&
@@ -80,7 +81,7 @@ function skipItem(walk: Walk, depth: number): CborRefusal | null {
     major !== MAJOR_ARRAY &&
     major !== MAJOR_MAP
   ) {
-    return "cbor_malformed"; // negative numbers and tags
+    return "cbor_malformed"; // negative integers and tags are not allowed
   }
   if (info === INDEFINITE)
     return major === MAJOR_UNSIGNED ? "cbor_malformed" : skipIndefinite(walk, major, depth);
@@ -95,7 +96,7 @@ function skipItem(walk: Walk, depth: number): CborRefusal | null {
     if (major !== MAJOR_TEXT) return null;
     return isMarked(bytes, start, walk.at) || !isUtf8(bytes, start, walk.at) ? "cbor_bad_utf8" : null;
   }
-  // Every item needs a byte at least, so a count that is not there is refused before it is walked.
+  // Every item takes at least one byte, so reject an impossible count before iterating over it.
   if (length > left || (major === MAJOR_MAP && length * 2 > left)) return "cbor_truncated";
   if (major === MAJOR_MAP) walk.mapEntries += length;
   for (let each = major === MAJOR_MAP ? length * 2 : length; each > 0; each--) {
@@ -123,7 +124,7 @@ function skipIndefinite(walk: Walk, major: number, depth: number): CborRefusal |
   }
 }
 
-/** Moves behind the head and returns its argument, or null when it is cut, reserved or above 2^53 - 1. */
+/** Consumes an item's header and returns its argument, or null if the header is truncated or uses a reserved value. */
 function readArgument(walk: Walk, info: number): number | null {
   const { bytes } = walk;
   if (info < 24) {
@@ -136,7 +137,8 @@ function readArgument(walk: Walk, info: number): number | null {
   let value = 0;
   for (let byte = 1; byte <= size; byte++) value = value * 256 + (bytes[walk.at + byte] ?? 0);
   walk.at += 1 + size;
-  // A number above 2^53 is legal CBOR and no length; the shape parser refuses it as a number.
+  // A value above 2^53 loses precision, but is rejected later: as a length by the caller, or as a number by
+  // `readUnsigned`.
   return value;
 }
 
@@ -144,7 +146,10 @@ function isMarked(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start > 2 && bytes[start] === 0xef && bytes[start + 1] === 0xbb && bytes[start + 2] === 0xbf;
 }
 
-/** Well-formed UTF-8: no overlong form, no surrogate, nothing above U+10FFFF (RFC 3629, section 4). */
+/**
+ * Returns true for well-formed UTF-8: no overlong encodings, surrogates or code points above U+10FFFF (RFC 3629,
+ * section 4).
+ */
 function isUtf8(bytes: Uint8Array, start: number, end: number): boolean {
   for (let at = start; at < end; ) {
     const lead = bytes[at++] ?? 0;

@@ -1,6 +1,8 @@
 /**
- * `hooks/KEY/.../NAME.hook` in the database: hooks that are owed to versions at a path, and the version that a check has refused.
- * It is written before that version can be seen, and goes when nothing is left to say.
+ * The format of `hooks/KEY/.../NAME.hook` in the database, which persists the hook state of one path: its pending
+ * `after` hooks, and the versions that a hook has rejected or failed on.
+ *
+ * The file is written before the version becomes visible, and deleted when it becomes empty.
  */
 import type { ImageId, VPath } from "../ids.ts";
 import { type Cbor, decodeCbor, encodeCbor } from "./cbor.ts";
@@ -9,15 +11,18 @@ import { fromHex } from "../text.ts";
 import { readImageId, readMembers, readText, readUnsigned } from "./shape.ts";
 
 export type HookMark = {
-  /** Versions whose `after` hook has not ended, oldest first. */
+  /** Versions whose `after` hook is still pending, oldest first. The file format calls them `owed`. */
   readonly owed: readonly Owed[];
   readonly refused: Trouble | null;
-  /** The version that is here, and whose `after` hook has failed. */
+  /** The committed version, if its `after` hook failed. */
   readonly failed: Trouble | null;
 };
-/** `why`: what the operator is told, also after a restart. Older releases have not written it. */
+/** A version on which a hook failed. `why` is the message for the operator, which older releases did not store. */
 export type Trouble = Floor & { readonly why?: string };
-/** `old`: the image that it replaces; if the command has not run for that, the one before. */
+/**
+ * A version whose `after` hook is pending. `old` is the image it replaced, or an earlier one if that image's hook never
+ * ran.
+ */
 export type Owed = Floor & { readonly old: ImageId | null };
 
 export type MarkAt = { readonly path: VPath; readonly mark: HookMark };
@@ -46,7 +51,7 @@ export function encodeMark({ owed, refused, failed }: HookMark): Uint8Array<Arra
   );
 }
 
-/** What cannot be read says nothing. */
+/** Decodes a hook state file. Anything unreadable is treated as absent. */
 export function decodeMark(bytes: Uint8Array): HookMark {
   const decoded = decodeCbor(bytes, "refuse");
   const members = decoded.ok ? readMembers(decoded.value) : null;

@@ -1,4 +1,4 @@
-/** What hooks have said, as a member of receipts and of gossip. */
+/** CBOR encoding of hook results, as embedded in receipts and gossip messages. */
 import { byEvent, HOOK_EVENTS, wordsOfEvent } from "../hook-events.ts";
 import type { HookReport } from "../hook-report.ts";
 import { utf8Decode, utf8Encode } from "../text.ts";
@@ -12,12 +12,12 @@ export function cborOfHooks(report: HookReport): Cbor {
   );
 }
 
-/** A copy, since a part that V8 cuts out of a text keeps the whole of it. */
+/** Returns the end of a hook's output as a copy, because a V8 substring would keep the whole string alive. */
 function endOf(text: string): string {
   return utf8Decode(utf8Encode(text.slice(-HOOK_OUTPUT_LENGTH_MAX))) ?? "";
 }
 
-/** Null without it, and where it says nothing that is known. */
+/** Decodes a hook report, or returns null if it is absent or not a map. Unknown outcomes are decoded as null. */
 export function readHooks(value: unknown): HookReport | null {
   const members = readMembers(value);
   if (members === null) return null;

@@ -1,6 +1,8 @@
 /**
- * The optional `details` field that accompanies `hosts` in a response. `hosts` has only the names from peers.txt, which do not
- * identify a server when several share a DNS name, and have no port, which a client behind a tunnel cannot infer.
+ * CBOR encoding of the optional `details` field, which accompanies `hosts` in a response.
+ *
+ * `hosts` only has the names from `peers.txt`. A name does not identify a server when several share it in DNS, and it
+ * has no port, which a client behind a tunnel cannot infer.
  */
 import type { MachineId } from "../ids.ts";
 import { fromHex } from "../text.ts";
@@ -10,7 +12,7 @@ import { readHosts, readMachineId, readMembers, readUnsigned } from "./shape.ts"
 
 const PORT_MAX = 65_535;
 
-/** The field is advisory, so a malformed one is treated as absent. */
+/** Decodes the `details` field. It is only advisory, so a malformed value is treated as absent. */
 export function readHostDetails(value: unknown): { readonly details?: HostDetails } {
   const fields = readMembers(value);
   if (fields === null) return {};

@@ -1,8 +1,10 @@
 /**
- * The bytes of a long listing, as `encodeListing` writes them, changed entry by entry. The digest of 0.6.12 is of all these bytes, but
- * hashing them takes a thirtieth of the time that encoding them does.
+ * An encoded listing that can be updated one entry at a time, and always matches the output of `encodeListing`.
  *
- *   | room for the head | entry | entry | ... | room to grow |
+ * The digest defined by ciruela 0.6.12 covers all these bytes, but hashing them is 30 times faster than encoding them
+ * again.
+ *
+ *   | space for the header | entry | entry | ... | spare capacity |
  */
 import { compareText, equalBytes } from "../text.ts";
 import type { Listing, SignedState } from "./signed-state.ts";
@@ -10,16 +12,16 @@ import { encodeListing, HEAD_BYTES_MAX, headOfListing } from "./state-file.ts";
 
 export type KeptListing = {
   bytes: Uint8Array;
-  /** Sorted. */
+  /** The names of the entries, sorted. */
   readonly names: string[];
-  /** The offset of each entry, and then that of the end. */
+  /** The start offset of each entry, plus a final end offset. */
   readonly starts: number[];
 };
 
-/** Bytes grow by this part, so that few changes copy all of them. */
+/** Fraction of spare capacity to allocate, so that most insertions do not need a larger buffer. */
 const ROOM_PART = 1 / 8;
 
-/** @param listing  sorted by name */
+/** Encodes a listing for incremental updates. `listing` must be sorted by name. */
 export function keepListing(listing: Listing): KeptListing {
   const starts: number[] = [];
   const encoded = encodeListing(listing, starts);
@@ -30,7 +32,7 @@ export function keepListing(listing: Listing): KeptListing {
   return { bytes, names: listing.map(([name]) => name), starts: starts.map((start) => start + shift) };
 }
 
-/** Puts an entry in, or takes it out with null. False when the bytes stay as they were. */
+/** Inserts or replaces an entry, or deletes it if `state` is null. Returns false if the bytes did not change. */
 export function putListed(kept: KeptListing, name: string, state: SignedState | null): boolean {
   const { names, starts } = kept;
   const at = placeOf(names, name);
@@ -58,7 +60,7 @@ export function putListed(kept: KeptListing, name: string, state: SignedState | 
   return true;
 }
 
-/** No copy: the next `putListed` changes them. */
+/** Returns the encoded listing as a view, which the next call to `putListed` modifies. */
 export function bytesOfKept({ bytes, names, starts }: KeptListing): Uint8Array {
   const head = headOfListing(names.length);
   bytes.set(head, HEAD_BYTES_MAX - head.length);
@@ -69,7 +71,7 @@ function withRoom(length: number): Uint8Array {
   return new Uint8Array(Math.ceil(length * (1 + ROOM_PART)));
 }
 
-/** Of the first name that is not smaller. */
+/** Binary search: returns the position of the first name that does not sort before `name`. */
 function placeOf(names: readonly string[], name: string): number {
   let [low, high] = [0, names.length];
   while (low < high) {

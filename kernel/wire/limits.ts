@@ -1,48 +1,53 @@
-/** Bounds of what comes from the network, each with its unit and reason. */
+/** Size limits for data received from the network, which is untrusted. */
 
-/** Largest frame, that of 0.6.12: an index of about a million small files, or of 50 GB. */
+/**
+ * Maximum frame size, the same as in ciruela 0.6.12. It fits the index of about a million small files, or of 50 GB of
+ * data.
+ */
 export const FRAME_BYTES_MAX = 101 * 1024 * 1024;
-/** Text of an index that fits into one, with what stands around it. */
+/** Maximum size of an index that fits into one frame, allowing for the rest of the message. */
 export const INDEX_FRAME_BYTES_MAX = FRAME_BYTES_MAX - 1024;
-/** What we receive in one datagram: 0.6.12 packs without a limit, IPv4 ends here. */
+/** Maximum size of a received datagram. This is the IPv4 limit, because ciruela 0.6.12 does not limit its packets. */
 export const PACKET_RECEIVE_BYTES_MAX = 65_507;
-/** Nested containers; the deepest message of the protocol, a packet with progress, has 6. */
+/** Maximum CBOR nesting depth. The deepest valid message, a gossip packet with download progress, has 6 levels. */
 export const CBOR_DEPTH_MAX = 16;
-/** Items of one message that the codec reads, which listings are not; walking as many takes 20 ms. */
+/** Maximum CBOR items per message, which take 20 ms to validate. Listings have their own decoder and are exempt. */
 export const CBOR_ITEMS_MAX = 100_000;
-/** The same of a request or notification: an upload with all its signatures has 60. Any client may send them. */
+/** Maximum CBOR items in a request or notification, which any client can send. The largest valid upload has 60. */
 export const REQUEST_ITEMS_MAX = 1_000;
-/** The same of a datagram: as many paths of eight bytes as fit. Its sender may be made up. */
+/** Maximum CBOR items in a datagram, whose sender may be spoofed. Enough for a datagram full of 8-byte paths. */
 export const PACKET_ITEMS_MAX = 8_192;
-/** Signatures of one state: as many keys as an upload is signed with. */
+/** Maximum number of signatures on an upload or a stored version, one per signing key. */
 export const SIGNATURES_MAX = 16;
-/** The unit in which windows, credit and requests count: a "large block". How long the blocks of an image are, its index says. */
+/**
+ * The nominal block size in which windows, credit and requests are counted. An image's real block size is in its index.
+ */
 export const CREDIT_UNIT_BYTES = 32 * 1024;
-/** Blocks of one question: their files are written by one request of the disk, which others wait for. */
+/** Maximum blocks per request. They are written by a single disk request, which delays all others. */
 export const BLOCKS_ASKED_MAX = 64;
-/** Bytes of its answer: eight large blocks, which a line of a megabit carries in two seconds. */
+/** Maximum block data per response: eight full blocks, which take two seconds on a 1 Mbit/s link. */
 export const BLOCKS_ANSWER_BYTES_MAX = 256 * 1024;
-/** The same with the feature `long-answers`: 32 large blocks, which a line of a gigabit carries in 8 ms. */
+/** Maximum block data per response with the `long-answers` feature: 32 full blocks, or 8 ms at 1 Gbit/s. */
 export const LONG_ANSWER_BYTES_MAX = 1024 * 1024;
-/** Blocks whose sums are one answer, of 64 KiB: 256 MiB of a file, which a client reads in less than a second. */
+/** Blocks per `GetSums` response (64 KiB). This covers 256 MiB of a file, which a client reads in under a second. */
 export const SUMS_BLOCKS = 8_192;
-/** Entries whose times are one answer, of 256 KiB: a server looks at as many files in about a quarter of a second. */
+/** Entries per `GetTimes` response (256 KiB). A server can stat this many files in about a quarter of a second. */
 export const TIMES_ENTRIES = 32_768;
-/** Of an index that a client sends with its upload; servers request longer ones. */
+/** Maximum size of an index that a client pushes with its upload. Servers request larger ones themselves. */
 export const INDEX_SENT_BYTES_MAX = 64 * 1024;
-/** Servers among which a client divides its work. */
+/** Maximum number of servers among which a client splits an upload. */
 export const PARTS_MAX = 64;
-/** Entries of any list or map of a message, but for a listing. */
+/** Maximum number of entries in any list or map of a message, except a listing. */
 export const ENTRIES_MAX = 10_000;
-/** Images of one base directory. A listing is one message, so a server with more images could not send it. */
+/** Maximum number of images in a listing, and so in a base directory, because a listing is sent as one message. */
 export const LISTING_ENTRIES_MAX = 100_000;
-/** The same in bytes: names as long as a disk takes and one signature each, or names of usual length and three. */
+/** Maximum size of a listing: enough for maximum-length names with one signature each, or typical names with three. */
 export const LISTING_BYTES_MAX = LISTING_ENTRIES_MAX * 400;
-/** Free text from outside that is kept for a log line. */
+/** Maximum length of untrusted free text that we keep for logging. */
 export const TEXT_LENGTH_MAX = 256;
 /** Maximum length of the explanation in an `AbortedImage`, which may name a file. */
 export const DETAIL_LENGTH_MAX = 1_024;
-/** The last lines of what a hook has printed. */
+/** Maximum length of the end of a hook's output that is included in a report. */
 export const HOOK_OUTPUT_LENGTH_MAX = 1_000;
-/** Timestamps are numbers: exact up to here, some 285,000 years. */
+/** Maximum timestamp: the largest exact JavaScript integer, which is about 285,000 years in milliseconds. */
 export const TIMESTAMP_MAX = Number.MAX_SAFE_INTEGER;

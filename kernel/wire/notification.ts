@@ -1,4 +1,7 @@
-/** Notifications and their members: receipts and uploads as 0.6.12 has them, and those of `follow`. */
+/**
+ * CBOR encoding of notifications: the image announcements and receipts of ciruela 0.6.12, and the messages of the
+ * `follow` feature.
+ */
 import { unreachable } from "../assert.ts";
 import { BLOCKS_MAX } from "../index/limits.ts";
 import { fromHex } from "../text.ts";
@@ -73,7 +76,7 @@ export function readNotification(type: string, members: Members): Notification |
   };
 }
 
-/** Null without the member, undefined when it is invalid. */
+/** Decodes a server's share of an upload. Returns null if the field is absent, and undefined if it is invalid. */
 function readPart(members: Members): Part | null | undefined {
   if (!members.has("part")) return null;
   const part = readUnsigned(members.get("part"));

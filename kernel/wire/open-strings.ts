@@ -1,18 +1,20 @@
 /**
- * Strings of open length, which 0.6.12 reads and our codec does not: rewritten with a declared length. Only for bytes
- * that have passed the guard, which says that there are any. The protocol's own senders never write them.
+ * Rewrites indefinite-length CBOR strings with a definite length. Ciruela 0.6.12 accepts them but cbor-x does not, and
+ * neither implementation sends them.
+ *
+ * Only call this on input that the validator (`guard.ts`) has accepted and found to contain such strings.
  */
 import { assert } from "../assert.ts";
 
 export function closeStrings(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
-  // The shortest open string takes 2 bytes and becomes a head of 5.
+  // In the worst case, a 2-byte empty indefinite-length string grows to a 5-byte header.
   const out = new Uint8Array(Math.ceil(bytes.length * 2.5));
   let end = 0;
   const copy = (from: number, to: number): void => {
     out.set(bytes.subarray(from, to), end);
     end += to - from;
   };
-  // Containers need no stack: their heads and breaks are copied as they come.
+  // No stack is needed, because the headers and break codes of arrays and maps are copied unchanged.
   for (let at = 0; at < bytes.length; ) {
     const head = bytes[at] ?? 0;
     if (head !== 0x5f && head !== 0x7f) {
@@ -32,19 +34,19 @@ export function closeStrings(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
   return out.slice(0, end);
 }
 
-/** Behind the head of the token at `at`. */
+/** Returns the offset just after the header of the token at `at`. */
 function contentOf(bytes: Uint8Array, at: number): number {
   const info = (bytes[at] ?? 0) & 31;
   return at + 1 + (info < 24 || info === 31 ? 0 : 1 << (info - 24));
 }
 
-/** Behind a head, and behind the content of a string of declared length. */
+/** Returns the offset just after a token: after its header, or after its content for a definite-length string. */
 function endOfToken(bytes: Uint8Array, at: number): number {
   const major = (bytes[at] ?? 0) >> 5;
   const content = contentOf(bytes, at);
   if (major !== 2 && major !== 3) return content;
   let length = content - at === 1 ? (bytes[at] ?? 0) & 31 : 0;
   for (let byte = at + 1; byte < content; byte++) length = length * 256 + (bytes[byte] ?? 0);
-  assert(content + length <= bytes.length, "the guard has compared every length with what is left");
+  assert(content + length <= bytes.length, "the validator has checked that every length fits the input");
   return content + length;
 }

@@ -1,6 +1,8 @@
 /**
- * Packets that differ in their head alone from one that was read before. All servers at rest send the same, so that of a
- * thousand packets one is decoded. Anything that looks otherwise is for `decodePacket`, whose answers these are.
+ * Caches decoded gossip packets by their content after the header.
+ *
+ * All idle servers send the same message, so only one packet in a thousand needs decoding. Packets with any other
+ * layout go to `decodePacket`, and the cache must always return the same result as that function.
  *
  *   (a3 .. a5) "machine_id" 50 ID "your_config" (f6 | 58 20 DIGEST) | "message" [...] ("features" TEXT) ("zone" TEXT)
  *                             head                                  |  tail
@@ -24,12 +26,12 @@ const CONFIG_AT = MACHINE_AT + MACHINE_BYTES;
 const VALUE_AT = CONFIG_AT + CONFIG.length;
 const DIGEST_AT = VALUE_AT + DIGEST.length;
 
-const FAMILIAR_MAX = 128; // at most 180 KB
+const FAMILIAR_MAX = 128; // limits the cached bytes to 180 KB
 const TAIL_BYTES_MAX = 1_400;
 
 /**
- * What was read, with all bytes behind the heads and the number of members, by the sum of these bytes; the first to come is the
- * first to go.
+ * Decoded packets with their tail bytes and field count, keyed by a hash of the tail. The oldest entry is evicted
+ * first.
  */
 const familiar = new Map<
   number,
@@ -41,9 +43,9 @@ const familiar = new Map<
 >();
 
 /**
- * The same as `decodePacket`, and often the same objects.
+ * Decodes a packet like `decodePacket`, but may return objects that are shared with earlier results.
  *
- * @param machine  the machine that is expected there, and `config`, its expected digest: texts that need not be made again
+ * @param machine  the expected sender; this string and `config`, the expected digest, are reused if they match
  */
 export function readPacket(
   bytes: Uint8Array,
@@ -72,13 +74,13 @@ export function readPacket(
     ...(zone === undefined ? {} : { zone }),
   };
   const members = MAP_OF_3 + Object.keys(offered).length;
-  if (bytes[0] !== members) return decoded; // it says something else, and to us alone
-  dropOldest(familiar, FAMILIAR_MAX - 1); // room for one more
+  if (bytes[0] !== members) return decoded; // do not cache a packet with extra fields, which are meant only for us
+  dropOldest(familiar, FAMILIAR_MAX - 1); // make space for the new entry
   familiar.set(sum, { members, tail: bytes.slice(from), said: { message, ...offered } });
   return decoded;
 }
 
-/** Where the message begins behind a head of the usual form; null behind another one. */
+/** Returns the offset of the message after a standard packet header, or null if the header has any other layout. */
 function tailOf(bytes: Uint8Array): number | null {
   const members = bytes[0] ?? 0;
   if (members < MAP_OF_3 || members > MAP_OF_5) return null;
@@ -93,14 +95,14 @@ function isAt(part: Uint8Array, bytes: Uint8Array, from: number): boolean {
   return true;
 }
 
-/** Of all bytes from there on. Any sender can make two with the same sum: it finds, and proves nothing. */
+/** Hashes the bytes from `from` onwards. Collisions are easy to forge, so callers must still compare the bytes. */
 export function sumFrom(bytes: Uint8Array, from: number): number {
   let sum = bytes.length - from;
   for (let at = from; at < bytes.length; at++) sum = Math.imul(sum ^ (bytes[at] as number), 0x01000193);
   return sum;
 }
 
-/** The hex digits of some bytes: the expected text itself where it is the same. */
+/** Encodes bytes as hex, returning the `expected` string without allocating if it matches. */
 function hexAt(bytes: Uint8Array, from: number, count: number, expected: string | null): string {
   if (expected !== null && spells(expected, bytes, from, count)) return expected;
   return toHex(bytes.subarray(from, from + count));
@@ -115,7 +117,7 @@ function spells(text: string, bytes: Uint8Array, from: number, count: number): b
   return true;
 }
 
-/** The code of a lowercase hex digit. */
+/** Returns the ASCII code of the lowercase hex digit for a value below 16. */
 function digit(value: number): number {
   return value < 10 ? 0x30 + value : 0x57 + value;
 }

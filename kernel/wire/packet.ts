@@ -1,7 +1,9 @@
 /**
- * Gossip packets: one CBOR map a datagram. An entry that we cannot use (a path that is not in normal form, an id of
- * another length) is dropped alone; a packet of another shape is refused whole.
- * The format is that of 0.6.12: `test/vectors/gossip.json`.
+ * Encodes and decodes gossip packets. Each datagram is one CBOR map in the format of ciruela 0.6.12 (see
+ * `test/vectors/gossip.json`).
+ *
+ * An invalid entry, such as a path that is not normalised or an ID of the wrong length, is dropped on its own. A packet
+ * with the wrong structure is rejected entirely.
  */
 import { unreachable } from "../assert.ts";
 import type { Features } from "../features/feature.ts";
@@ -26,16 +28,16 @@ import {
   short,
 } from "./shape.ts";
 
-/** Of a progress mask: bits 0 to 14 are slices that are whole, bit 15 is the index. */
+/** In a progress mask, bits 0 to 14 mark the complete fifteenths of an image, and bit 15 marks its index. */
 export const MASK_INDEX = 0x8000;
 export const MASK_WHOLE = 0xffff;
 
-/** A download as its server reports it. */
+/** The progress of one download, as gossiped by the server that runs it. */
 export type Progress = {
   readonly image: ImageId;
-  /** Bits 0 to 14: slices complete; bit 15: the index is there. */
+  /** Progress mask: bits 0 to 14 mark the complete slices of the image, and bit 15 means that the index has arrived. */
   readonly mask: number;
-  /** A client that has the image is connected there. */
+  /** True if a client that has the image is connected to that server. */
   readonly source: boolean;
   readonly stalled: boolean;
 };
@@ -66,25 +68,27 @@ export type GossipMessage =
       readonly type: "Complete";
       readonly path: VPath;
       readonly image: ImageId;
-      /** What hooks have said there; absent without them, and from older releases. */
+      /** The sender's hook results. Absent if it has no hooks or runs an older release. */
       readonly hooks?: HookReport;
-      /** Of the signature under which the command `after` has failed; absent otherwise, and from older releases. */
+      /** The timestamp of the version, if its `after` hook failed. Older releases never send it. */
       readonly timestamp?: number;
     }
-  /** Hooks have kept an image out, or have failed before it went: only to servers that speak `hooks`. */
+  /**
+   * A hook rejected an image, or failed on one that has since been replaced. Only sent to servers that support `hooks`.
+   */
   | {
       readonly type: "Refused";
       readonly path: VPath;
       readonly image: ImageId;
-      /** Of the version that was refused; null from older releases. */
+      /** The timestamp of the rejected version, or null if the sender runs an older release. */
       readonly timestamp: number | null;
-      /** Older releases have told `check_refused` alone. */
+      /** The reason code. Older releases do not send one, which means `check_refused`. */
       readonly reason: string;
       readonly hooks: HookReport;
     }
   /**
-   * How far a version is that some servers try first: only to servers that speak `canary`. `done`: a bit for each machine of its
-   * plan, in order. `over`: it is everywhere. `failed`: the server that has had trouble.
+   * The progress of a canary release. Only sent to servers that support `canary`. `done` has one bit per machine in the
+   * plan, in order. `over` means that the version is on all servers, and `failed` names the server on which it failed.
    */
   | {
       readonly type: "Canary";
@@ -100,17 +104,26 @@ export type GossipMessage =
 
 export type Packet = {
   readonly machine: MachineId;
-  /** What the sender believes our config list's digest to be. */
+  /** The sender's copy of the digest of the receiver's config list, so that the receiver can tell if it is stale. */
   readonly yourConfig: Digest | null;
   readonly message: GossipMessage;
-  /** A number for the server at the receiving address, and numbers that the sender has received: 0.6.12 has neither. */
+  /**
+   * A challenge nonce (`ask`) and echoed nonces (`answers`) for verifying address aliases. Ciruela 0.6.12 sends
+   * neither.
+   */
   readonly ask?: string;
   readonly answers?: readonly string[];
-  /** Digest of the sender's config list, which is too long for a packet: it is on its page `/configs/`. */
+  /**
+   * Digest of the sender's config list, sent if the list is too long for a packet. The list is available at
+   * `/configs/`.
+   */
   readonly config?: Digest;
-  /** Of `BaseDirs`: what the sender speaks beyond 0.6.12, written as in its handshakes; absent when that is nothing. */
+  /**
+   * The sender's protocol features, in the format of the handshake header. Only sent with `BaseDirs`, and omitted if
+   * empty.
+   */
   readonly features?: Features;
-  /** Of `BaseDirs`: the zone of the sender. */
+  /** The sender's zone. Only sent with `BaseDirs`. */
   readonly zone?: string;
 };
 
@@ -226,7 +239,7 @@ function readMessage(type: string, body: Members): GossipMessage | PacketRefusal
   }
 }
 
-/** All five members are required. */
+/** Decodes a `BaseDirs` message. Returns null unless all five of its fields are present. */
 function readBaseDirs(body: Members): BaseDirs | null {
   const downloads = readMembers(body.get("in_progress"));
   const watching = readPaths(body.get("watching"));

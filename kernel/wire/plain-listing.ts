@@ -1,7 +1,9 @@
 /**
- * Answers with a listing, in the form in which servers write them, read image by image: one of a hundred thousand has a
- * million items. The codec would take seconds for it, and memory without measure, and any server can send one. Anything that
- * looks otherwise is for the codec and its bounds, which gives the same listing or none.
+ * A fast, streaming decoder for listing responses in the canonical form that servers send.
+ *
+ * A listing of 100,000 images has a million CBOR items, on which the generic decoder would spend seconds and unbounded
+ * memory, and any server can send one. A response in any other form falls back to the generic decoder, which either
+ * returns the same listing or rejects it under its item limit.
  *
  *   84 02 6a "GetBaseDir" ID a3 "config_hash" 58 20 HASH "keep_list_hash" 58 20 HASH "dirs" | MAP
  *                                         head                                             | listing
@@ -22,7 +24,7 @@ import {
   UNSIGNED,
 } from "./state-file.ts";
 
-/** `head`: the same message with no image. */
+/** A decoded listing. `head` is the same response with an empty listing, for the generic decoder to parse. */
 export type PlainListing = { readonly head: Uint8Array; readonly listing: Listing };
 
 type Walk = { readonly bytes: Uint8Array; at: number };
@@ -33,7 +35,7 @@ const HASHES_BYTES = 1 + "_config_hash".length + "_keep_list_hash".length + 2 * 
 const PAIR = 0x82;
 const SIGNATURE_BYTES = 64;
 
-/** Null when it is none, or in another form. */
+/** Decodes a listing response. Returns null if the frame is not one, or is not in canonical form. */
 export function readPlainListing(bytes: Uint8Array): PlainListing | null {
   const walk: Walk = { bytes, at: 0 };
   if (!skip(walk, START) || readHead(walk, UNSIGNED) === null) return null;
@@ -47,7 +49,7 @@ export function readPlainListing(bytes: Uint8Array): PlainListing | null {
   for (let each = 0; each < count; each++) {
     const name = readName(walk);
     const state = name === null ? null : readState(walk);
-    // In order, so that none is there twice.
+    // Require strictly ascending names, which also rules out duplicates.
     if (name === null || state === null || compareText(before, name) >= 0) return null;
     listing.push([name, state]);
     before = name;
@@ -55,7 +57,10 @@ export function readPlainListing(bytes: Uint8Array): PlainListing | null {
   return walk.at === bytes.length ? { head, listing } : null;
 }
 
-/** The question that a listing answers, whatever comes behind it. */
+/**
+ * Returns the request ID of a listing response, even if the rest of the frame is invalid. Returns null for other
+ * frames.
+ */
 export function listingAsked(bytes: Uint8Array): number | null {
   const walk: Walk = { bytes, at: 0 };
   return skip(walk, START) ? readHead(walk, UNSIGNED) : null;
@@ -97,7 +102,10 @@ function take(walk: Walk, length: number): Uint8Array | null {
   return part;
 }
 
-/** RFC 8949, section 3: the number behind a major type; null when it is cut, open, or above 2^53 - 1. */
+/**
+ * Reads the argument of a CBOR header (RFC 8949, section 3). Returns null if it is truncated, indefinite or above 2^53
+ * - 1.
+ */
 function readHead(walk: Walk, major: number): number | null {
   const info = (walk.bytes[walk.at++] ?? 0xff) - major;
   if (info < 0 || info > 27) return null;

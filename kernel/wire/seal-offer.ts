@@ -1,17 +1,19 @@
 /**
- * The last member of a packet in plain, by which its sender offers to seal its datagrams. It is the same in every packet, so
- * neither side encodes or decodes a packet for it. Other servers ignore it, as they do all members that they do not know.
+ * The `sealed` flag, with which the sender of a plaintext packet offers to encrypt its datagrams.
+ *
+ * The flag is always the last field and always has the same bytes, so it is added and detected without encoding or
+ * decoding the packet. Servers that do not know the field ignore it.
  */
 import { utf8Encode } from "../text.ts";
 
 const NAME = "sealed";
 const TRUE = 0xf5;
 const OFFER = Uint8Array.of(0x60 + NAME.length, ...utf8Encode(NAME), TRUE);
-/** A map of less than 24 members has their number in its first byte. */
+/** A CBOR map with fewer than 24 fields stores its field count in its first byte. */
 const MAP = 0xa0;
 const MEMBERS_MAX = 23;
 
-/** An encoded packet with the offer. */
+/** Appends the `sealed` flag to an encoded packet. */
 export function withOffer(packet: Uint8Array): Uint8Array {
   const members = (packet[0] ?? 0) - MAP;
   if (members < 0 || members >= MEMBERS_MAX) return packet;

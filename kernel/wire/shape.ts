@@ -1,6 +1,7 @@
 /**
- * From `unknown` to types. A reader takes a decoded value and answers null when it has another shape; nothing here
- * throws. Byte strings of ids are copied into hex text, so that no small id keeps a large frame alive.
+ * Typed decoders for untrusted CBOR values. Each returns null if the value has the wrong shape, and none throws.
+ *
+ * IDs are copied into hex strings, so that a small ID does not keep a large frame alive.
  */
 import {
   type BlockHash,
@@ -22,7 +23,7 @@ import type { Cbor } from "./cbor.ts";
 import type { Upload } from "./message.ts";
 import type { Signature, SignedState } from "./signed-state.ts";
 
-/** A message's members by name; other keys are ignored, as 0.6.12 ignores them. */
+/** The fields of a message, by name. Unknown fields are ignored, as in ciruela 0.6.12. */
 export type Members = ReadonlyMap<unknown, unknown>;
 
 export function readMembers(value: unknown): Members | null {
@@ -46,13 +47,13 @@ export function readBlockHash(value: unknown): BlockHash | null {
   return value instanceof Uint8Array ? blockHashOfBytes(value) : null;
 }
 
-/** 32 bytes, or 64 hex digits as text, which 0.6.12 reads too. */
+/** Decodes a digest from 32 bytes or from 64 hex digits. Ciruela 0.6.12 also accepts both forms. */
 export function readDigest(value: unknown): Digest | null {
   if (value instanceof Uint8Array) return digestOfBytes(value);
   return typeof value === "string" ? parseDigest(value.toLowerCase()) : null;
 }
 
-/** 16 bytes, or 32 hex digits as text. */
+/** Decodes a machine ID from 16 bytes or from 32 hex digits. */
 export function readMachineId(value: unknown): MachineId | null {
   if (value instanceof Uint8Array) return machineIdOfBytes(value);
   return typeof value === "string" ? parseMachineId(value.toLowerCase()) : null;
@@ -62,19 +63,19 @@ export function readText(value: unknown): string | null {
   return typeof value === "string" ? value : null;
 }
 
-/** Free text, or its beginning: copied, since a part that V8 cuts out of a text keeps the whole of it. */
+/** Truncates untrusted text. The result is a copy, because a V8 substring would keep the whole string alive. */
 export function short(text: string, lengthMax = TEXT_LENGTH_MAX): string {
   if (text.length <= lengthMax) return text;
   return utf8Decode(utf8Encode(text.slice(0, lengthMax))) ?? "";
 }
 
-/** A byte string of any length, or text, which 0.6.12 reads here too. */
+/** Decodes a byte string of any length. Also accepts text, as ciruela 0.6.12 does. */
 export function readData(value: unknown): Uint8Array | null {
   if (typeof value === "string") return utf8Encode(value);
   return value instanceof Uint8Array ? value : null;
 }
 
-/** Numbers of blocks, four bytes each. */
+/** Decodes a non-empty list of block numbers, packed as 32-bit big-endian integers. */
 export function readBlockNumbers(value: unknown): readonly number[] | null {
   if (!(value instanceof Uint8Array) || value.length % 4 !== 0) return null;
   if (value.length === 0 || value.length > BLOCKS_ASKED_MAX * 4) return null;
@@ -86,7 +87,7 @@ export function readBlockNumbers(value: unknown): readonly number[] | null {
 
 export function bytesOfBlockNumbers(blocks: readonly number[]): Uint8Array {
   const bytes = new Uint8Array(blocks.length * 4);
-  // Without a view: the buffer of a short array is made only when it is asked for, and costs more than the loop.
+  // Avoid a `DataView`: V8 allocates a small array's buffer lazily, and forcing that costs more than this loop.
   for (let at = 0, to = 0; at < blocks.length; at++) {
     const block = blocks[at] ?? 0;
     bytes[to++] = block >>> 24;
@@ -97,7 +98,7 @@ export function bytesOfBlockNumbers(blocks: readonly number[]): Uint8Array {
   return bytes;
 }
 
-/** Machine ids and names; missing means none. */
+/** Decodes a map from machine IDs to host names. An absent field is an empty map. */
 export function readHosts(value: unknown): ReadonlyMap<MachineId, string> | null {
   if (value === undefined) return new Map();
   const members = readMembers(value);
@@ -111,7 +112,7 @@ export function readHosts(value: unknown): ReadonlyMap<MachineId, string> | null
   return hosts;
 }
 
-/** `[timestamp, ["ssh-ed25519", 64 bytes]]`. */
+/** Decodes a timestamped signature of the form `[timestamp, ["ssh-ed25519", 64 bytes]]`. */
 export function readSignature(value: unknown): Signature | null {
   if (!Array.isArray(value) || value.length !== 2) return null;
   const timestamp = readUnsigned(value[0]);
@@ -119,14 +120,14 @@ export function readSignature(value: unknown): Signature | null {
   return timestamp === null || bytes === null ? null : { timestamp, bytes };
 }
 
-/** `["ssh-ed25519", 64 bytes]`; another algorithm is no signature. */
+/** Decodes a signature of the form `["ssh-ed25519", 64 bytes]`. Returns null for any other algorithm. */
 export function readSignatureBytes(value: unknown): Uint8Array | null {
   if (!Array.isArray(value) || value.length !== 2 || value[0] !== "ssh-ed25519") return null;
   const bytes = readBytes(value[1], 64);
   return bytes === null ? null : ownBytes(bytes);
 }
 
-/** A signed version of a path: its image under this name, the time of its signatures, and these. */
+/** Decodes an upload's path, image, timestamp and signatures. `imageName` is the field that holds the image ID. */
 export function readUpload(
   members: Members,
   imageName: "image" | "id",
@@ -147,8 +148,8 @@ export function cborOfSignatures(signatures: readonly Uint8Array[]): Cbor {
 }
 
 /**
- * An image and its signatures, at least one. 0.6.12 adds an entry at each upload and never trims the list, so a long
- * one is read whole; the winner rule keeps `SIGNATURES_MAX` of them.
+ * Decodes an image with at least one signature. Ciruela 0.6.12 appends a signature on every upload and never trims the
+ * list, so we accept a long list here. Conflict resolution later keeps at most `SIGNATURES_MAX`.
  */
 export function readSignedState(value: unknown): SignedState | null {
   const members = readMembers(value);

@@ -1,6 +1,8 @@
 /**
- * State files, the listing of a base directory, and the digest that gossip compares. One encoding serves all three.
- * It is that of 0.6.12 to the byte, since digests are compared: `test/vectors/state.json` and `basedir-hash.json`.
+ * Encodes state files and listings, and computes the digests that gossip compares.
+ *
+ * All three share one encoding, which must match ciruela 0.6.12 byte for byte or the digests would differ.
+ * `test/vectors/state.json` and `basedir-hash.json` verify this.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { type Digest, parseVPath, type VPath } from "../ids.ts";
@@ -20,21 +22,25 @@ import {
 } from "./shape.ts";
 import type { Listing, SignedState, Signing } from "./signed-state.ts";
 
-/** What a promise says beside its state: the stage that it fills, and how it was uploaded. */
+/** The extra fields of an upload record: the tag of its staging directory, and the upload mode. */
 export type PromiseMembers = { readonly stage: string; readonly mode: string };
 export type StateFile = {
   readonly state: SignedState;
-  /** As it stands in the file, whatever it says; null in a file of 0.6.12 and in one of what is committed. */
+  /**
+   * The unvalidated fields of a pending upload. Null for a committed version, and in files written by ciruela 0.6.12.
+   */
   readonly promise: PromiseMembers | null;
-  /** For which it was written: a copy under another name says so without any key. Null in a file of 0.6.12. */
+  /**
+   * The path that the file was written for, to detect a misplaced copy without a key. Null in files of ciruela 0.6.12.
+   */
   readonly path: VPath | null;
-  /** Which servers try it first; null where it is not tried, and once it is everywhere. */
+  /** The canary plan, or null if this is not a canary release or the release has completed. */
   readonly canary: CanaryPlan | null;
 };
 
 /**
- * `path`, `check`, `first` and the members of a promise are additions of ours, which 0.6.12 ignores, and loses when it writes
- * the file anew. They are never part of a listing.
+ * Encodes a state file. `path`, `check`, `first` and the fields of an upload record are our additions, and are never
+ * part of a listing. Ciruela 0.6.12 ignores them, and drops them when it rewrites the file.
  */
 export function encodeState(
   path: VPath,
@@ -48,7 +54,10 @@ export function encodeState(
   return encodeCbor(members.set("path", path).set("check", checkOf(state, promise)));
 }
 
-/** Whole, of the right shape, with at least one signature, undamaged; further members are ignored. */
+/**
+ * Decodes a state file, which must have at least one signature, and verifies its checksum if present. Ignores unknown
+ * fields.
+ */
 export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_invalid"> {
   const decoded = decodeCbor(bytes, "refuse");
   if (!decoded.ok) return refused("state_invalid", decoded.code);
@@ -64,7 +73,7 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
   }
   const path = parseVPath(readText(members?.get("path")) ?? "");
   if (path === null && members?.has("path") === true) return refused("state_invalid", "damaged");
-  // These two are no part of the check, so that releases without them read the rest.
+  // The checksum excludes `first` and `canary`, so that releases that do not know them can still verify the file.
   const first = readSigning(members?.get("first"));
   const canary = readPlan(members?.get("canary")) ?? null;
   return accepted({ state: first === null ? state : { ...state, first }, promise, path, canary });
@@ -92,17 +101,17 @@ export function decodeState(bytes: Uint8Array): Result<SignedState, "state_inval
   return file.ok ? accepted(file.value.state) : file;
 }
 
-const CHECK_BYTES = 16; // against damage, not against people
+const CHECK_BYTES = 16; // the checksum detects corruption, not tampering
 
 function checkOf(state: SignedState, promise: PromiseMembers | null): Uint8Array {
   return blake2b(encodeCbor(membersOf(state, promise)), { dkLen: CHECK_BYTES });
 }
 
 /**
- * The map of names and states, sorted by the UTF-8 bytes of the names. Written by hand: the codec takes twenty
- * times as long.
+ * Encodes a listing as a CBOR map, sorted by the UTF-8 bytes of the names. It writes the bytes directly, because cbor-x
+ * is twenty times slower.
  *
- * @param starts  gets the offset of each entry
+ * @param starts  if given, receives the offset of each entry
  */
 export function encodeListing(listing: Listing, starts?: number[]): Uint8Array<ArrayBuffer> {
   const sorted = isSorted(listing) ? listing : listing.toSorted(([a], [b]) => compareText(a, b));
@@ -135,7 +144,7 @@ export function encodeListing(listing: Listing, starts?: number[]): Uint8Array<A
   return out.bytes.slice(0, out.at);
 }
 
-/** What comes before so many entries. */
+/** Returns the CBOR map header for a listing with this many entries. */
 export function headOfListing(entries: number): Uint8Array {
   const out = { bytes: new Uint8Array(HEAD_BYTES_MAX), at: 0 };
   putHead(out, MAP, entries);
@@ -144,7 +153,9 @@ export function headOfListing(entries: number): Uint8Array {
 
 const encoded = new WeakMap<Listing, Uint8Array>();
 
-/** The same bytes, kept as long as this listing is: for answers, which are many. Never changed, nor given away. */
+/**
+ * Like `encodeListing`, but memoised per listing object for repeated responses. Never modify or transfer the result.
+ */
 export function encodedListing(listing: Listing): Uint8Array {
   const known = encoded.get(listing);
   if (known !== undefined) return known;
@@ -165,10 +176,10 @@ function isSorted(listing: Listing): boolean {
 export const [UNSIGNED, BYTES, TEXT, ARRAY, MAP] = [0x00, 0x40, 0x60, 0x80, 0xa0];
 export const HEAD_BYTES_MAX = 9;
 export const IMAGE_BYTES = 32;
-/** A map of two: the key `image`, and the head of its 32 bytes. */
+/** The CBOR prefix of a signed state: a two-field map, the key `image`, and the header of its 32-byte value. */
 export const STATE_HEAD = Uint8Array.of(0xa2, 0x65, ...utf8Encode("image"), 0x58, IMAGE_BYTES);
 export const SIGNATURES_KEY = Uint8Array.of(0x6a, ...utf8Encode("signatures"));
-/** An array of two: the name of the algorithm, and bytes that follow. */
+/** The CBOR prefix of a signature: a two-element array and the algorithm name. The signature bytes follow. */
 export const SIGNATURE_HEAD = Uint8Array.of(0x82, 0x6b, ...utf8Encode("ssh-ed25519"));
 
 type Out = { readonly bytes: Uint8Array<ArrayBuffer>; at: number };
@@ -178,7 +189,7 @@ function put(out: Out, bytes: Uint8Array): void {
   out.at += bytes.length;
 }
 
-/** RFC 8949, section 3: the shortest form of a number behind a major type. */
+/** Writes a CBOR header with the shortest encoding of `value` (RFC 8949, section 3). */
 function putHead(out: Out, major: number, value: number): void {
   const size = value < 24 ? 0 : value < 0x100 ? 1 : value < 0x1_0000 ? 2 : value <= 0xffff_ffff ? 4 : 8;
   out.bytes[out.at] = major + (size === 0 ? value : 24 + Math.log2(size));
@@ -194,12 +205,15 @@ export function digestOfListing(listing: Listing): Digest {
   return digestOf(encodeListing(listing));
 }
 
-/** What `your_config` of a packet is compared with: the sorted, duplicate-free paths `/NAME` of all directories. */
+/**
+ * Returns the digest that packets carry as `your_config`: the hash of the sorted, distinct `/NAME` paths of all
+ * directories.
+ */
 export function digestOfConfigList(paths: readonly VPath[]): Digest {
   return digestOf(encodeCbor([...new Set(paths)].toSorted(compareText)));
 }
 
-/** What GetBaseDir responses carry about a directory's configuration; receivers of 0.6.12 do not look at it. */
+/** The directory settings whose hash is sent in `GetBaseDir` responses. Ciruela 0.6.12 ignores the hash on receipt. */
 export type DirSettings = {
   readonly numLevels: number;
   readonly autoClean: boolean;
@@ -222,7 +236,7 @@ export function digestOfSettings(settings: DirSettings): Digest {
   );
 }
 
-/** Names of the keep list that lie directly in the base directory. */
+/** Returns the hash of the keep list's names for one base directory. */
 export function digestOfKeepList(names: readonly string[]): Digest {
   return digestOf(encodeCbor([...new Set(names)].toSorted(compareText)));
 }

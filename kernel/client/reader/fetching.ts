@@ -1,6 +1,8 @@
 /**
- * Fetches blocks: those of a file or of a whole tree, a window at a time from the server that is asked now; or those that the
- * driver wants, from any server.
+ * Requests, verifies and stores the blocks that a reader needs.
+ *
+ * A file or tree is fetched from the current server, one window of requests at a time. A long-lived reader, which backs
+ * a mount, fetches the blocks that its driver requests, and may use any server.
  */
 import { assert } from "../../assert.ts";
 import type { Effect } from "../../effect.ts";
@@ -63,16 +65,16 @@ import { areWanted, beginTimes, forgetTimes } from "./times.ts";
 import { operation } from "../../operations.ts";
 
 export const TICK_MS = 250;
-const KEPT_PARTS = 5; // a question for four whole blocks, and the head of its answer
+const KEPT_PARTS = 5; // a response holds four full blocks plus a header
 const IDLE_MS = 60_000;
 
-/** The index is known: what follows from it alone, and which blocks are to come. */
+/** Acts on a verified index: finishes if the index is all we need, and otherwise determines which blocks to fetch. */
 export function begin(state: ReaderState, found: Found, now: Now, out: Effect[]): void {
   const { wanted } = state.config;
   const { index } = found;
   const same = state.found?.index.image === index.image;
   if (state.fetching !== null && !same && wanted.kind === "tree") {
-    // A part of a directory is kept as long as another server may have the rest.
+    // Keep the partly downloaded tree while an untried server may still have the rest of that version.
     if (state.untried.length > 0) return giveUp(state, "gone", "the server now has a different version", out);
     state.current = true;
     return beginAnew(state, found, out);
@@ -105,7 +107,10 @@ export function begin(state: ReaderState, found: Found, now: Now, out: Effect[])
   state.fetching = createFetching(first, wanted.mustExist ? firstBlockOf(index, entry + 1) - first : 0);
 }
 
-/** Times are here, or do not come: from now on the driver may want blocks. */
+/**
+ * Signals that a long-lived reader is ready for block requests, once the modification times have arrived or been given
+ * up.
+ */
 export function openForBlocks(state: ReaderState, now: Now, out: Effect[]): void {
   const { timing } = state;
   if (timing !== null) {
@@ -118,13 +123,13 @@ export function openForBlocks(state: ReaderState, now: Now, out: Effect[]): void
   out.push({ kind: "ready" });
 }
 
-/** What was here of another version is gone. */
+/** Restarts the download after the partial copy of the previous version has been deleted. */
 export function renewed(state: ReaderState): void {
   state.renewing = false;
   if (state.found !== null) state.fetching = createFetching(0, state.found.index.blockCount);
 }
 
-/** Tells how much of a tree is here, when that is news. */
+/** Reports the progress of a tree download if it has changed since the last report. */
 export function tellProgress({ config, found, fetching, ending }: ReaderState, out: Effect[]): void {
   if (found === null || fetching === null || ending !== null || config.wanted.kind !== "tree") return;
   if (fetching.told === fetching.bytes) return;
@@ -137,7 +142,7 @@ export function tellProgress({ config, found, fetching, ending }: ReaderState, o
   });
 }
 
-/** Asks for the blocks that are wanted; a file or tree ends when all are here. */
+/** Sends requests for the queued blocks, and finishes a file or tree once all of its blocks have arrived. */
 export function planBlocks(state: ReaderState, now: Now, out: Effect[]): void {
   const { found, fetching } = state;
   if (found === null || fetching === null || state.ending !== null) return;
@@ -153,19 +158,23 @@ export function planBlocks(state: ReaderState, now: Now, out: Effect[]): void {
   }
 }
 
-/** A file or tree comes from the server that has sent the index last, and no other version since. */
+/**
+ * Chooses the connection for a block request. A file or tree uses only the current server, if it has the right version.
+ */
 function giverFor(state: ReaderState, slot: Slot, now: Now, out: Effect[]): Giving {
   if (state.givers !== null) return giverOf(state, state.givers, slot, now, out);
   const { current, conn, links } = state;
   return current && conn !== null && (links.conns.get(conn)?.calls.size ?? 0) < WINDOW ? conn : "busy";
 }
 
-/** Whether the server of a file or tree is asked for many blocks at once. */
+/** Returns true if the current server can be sent batched requests by block number. */
 function speaksNumbers({ conn, links }: ReaderState, { byHash: refusing }: Fetching): boolean {
   return conn !== null && conn !== refusing && speaks(links, conn, "many-blocks");
 }
 
-/** Asks a server for a block, and with the same question for those that follow, where it knows such questions. */
+/**
+ * Requests a block, batched with the next queued blocks if the server supports that. Returns false if nothing was sent.
+ */
 function askFor(
   state: ReaderState,
   conn: ConnId,
@@ -196,27 +205,27 @@ function askFor(
 function byHash({ config }: ReaderState, index: PackedIndex, block: number): Request {
   const { entry, offset } = placeOfBlock(index, block);
   const file = pathOf(index, entry);
-  // A name that is no text goes as the index spells it, which our servers know.
+  // A file name that is not UTF-8 is sent escaped, as in the index. Servers newer than 0.6.12 understand that form.
   const hint = { path: config.path, file: textOfByteString(file) ?? escapeBytes(file), offset };
   return { type: "GetBlock", hash: hashOfBlock(index, block), hint };
 }
 
-/** The driver of a reader that lives on wants blocks. */
+/** Queues the blocks that the driver of a long-lived reader has requested. */
 export function wantBlocks(
   state: ReaderState,
   { first, count, isAhead }: Extract<Event, { kind: "want_blocks" }>,
   { mono }: Now,
 ): void {
   const { found, fetching, config } = state;
-  assert(found !== null && fetching !== null, "blocks are wanted after the index is here");
-  assert(config.wanted.kind === "blocks", "only a reader that lives on is asked for blocks");
-  assert(first + count <= found.index.blockCount, "a block number is below blockCount");
+  assert(found !== null && fetching !== null, "blocks are requested only after the index is known");
+  assert(config.wanted.kind === "blocks", "only a long-lived reader accepts block requests from its driver");
+  assert(first + count <= found.index.blockCount, "the requested blocks are within the index");
   const until = (mono + config.wanted.blockMs) as MonoMs;
   for (let block = first; block < first + count; block++) want(fetching, block, until, isAhead);
   state.tickAt = Math.min(state.tickAt, mono + TICK_MS) as MonoMs;
 }
 
-/** Asks other servers for what is late; sleeps while nothing is wanted. */
+/** Repeats stalled block requests at other servers. Sleeps for longer when no block is outstanding. */
 export function wakeBlocks(state: ReaderState, givers: Givers, now: Now, out: Effect[]): void {
   const { found, fetching } = state;
   if (found === null || fetching === null) return;
@@ -227,7 +236,7 @@ export function wakeBlocks(state: ReaderState, givers: Givers, now: Now, out: Ef
   if (fetching.slots.size === 0 && !hasCalls(state.links)) state.tickAt = (now.mono + IDLE_MS) as MonoMs;
 }
 
-/** What a server has answered to a reader that lives on. */
+/** Handles the response to a block request of a long-lived reader. */
 export function answerOf(
   state: ReaderState,
   givers: Givers,
@@ -263,7 +272,7 @@ export function answerOf(
   }
 }
 
-/** What a server has answered to a question for many blocks of a file or tree. */
+/** Handles the response to a batched block request for a file or tree. */
 export function partAnswered(
   state: ReaderState,
   conn: ConnId,
@@ -277,13 +286,16 @@ export function partAnswered(
   if (takeGiven(state, conn, blocks, response, now, out))
     return partCame(fetching, answerBytesMax(state.links, conn), now.mono);
   if (response.type === "Error" && isPassing(response.text)) return askLater(state, conn, blocks, now);
-  // Another version may have come, in which the server finds blocks of unchanged files by their hashes.
+  // The server may have switched versions. It can still find the blocks of unchanged files by hash, so fall back on
+  // that.
   fetching.byHash = conn;
   fetching.partBytes = CREDIT_UNIT_BYTES;
   askAnew(fetching, conn, blocks);
 }
 
-/** False for an answer without any of these blocks. Those that it leaves out are asked for again. */
+/**
+ * Accepts the blocks in a response and requeues the omitted ones. Returns false if it has none of the requested blocks.
+ */
 function takeGiven(
   state: ReaderState,
   conn: ConnId,
@@ -315,14 +327,14 @@ function takeGiven(
 function askAnew(fetching: Fetching, conn: ConnId, blocks: readonly number[]): void {
   for (const block of blocks.toReversed()) {
     const slot = fetching.slots.get(block);
-    if (slot !== undefined) notGiven(fetching, slot, conn); // it becomes the first of the queue
+    if (slot !== undefined) notGiven(fetching, slot, conn); // moves it to the front of the queue
   }
 }
 
 const ONE = Uint8Array.of(1);
 const NONE = new Uint8Array();
 
-/** The server has no time for these blocks just now. */
+/** Delays the next request for these blocks, because the server is temporarily too busy to send them. */
 export function askLater(
   { fetching }: ReaderState,
   conn: ConnId,
@@ -336,7 +348,7 @@ export function askLater(
 }
 const LATER_MS = 500;
 
-/** A block has come: for a tree it is compared with its hash where it is written, otherwise here. */
+/** Starts verifying a received block. For a tree the disk write checks the hash; otherwise we request a digest. */
 export function received(
   state: ReaderState,
   conn: ConnId,
@@ -349,7 +361,7 @@ export function received(
   const slot = fetching?.slots.get(block);
   if (found === null || slot === undefined) return;
   slot.asked = slot.asked.filter((each) => each !== conn);
-  if (slot.checked !== null) return; // it has come from another server too
+  if (slot.checked !== null) return; // another server has already sent this block
   slot.checked = conn;
   const { index } = found;
   const { entry, offset, length } = placeOfBlock(index, block);
@@ -363,12 +375,15 @@ export function received(
   out.push({ kind: "disk", op, request });
 }
 
-/** Whether a block may keep the message that it came in, which saves a copy: others of that message are kept about as long. */
+/**
+ * Returns true if a block is a large enough part of its message to keep the whole buffer alive instead of being copied.
+ * The other blocks of the message stay in use for about as long.
+ */
 function isMost({ length, buffer }: Uint8Array): boolean {
   return length * KEPT_PARTS >= buffer.byteLength;
 }
 
-/** A server has sent other bytes than the index says. */
+/** Requeues a block that does not match the index, and stops using the server that sent it. */
 function forged(state: ReaderState, slot: Slot, conn: ConnId, now: Now, out: Effect[]): void {
   if (state.fetching !== null) askAgain(state.fetching, slot);
   if (state.givers !== null)
@@ -376,7 +391,11 @@ function forged(state: ReaderState, slot: Slot, conn: ConnId, now: Now, out: Eff
   else if (conn === state.conn) giveUp(state, "index_invalid", "the server sent a corrupt block", out);
 }
 
-/** @param wrong  null: it is what the index says, and on the disk if it is to be there */
+/**
+ * Completes the verification of a block.
+ *
+ * @param wrong the failure, or null if the block matches the index and, for a tree, has been written
+ */
 function blockDone(
   state: ReaderState,
   { conn, block, bytes }: Extract<Waiting, { kind: "block" }>,
@@ -419,7 +438,7 @@ export function writtenBlock(
   blockDone(state, waiting, result.ok ? null : { code, detail: result.detail }, now, out);
 }
 
-/** All blocks are here. */
+/** Assembles the file, or finalises the tree on disk, once every block has arrived. */
 function finish(state: ReaderState, found: Found, out: Effect[]): void {
   const { wanted } = state.config;
   const { index } = found;
@@ -445,6 +464,6 @@ export function succeed(
   out: Effect[],
 ): void {
   const { address } = origin;
-  assert(address !== null, "what is read whole comes from a server, with its index");
+  assert(address !== null, "a completed read has the address of the server that sent its index");
   end(state, { ok: true, index, text, file, origin: { ...origin, address } }, out);
 }

@@ -1,7 +1,12 @@
 /**
- * The servers of a reader that lives on. Each is asked for any block: after an upload a server still has all blocks of unchanged
- * files. So a refusal concerns that server and that block, and a block is gone when all servers have refused it for a while. A
- * server that sends nothing for some seconds holds nothing up, because another one is asked meanwhile.
+ * Chooses the server from which a long-lived reader requests each block.
+ *
+ * Any server may be sent a request for any block, because a server still has the blocks of unchanged files after a
+ * newer upload. A refusal therefore applies only to one server and one block. A block is reported as gone once all
+ * servers have kept refusing it for some time.
+ *
+ * If a server sends nothing for a few seconds, the request is repeated at another server, so one slow server cannot
+ * stall a read.
  */
 import type { BlockCode, Effect } from "../../effect.ts";
 import type { Address, ConnId, MonoMs, Now } from "../../ids.ts";
@@ -24,21 +29,27 @@ import {
 } from "./slots.ts";
 import type { Givers, Line, ReaderState } from "./state.ts";
 
-/** `busy`: a server will have room for it. `none`: no server can give it just now. */
+/**
+ * A connection to use, `busy` if we should wait for a full request window, or `none` if no server can supply the block
+ * now.
+ */
 export type Giving = ConnId | "busy" | "none";
 
-const WINDOW = 16; // questions that one server has at once: up to 2 MiB
-const PART_BYTES = 128 * 1024; // of one question
-const SILENT_MS = 2_000; // without a byte; then another server is asked too
-const AGAIN_MS = 750; // after all servers have refused a block
-const GONE_MS = 3_000; // a server refuses all blocks while it puts another version in place
-const LOST_MS = 10_000; // the same while some server cannot be reached, which may be a restart
-const AWAY_COUNT = 4; // attempts to connect, which take some seconds
+const WINDOW = 16; // requests in flight per server: up to 2 MiB
+const PART_BYTES = 128 * 1024; // maximum size of one batched request
+const SILENT_MS = 2_000; // idle time before we also try another server
+const AGAIN_MS = 750; // retry delay after all servers refuse a block
+const GONE_MS = 3_000; // outlasts the refusals during a version switch
+const LOST_MS = 10_000; // longer wait if a server may be restarting
+const AWAY_COUNT = 4; // failed dials before a server counts as down
 const LIAR_MS = 300_000;
-const RESOLVE_MS = 10_000; // while no server gives a block, their names may lead elsewhere
-const UNKNOWN_MS = 1_000; // while no name has led to any server
+const RESOLVE_MS = 10_000; // interval between DNS lookups while stuck
+const UNKNOWN_MS = 1_000; // interval between DNS lookups with no address
 
-/** Without a connection and without an address, too: then the names are looked up when the first block is wanted. */
+/**
+ * Sets up the block sources of a long-lived reader. If no address is known yet, DNS is queried when a block is first
+ * needed.
+ */
 export function openGivers(state: ReaderState, { mono }: Now): void {
   const { conn, initial, others, prng } = state;
   const address = conn === null ? undefined : state.links.conns.get(conn)?.address;
@@ -52,7 +63,7 @@ export function openGivers(state: ReaderState, { mono }: Now): void {
   state.untried.length = 0;
 }
 
-// Ranks of servers: the least is asked first.
+// Server ranks for block requests. The server with the lowest rank is preferred.
 const TALKING = 0;
 const NEW = 1;
 const DIALLED = 2;
@@ -76,7 +87,10 @@ function isSilent(links: ReaderState["links"], line: Line | undefined, conn: Con
   return line !== undefined && callsOn(links, conn) > 0 && now - line.heardAt >= SILENT_MS;
 }
 
-/** The server to ask for a block now. If it is asked for already, only one that says something. */
+/**
+ * Chooses the server to request a block from. If a request is already in flight, unresponsive servers are not
+ * considered.
+ */
 export function giverOf(state: ReaderState, givers: Givers, slot: Slot, now: Now, out: Effect[]): Giving {
   const { links, untried } = state;
   const { mono } = now;
@@ -88,7 +102,7 @@ export function giverOf(state: ReaderState, givers: Givers, slot: Slot, now: Now
   for (const address of givers.known) {
     if (isRefused(slot, address)) continue;
     const rank = rankOf(state, givers, address, mono);
-    // One that has been away for long keeps nothing up.
+    // A server that has been down for a long time must not delay reporting the block as gone.
     isUnreached ||= rank === null && (links.failures.get(address)?.count ?? 0) < AWAY_COUNT;
     if (rank === null || rank >= bestRank) continue;
     const conn = links.dialled.get(address);
@@ -119,13 +133,15 @@ export function giverOf(state: ReaderState, givers: Givers, slot: Slot, now: Now
   return "none";
 }
 
-/** Whether a server has refused a block in both ways. */
+/** Returns true if a server has refused the block both by number and by hash, or has sent a corrupt copy. */
 function isRefused({ refusals }: Slot, address: Address): boolean {
   const own = refusals.filter((each) => each.address === address);
   return own.length > 1 || own[0]?.of === "forged";
 }
 
-/** How to ask a server for a block: as it has given the last one, unless it has refused this block so. */
+/**
+ * Chooses between requesting by number and by hash: the method that last worked, unless it was refused for this block.
+ */
 export function wayTo({ links }: ReaderState, { lines }: Givers, { refusals }: Slot, conn: ConnId): Way {
   const line = lines.get(conn);
   if (line === undefined || !speaks(links, conn, "many-blocks")) return "hash";
@@ -134,8 +150,8 @@ export function wayTo({ links }: ReaderState, { lines }: Givers, { refusals }: S
 }
 
 /**
- * The blocks to ask a server for in one question: the first one, and those that follow in the queue. They count as asked for from now
- * on. For 100,000 small files a question for each would take most of the time.
+ * Builds one batched request from `first` and the slots that follow it in the queue, and marks them as requested.
+ * Without batching, the cost per request would dominate for an image of 100,000 small files.
  */
 export function partFor(
   state: ReaderState,
@@ -161,7 +177,7 @@ export function partFor(
   return part;
 }
 
-/** A server does not give a block. */
+/** Records that a server refused a block or sent a corrupt copy, and requeues the block. */
 export function refusedBy(
   state: ReaderState,
   givers: Givers,
@@ -184,7 +200,7 @@ export function refusedBy(
   leave(state, givers, conn, now, out);
 }
 
-/** Closes a connection: nothing that comes on it counts any more. */
+/** Closes a connection and requeues its outstanding blocks. Any later response on it is ignored. */
 function leave(state: ReaderState, givers: Givers, conn: ConnId, now: Now, out: Effect[]): void {
   if (!state.links.conns.has(conn)) return;
   out.push({ kind: "close", conn });
@@ -202,7 +218,10 @@ export function heardFrom({ lines }: Givers, conn: ConnId, { mono }: Now): void 
   if (line !== undefined) line.heardAt = mono;
 }
 
-/** Answers what is late or gone, and lets the rest be asked for again. Returns the blocks that only silent servers are asked for. */
+/**
+ * Fails blocks that are overdue or gone, and ends expired backoffs. Returns the blocks that await only unresponsive
+ * servers.
+ */
 export function wakeGivers(
   state: ReaderState,
   givers: Givers,
@@ -226,7 +245,7 @@ export function wakeGivers(
   return stalled;
 }
 
-/** Answers for a block that all servers have refused for long enough. */
+/** Fails a block that all servers have kept refusing until its `goneAt` time. Returns true if it did. */
 export function endGone(fetching: Fetching, slot: Slot, { mono }: Now, out: Effect[]): boolean {
   const { checked, asked, goneAt, refusals } = slot;
   if (checked !== null || asked.length > 0 || goneAt === null || mono < goneAt) return false;
@@ -236,13 +255,14 @@ export function endGone(fetching: Fetching, slot: Slot, { mono }: Now, out: Effe
   return true;
 }
 
-/** Looks up the names that the user has given, which may lead to other servers than before. */
+/** Resolves the entry points again, because their names may now lead to different servers. */
 function lookAgain(state: ReaderState, givers: Givers, { mono }: Now, out: Effect[]): void {
   if (mono < givers.resolveAt || state.resolving > 0) return;
   givers.resolveAt = (mono + (givers.known.length === 0 ? UNKNOWN_MS : RESOLVE_MS)) as MonoMs;
   lookUpGiven(state, out);
 }
 
+/** Delivers a block, or the reason why it is unavailable, to the driver, and frees its slot. */
 export function answerWanted(
   fetching: Fetching,
   { block }: Slot,

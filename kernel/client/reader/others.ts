@@ -1,4 +1,7 @@
-/** Servers that other ones name as configured for the path: some of them are asked after those of the user. */
+/**
+ * Server discovery for the reader. Servers report the peers that are configured for the path, and the reader falls back
+ * on a few of them after the user's entry points.
+ */
 import type { Effect } from "../../effect.ts";
 import type { Address } from "../../ids.ts";
 import { withoutNear } from "../near.ts";
@@ -9,11 +12,12 @@ import type { HostList } from "../../wire/message.ts";
 import type { ReaderState } from "./state.ts";
 
 /**
- * Names that are looked up, and addresses that are asked: a lying server may name any number, and each one that cannot be
- * reached takes seconds.
+ * Maximum number of discovered names to resolve, and of addresses to try. A malicious server could report any number,
+ * and each unreachable one costs several seconds.
  */
 const OTHERS_MAX = 4;
 
+/** Queues a random sample of the peers that a server has reported. */
 export function named(state: ReaderState, teller: Address, { hosts, details }: HostList): void {
   const { config, others, prng } = state;
   if (!config.asksOthers) return;
@@ -26,7 +30,7 @@ export function named(state: ReaderState, teller: Address, { hosts, details }: H
   }
 }
 
-/** The names that the user has given. */
+/** Starts resolving the entry points that the user gave. */
 export function lookUpGiven(state: ReaderState, out: Effect[]): void {
   for (const name of state.config.entryPoints) {
     state.resolving += 1;
@@ -34,7 +38,7 @@ export function lookUpGiven(state: ReaderState, out: Effect[]): void {
   }
 }
 
-/** Whether there were names that were not looked up yet. */
+/** Starts resolving the queued peer names. Returns true if there were any. */
 export function lookUp(state: ReaderState, out: Effect[]): boolean {
   const names = state.others.waiting.splice(0);
   for (const name of names) {

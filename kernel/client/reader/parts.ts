@@ -1,6 +1,9 @@
 /**
- * Questions for many blocks of a file or tree. They begin with the bytes of one large block, and grow while answers come quickly: each
- * costs the server as much as several small files, but behind a slow line or a bound of bandwidth a long answer would miss its deadline.
+ * Adaptive sizing of the batched block requests for a file or tree.
+ *
+ * A batch starts at the size of one full block and grows while responses arrive quickly. Large batches are efficient,
+ * because each request costs the server as much as reading several small files. Over a slow or rate-limited link,
+ * however, a large response would miss its deadline.
  */
 import type { ConnId, MonoMs } from "../../ids.ts";
 import type { PackedIndex } from "../../index/packed.ts";
@@ -8,15 +11,17 @@ import { placeOfBlock } from "../../index/view.ts";
 import { BLOCKS_ASKED_MAX, CREDIT_UNIT_BYTES } from "../../wire/limits.ts";
 import { type Fetching, fill, nextToAsk, type Slot } from "./slots.ts";
 
-/** Questions that a server has at once, and blocks that are wanted at once while each takes a question. */
+/** Maximum number of requests in flight to the server, which is also the block window when requests are not batched. */
 export const WINDOW = 32;
-/** Long questions at once: one is read, one is sent, one is written, and one is on its way to the server. */
+/** Number of large batches in flight: one each being requested, read by the server, transferred, and written here. */
 const PARTS_AT_ONCE = 4;
-/** From one answer to the next: up to the first, questions get twice as long, and beyond the second half as long. */
+/**
+ * The batch size doubles if responses are at most `QUICK_MS` apart, and halves if they are more than `SLOW_MS` apart.
+ */
 const QUICK_MS = 8;
 const SLOW_MS = 100;
 
-/** Wants the next blocks, once there is room for a whole question. */
+/** Queues the next blocks once the window has capacity for a whole batch. */
 export function fillParts(fetching: Fetching, { blockCount, totalBytes }: PackedIndex): void {
   const usual = Math.floor((fetching.partBytes * blockCount) / Math.max(1, totalBytes));
   const blocks = Math.min(BLOCKS_ASKED_MAX, Math.max(1, usual));
@@ -24,7 +29,7 @@ export function fillParts(fetching: Fetching, { blockCount, totalBytes }: Packed
   if (fetching.slots.size + blocks <= window) fill(fetching, window);
 }
 
-/** The blocks of one question: the first one, and those that follow in the queue. They count as asked for from now on. */
+/** Builds one batched request from `first` and the slots that follow it in the queue, and marks them as requested. */
 export function nextPart(
   fetching: Fetching,
   index: PackedIndex,
@@ -47,6 +52,7 @@ export function nextPart(
   return part;
 }
 
+/** Adjusts the batch size from the time since the previous response. */
 export function partCame(fetching: Fetching, bytesMax: number, now: MonoMs): void {
   const { partBytes, answeredAt } = fetching;
   fetching.answeredAt = now;

@@ -1,6 +1,8 @@
 /**
- * How long a reader waits for servers that say nothing: they may be stopped, swapped out or busy. It leaves a silent server for the
- * next one, and comes back to it when no other has answered. A server that refuses the connection is not asked again.
+ * Timeouts for unresponsive servers, which may be suspended, swapped out or overloaded.
+ *
+ * The reader moves on from an unresponsive server, and returns to it if no other server responds. A server that refuses
+ * the connection is not retried.
  */
 import type { Effect } from "../../effect.ts";
 import type { MonoMs, Now } from "../../ids.ts";
@@ -10,17 +12,23 @@ export function leaveSilent(state: ReaderState, out: Effect[]): void {
   const address = state.conn === null ? undefined : state.links.conns.get(state.conn)?.address;
   if (address === undefined) return;
   state.patience.silent.push(address);
-  state.links.failures.delete(address); // so its rest does not grow: the silence takes time enough
+  state.links.failures.delete(address); // the timeout was enough of a backoff
   giveUp(state, "unreachable", "no response", out);
 }
 
-/** A server that is asked again has to get further than before: one that sends only its index would be asked without end. */
+/**
+ * Extends the response timeout. On a retry only a block does so, or a server that sends just its index would be retried
+ * forever.
+ */
 export function answerCame({ patience }: ReaderState, { what }: Tag, now: Now): void {
   if (typeof what === "number") patience.isAgain = false;
   if (!patience.isAgain) patience.until = (now.mono + ANSWER_MS) as MonoMs;
 }
 
-/** No server is left: whether a silent one is asked again, as soon as the last connection has ended. */
+/**
+ * Queues an unresponsive server for a retry once the last connection has closed. Returns false if there will be no
+ * retry.
+ */
 export function askSilentAgain(state: ReaderState, now: Now): boolean {
   const { patience, links, untried } = state;
   if (patience.silent.length === 0 || !isPatient(state, now)) return false;
@@ -29,13 +37,18 @@ export function askSilentAgain(state: ReaderState, now: Now): boolean {
   return true;
 }
 
-/** The only server keeps its connection alive: another question would only begin its work anew. */
+/**
+ * Returns true if we should keep waiting for the only known server, because a new request would just restart its work.
+ */
 export function awaitsOnlyServer(state: ReaderState, now: Now): boolean {
   const isOnly = state.initial.size === 1 && state.resolving === 0 && state.others.names.size === 0;
   return isOnly && isPatient(state, now);
 }
 
-/** A mount has its own ways to wait. */
+/**
+ * Returns true if unresponsive servers are still worth waiting for. This never applies to a mount, which has its own
+ * timeouts.
+ */
 function isPatient({ config, patience, failures }: ReaderState, now: Now): boolean {
   if (config.wanted.kind === "blocks" || now.mono >= patience.until) return false;
   return failures.every(({ code }) => code === "unreachable");

@@ -1,64 +1,68 @@
 /**
- * The blocks that a reader wants, each in a slot until it is delivered.
+ * The reader's queue of outstanding blocks. Each block has a slot until it is delivered.
  *
- *   queued | ahead -> asked -> checked -> delivered      refused, silent, gone or forged: queued again
- *                  \-> resting (no server can give it just now) -> queued
+ *   queued or read-ahead -> requested -> verifying -> delivered
+ *                       \-> in backoff (no server can supply it now) -> queued
+ *
+ * A slot returns to the queue if its request is refused, its connection closes or its data is corrupt.
  */
 import type { Address, ConnId, MonoMs } from "../../ids.ts";
 import { CREDIT_UNIT_BYTES } from "../../wire/limits.ts";
 
 export type Slot = {
   readonly block: number;
-  /** Then the reason is given why it has not come; null: the reader as a whole has a deadline. */
+  /** When the request for this block fails with a timeout. Null if only the reader's overall deadline applies. */
   readonly until: MonoMs | null;
-  /** Connections on which it is asked for. */
+  /** Connections on which a request for this block is in flight. */
   asked: readonly ConnId[];
-  /** The connection on which it has come; it is compared with its hash now, or written. */
+  /** The connection that delivered the block, while the block is being verified or written. */
   checked: ConnId | null;
-  /** Questions for it that servers have refused. */
+  /** The refusals that servers have returned for this block. */
   refusals: readonly Refusal[];
-  /** All servers have refused it, and are asked again then. */
+  /** When the backoff ends and the block may be requested again. */
   restsUntil: MonoMs | null;
-  /** If they still refuse it then, it is gone. */
+  /** When the block is reported as gone, if all servers still refuse it. */
   goneAt: MonoMs | null;
 };
 
 /**
- * By the number that it has in its image, which may also be a version that the server keeps; or by its hash, in whatever image the
- * server has at the path.
+ * How a request identifies a block. A block number refers to one image, which may be a retained version. A hash is
+ * looked up in whichever image the server has at the path.
  */
 export type Way = "number" | "hash";
 
-/** `forged`: the server has sent other bytes. */
+/**
+ * A server's failure to supply a block. `of` is the lookup method that it refused, or "forged" if it sent corrupt data.
+ */
 export type Refusal = {
   readonly address: Address;
   readonly of: Way | "forged";
-  /** The server has said that it stays so. */
+  /** True if the server reported that none of its versions has the block. */
   readonly isFinal: boolean;
-  /** None of the user's keys may read it there. */
+  /** True if none of the user's keys is authorised to read the path on that server. */
   readonly isForbidden?: boolean;
 };
 
 export type Fetching = {
   readonly slots: Map<number, Slot>;
-  /** Slots to ask for, in this order. A slot that is asked for meanwhile may still be in a list. */
+  /** Slots to request, in order. It may hold stale entries for slots that have since been requested or delivered. */
   readonly queue: Slot[];
-  /** Slots to ask for when the queue is empty. */
+  /** Read-ahead slots, which are requested only when `queue` is empty. */
   readonly ahead: Slot[];
   resting: Slot[];
   readonly first: number;
-  /** The blocks of a file or tree from `next` up to `end` have no slot yet. */
+  /** The first block of the file or tree that has not been queued yet, followed by the end of its block range. */
   next: number;
   readonly end: number;
-  /** Of a file; those of a tree are on the disk. */
+  /** The verified blocks of a single file. The blocks of a tree are written to disk instead. */
   readonly blocks: Map<number, Uint8Array>;
-  /** Bytes that have arrived, and how many of them the last report named. */
+  /** Bytes received so far, followed by the count in the last progress report. */
   bytes: number;
   told: number;
-  /** Of a file or tree: the most bytes of one question, and when the last answer came. */
+  /** Current size limit of a batched request for a file or tree, followed by the time of the last response. */
   partBytes: number;
   answeredAt: MonoMs | null;
-  /** This server has refused a question by numbers, and is asked by hashes. */
+  /** A connection whose server refused a request by block number, so that we request blocks by hash instead. */
   byHash: ConnId | null;
 };
 
@@ -80,7 +84,7 @@ export function createFetching(first: number, count: number): Fetching {
   };
 }
 
-/** A block that is wanted already is delivered once, and its time ends as before: otherwise a program might wait for ever. */
+/** Queues a block. A repeated request keeps the original deadline, or an application could wait forever. */
 export function want(
   { slots, queue, ahead }: Fetching,
   block: number,
@@ -102,13 +106,13 @@ export function want(
   else if (known === undefined) ahead.push(slot);
 }
 
-/** The blocks of a file or tree that follow, as many as may be under way at once. */
+/** Queues the next blocks of a file or tree until `window` blocks are outstanding. */
 export function fill(fetching: Fetching, window: number): void {
   while (fetching.slots.size < window && fetching.next < fetching.end)
     want(fetching, fetching.next++, null, false);
 }
 
-/** The slot to ask for now. It stays the next one until a server is asked for it, or it is taken away. */
+/** Returns the next slot to request. The slot stays at the head of the queue until it is requested or removed. */
 export function nextToAsk({ slots, queue, ahead }: Fetching): Slot | null {
   for (const list of [queue, ahead]) {
     for (let [slot] = list; slot !== undefined; [slot] = list) {
@@ -123,14 +127,14 @@ function isOpen({ asked, checked }: Slot): boolean {
   return asked.length === 0 && checked === null;
 }
 
-/** The slot that `nextToAsk` has given: no server can give it just now. */
+/** Moves the slot that `nextToAsk` returned into backoff, because no server can supply its block now. */
 export function rest({ queue, ahead, resting }: Fetching, slot: Slot): void {
   if (queue[0] === slot) queue.shift();
   else ahead.shift();
-  if (!resting.includes(slot)) resting.push(slot); // it may have been wanted again
+  if (!resting.includes(slot)) resting.push(slot); // it may have been queued twice
 }
 
-/** Nothing comes for it on this connection, which is asked again, or another one, from then on. */
+/** Cancels a block's request on `conn`. Unless another request is in flight, the block backs off until `until`. */
 export function putOff({ resting }: Fetching, slot: Slot, conn: ConnId, until: MonoMs): void {
   slot.asked = slot.asked.filter((each) => each !== conn);
   if (!isOpen(slot)) return;
@@ -138,7 +142,7 @@ export function putOff({ resting }: Fetching, slot: Slot, conn: ConnId, until: M
   if (!resting.includes(slot)) resting.push(slot);
 }
 
-/** Lets slots be asked for again: those that servers have refused only now and then. */
+/** Requeues the slots whose backoff has ended, and forgets their refusals except for corrupt data. */
 export function wakeResting(fetching: Fetching, now: MonoMs): void {
   const { resting } = fetching;
   const isDue = ({ restsUntil }: Slot): boolean => restsUntil === null || now >= restsUntil;
@@ -150,7 +154,7 @@ export function wakeResting(fetching: Fetching, now: MonoMs): void {
   }
 }
 
-/** Nothing more comes for it on this connection: another server is asked, before any other block is asked for. */
+/** Cancels all block requests on a connection, and moves those blocks to the front of the queue. */
 export function release(fetching: Fetching, conn: ConnId): void {
   const open: Slot[] = [];
   for (const slot of fetching.slots.values()) {
@@ -161,13 +165,13 @@ export function release(fetching: Fetching, conn: ConnId): void {
   fetching.queue.unshift(...open);
 }
 
-/** An answer on this connection had other blocks: there was no room for it. */
+/** Requeues a block that did not fit into the response on `conn`. */
 export function notGiven({ queue }: Fetching, slot: Slot, conn: ConnId): void {
   slot.asked = slot.asked.filter((each) => each !== conn);
   if (isOpen(slot)) queue.unshift(slot);
 }
 
-/** What has come for it was of no use. */
+/** Discards the data that was received for a block, and requeues the block unless another request is in flight. */
 export function askAgain({ queue }: Fetching, slot: Slot): void {
   slot.checked = null;
   if (isOpen(slot)) queue.unshift(slot);

@@ -1,4 +1,4 @@
-/** The state of a reader: servers to ask, what was verified so far, and which blocks it has. */
+/** The reader's configuration, state and result types, and the transitions that abandon a server or end the read. */
 import { DEFAULT_LIMITS, type Limits } from "../../config.ts";
 import type { PublicKey } from "../../signature/public-key.ts";
 import type { Signers } from "../../signature/signers.ts";
@@ -16,49 +16,52 @@ import type { Hosts } from "../../wire/message.ts";
 import { operation } from "../../operations.ts";
 import { type Fetching, release, type Way } from "./slots.ts";
 
-/** With the keys for which the client looks for signatures. */
+/** The parameters of a read, including the keys whose signatures the reader checks. */
 export type ReaderConfig = Signers & {
   readonly path: VPath;
-  /** A version that servers keep there, whose index alone is wanted; null or missing: the present one. */
+  /** The retained version to read. If null or absent, the current version is read. */
   readonly version?: ImageId | null;
   readonly wanted: Wanted;
-  /** An index that the path has had, not verified: servers send only what differs from it. */
+  /** An earlier, unverified index of the path, which lets servers send a delta instead of the full index. */
   readonly last?: Uint8Array;
   readonly entryPoints: readonly string[];
   readonly deadlineMs: number;
-  /** Is an image that none of the keys has signed no answer? */
+  /** If true, an image is rejected unless one of the trusted keys has signed it. */
   readonly mustBeSigned: boolean;
-  /** Whether it also asks servers that these name; false to learn what one server has. */
+  /** Whether to fall back on peers that the entry points report. Set it to false to query specific servers only. */
   readonly asksOthers: boolean;
-  /** What it offers beyond the protocol of 0.6.12. */
+  /** The protocol extensions beyond 0.6.12 that this client offers. */
   readonly features: Features;
 };
 
 export type Wanted =
   | { readonly kind: "index" }
-  /** `mustExist`: its bytes are wanted; else only whether it is there, or could be. */
+  /** Reads one file. If `mustExist` is false, only checks whether the file exists or could be created. */
   | { readonly kind: "file"; readonly file: ByteString; readonly mustExist: boolean }
-  /** All of it, as the directory `name` in `root`, where nothing has that name yet. */
+  /** Downloads the whole image to the directory `name` in `root`, which must not exist yet. */
   | { readonly kind: "tree"; readonly root: RootName; readonly name: string; readonly stage: string }
-  /** The blocks for which `want_blocks` asks, until `stop`. */
+  /** A long-lived reader, which fetches blocks on `want_blocks` events until it receives `stop`. */
   | {
       readonly kind: "blocks";
-      /** Within this time each comes, or the reason why not. */
+      /** Timeout for each block, after which the reader delivers an error instead. */
       readonly blockMs: number;
-      /** Whether to ask when the files were changed: not for the version that was signed then, whose times the user has. */
+      /**
+       * Whether to fetch modification times. A version means: fetch them unless it is this version, whose times the
+       * caller has.
+       */
       readonly times: boolean | Rank;
-      /** The index of `version`, if the user has it: then servers are needed for blocks alone. */
+      /** The index of `version`, if the caller already has it. Servers are then needed only for blocks. */
       readonly text?: Uint8Array;
     };
 
-/** What was read, or why nothing could be. */
+/** The result of a read: the verified data, or the reason for the failure. */
 export type Reading =
   | {
       readonly ok: true;
       readonly index: PackedIndex;
-      /** The index as it was sent. */
+      /** The raw index text. */
       readonly text: Uint8Array;
-      /** Null when it is not there, or none was wanted. */
+      /** The requested file. Null if it does not exist, or if no file was requested. */
       readonly file: { readonly bytes: Uint8Array; readonly executable: boolean } | null;
       readonly origin: Origin & { readonly address: Address };
     }
@@ -66,61 +69,66 @@ export type Reading =
       readonly ok: false;
       readonly code: ReadingCode;
       readonly detail: string;
-      /** Of `index_invalid`: what was sent, if that was the trouble. */
+      /** For `index_invalid`, the text that the server sent, if that text caused the failure. */
       readonly text?: Uint8Array;
     };
 
-/** The server that sent the index, and its listing of the image. */
+/** The server that sent the index, and the signatures that it lists for the image. */
 export type Origin = {
-  /** Null: the user has had the index. */
+  /** The server's address, or null if the caller supplied the index. */
   readonly address: Address | null;
-  /** Of the newest signature, milliseconds since 1970; null when the server does not list the image. */
+  /** Time of the newest signature in Unix milliseconds, or null if the server does not list the image. */
   readonly timestamp: number | null;
-  /** Those that were made then, by the word of the server. */
+  /** The signatures that the server lists for that timestamp. They may be invalid. */
   readonly signatures: readonly Uint8Array[];
-  /** Those of our keys that have signed it then. */
+  /** The trusted keys that have a valid signature for that timestamp. */
   readonly signers: readonly PublicKey[];
-  /** The other servers that are configured for the path, by what the server says. */
+  /** The peers that the server reports as configured for the path. */
   readonly hosts: Hosts;
-  /** A newer version that the server is downloading; null: none. */
+  /** A newer version that the server is downloading, or null if there is none. */
   readonly arriving: Newer | null;
 };
 
-/** `hasSource`: a client or server has the blocks that are missing. */
+/** A newer version that is being downloaded. `hasSource` is true if a client or peer can supply its missing blocks. */
 export type Newer = Rank & { readonly hasSource: boolean };
 
 export type ReadingCode =
-  | "unreachable" // no server answered
-  | "may_not_read" // none of the user's keys may read it there
+  | "unreachable" // no server responded
+  | "may_not_read" // none of the user's keys may read the path
   | "nothing_there" // no server has an image at the path
-  | "index_invalid" // what was sent is no index, or not the one that its last line says
-  | "not_as_listed" // the server lists another image than it sends, and reports no download of it
-  | "not_signed" // none of the keys that are trusted has signed it
+  | "index_invalid" // the index is malformed or does not match its hash
+  | "not_as_listed" // the listing names another image, which is not being downloaded
+  | "not_signed" // no trusted key has signed the image
   | "no_such_file"
   | "is_a_directory"
-  | "not_a_directory" // a part of the file's path is a file or a link
+  | "not_a_directory" // a parent in the file's path is a file or a symlink
   | "is_a_link"
-  | "unsupported" // an index by another algorithm than uploads are made with
-  | "gone" // another version came before all blocks were here
-  | "incomplete" // no server gives all blocks of what it lists
+  | "unsupported" // the index uses an unsupported hash algorithm
+  | "gone" // the version was replaced before all blocks arrived
+  | "incomplete" // no server supplies all blocks of the image that it lists
   | "local_disk"
   | "deadline"
-  | "stopped"; // as asked from here
+  | "stopped"; // the caller cancelled the read
 
-/** What was asked for: a number is that of a block, `refusal` what a server has said instead of one. */
+/**
+ * Identifies a request in flight. In `what`, a number is a block, and `refusal` marks a listing request after a block
+ * error.
+ */
 export type Tag = {
   readonly conn: ConnId;
-  /** Of blocks: how they were asked for, and all of them if there are several. */
+  /** For a block request, the lookup method. If the request is batched, `blocks` lists all of its blocks. */
   readonly way?: Way;
   readonly blocks?: readonly number[];
   readonly what: "index" | "listing" | "times" | number | { readonly refusal: string };
 };
 export type Waiting =
-  /** `isTold`: a name that a server has told, not the user. */
+  /** A DNS lookup of either an entry point or a peer name that a server has reported. */
   | { readonly kind: "resolve"; readonly isTold: boolean }
   | { readonly kind: "sum" }
   | { readonly kind: "join"; readonly conn: ConnId; readonly hosts: Hosts }
-  /** `isJoined`: the text is made of a difference, so a wrong one need not be the server's fault. */
+  /**
+   * Verifies an index. If it was rebuilt from a delta (`isJoined`), a failure is not necessarily the server's fault.
+   */
   | {
       readonly kind: "check";
       readonly conn: ConnId;
@@ -128,9 +136,9 @@ export type Waiting =
       readonly hosts: Hosts;
       readonly isJoined?: true;
     }
-  /** The index that the user has. */
+  /** Verifies the index that the caller supplied. */
   | { readonly kind: "check_own"; readonly text: Uint8Array }
-  /** `listed`: what the server lists, and does not send. */
+  /** Fetches `/downloading/` because the server lists a version other than the one that it sent. */
   | { readonly kind: "arriving"; readonly conn: ConnId; readonly listed: Rank }
   | {
       readonly kind: "verify";
@@ -142,42 +150,44 @@ export type Waiting =
   | { readonly kind: "block"; readonly conn: ConnId; readonly block: number; readonly bytes: Uint8Array }
   | { readonly kind: "finish" | "drop" };
 
-/** An index that is what it says, before its origin is known. */
+/** An index that matches its hash, but whose signatures have not been checked yet. */
 export type Candidate = { readonly index: PackedIndex; readonly text: Uint8Array; readonly hosts: Hosts };
 
 export type Found = Candidate & { readonly origin: Origin };
 
-/** Times of entries are being asked for. */
+/** A fetch of the image's modification times that is in progress. */
 export type Timing = {
   readonly conn: ConnId;
   readonly image: ImageId;
   readonly times: Float64Array;
-  /** Those of the entries before it are here. */
+  /** The first entry whose modification time has not arrived yet. */
   from: number;
-  /** Then the reader goes on without them. */
+  /** The deadline after which the reader continues without modification times. */
   readonly until: MonoMs;
 };
 
-/** The servers that give blocks to a reader that lives on. Each may have any of them, whatever its version. */
+/**
+ * The servers from which a long-lived reader fetches blocks. A server may have a block even if it has another version.
+ */
 export type Givers = {
-  /** In the order in which they are asked. */
+  /** Server addresses in order of preference. */
   readonly known: Address[];
   readonly lines: Map<ConnId, Line>;
-  /** Servers that have sent wrong bytes: until then they are asked after all others. */
+  /** Servers that sent corrupt data, each with the time until which it is used only as a last resort. */
   readonly liars: Map<Address, MonoMs>;
-  /** When the names of the servers may be looked up again. */
+  /** The earliest time for the next DNS lookup of the entry points. */
   resolveAt: MonoMs;
 };
 
 export type Line = {
   readonly address: Address;
-  /** How it was asked with success last. */
+  /** The lookup method of the last successful block request on this connection. */
   way: Way;
-  /** When something came from there last, or was asked for after all was answered. */
+  /** When data last arrived, or when a request was sent on the idle connection, whichever is later. */
   heardAt: MonoMs;
 };
 
-/** Servers that the user has not named: all names, the names that are not looked up yet, and the addresses found. */
+/** Peers that servers have reported: all their names, the names still to be resolved, and the resolved addresses. */
 export type Others = {
   readonly names: Set<ToldName>;
   readonly waiting: ToldName[];
@@ -191,32 +201,37 @@ export type ReaderState = {
   readonly links: Links<Tag>;
   readonly waiting: Map<OpId, Waiting>;
   readonly untried: Address[];
-  /** What the user's names lead to. */
+  /** The addresses of the entry points that the user gave. */
   readonly initial: Set<Address>;
   readonly others: Others;
-  /** Those that another version came to, or that list another one than they send: in a moment they have one again. */
+  /** Servers to retry shortly, because they seemed to be switching to another version. */
   readonly again: Address[];
   againAt: MonoMs;
-  /** Servers that were left for their silence, until when they are waited for, and whether that has begun: `patience.ts`. */
+  /**
+   * The servers that timed out, how long we keep waiting for them, and whether retries have begun. See `patience.ts`.
+   */
   readonly patience: { readonly silent: Address[]; until: MonoMs; isAgain: boolean };
   resolving: number;
-  /** The server that is asked now. */
+  /** The connection to the current server. */
   conn: ConnId | null;
-  /** Those of `config.last`; null without that, and after a difference that has not fitted. */
+  /**
+   * Section checksums of `config.last` for a delta request. Null without such an index, or after a delta failed to
+   * apply.
+   */
   sums: Uint8Array | "coming" | null;
   candidate: Candidate | null;
-  /** The server that sent the index in use; stays when the client leaves that server. */
+  /** The verified index in use, and its origin. It is kept when the reader moves on to another server. */
   found: Found | null;
-  /** The server that is asked now has sent the index in `found`, and refused no block of it. */
+  /** True if the current server sent the index in `found` and has not refused any of its blocks. */
   current: boolean;
   fetching: Fetching | null;
   timing: Timing | null;
-  /** When each entry was changed, in milliseconds since 1970; null: no server has said it. */
+  /** The modification time of each entry in Unix milliseconds, or null if no server has supplied them. */
   times: Float64Array | null;
-  /** Null until a reader that lives on is ready. */
+  /** The block sources of a long-lived reader. Null until it is ready, and for other readers. */
   givers: Givers | null;
   finishing: boolean;
-  /** The part of another version is being removed. */
+  /** True while the partial copy of a replaced version is being deleted. */
   renewing: boolean;
   readonly failures: { readonly code: ReadingCode; readonly detail: string; readonly text?: Uint8Array }[];
   deadline: MonoMs;
@@ -227,11 +242,11 @@ export type ReaderState = {
   reading: Reading | null;
 };
 
-/** So long a command that reads waits for an answer, of any server. */
+/** How long a read command waits for a response from any server. */
 export const ANSWER_MS = 30_000;
 const BACK_MS_MAX = 3_000;
 
-/** A program that reads a mount waits for servers that were away. */
+/** Shortens the reconnection backoff for a mount, because applications block while its servers are unreachable. */
 function limitsOf({ wanted }: ReaderConfig): Limits {
   return wanted.kind === "blocks" ? { ...DEFAULT_LIMITS, retryMsMax: BACK_MS_MAX } : DEFAULT_LIMITS;
 }
@@ -271,10 +286,13 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
   };
 }
 
-/** A version that arrives there just now may be the reason: in a moment it is there. */
+/** Errors that can occur while a server switches versions, so that a retry may succeed. */
 const PASSING: readonly ReadingCode[] = ["not_as_listed", "gone"];
 
-/** Leaves the present server. The blocks are kept if the next one has the same image. */
+/**
+ * Records a failure and disconnects from the current server. Fetched blocks are kept in case the next server has the
+ * same image.
+ */
 export function giveUp(
   state: ReaderState,
   code: ReadingCode,
@@ -295,18 +313,18 @@ export function giveUp(
   if (state.fetching !== null) release(state.fetching, conn);
 }
 
-/** Ends with a result, after the incomplete part of a directory was removed. */
+/** Ends the read with the given result, after deleting any partly downloaded tree. */
 export function end(state: ReaderState, reading: Reading, out: Effect[]): void {
   if (state.ending !== null) return;
   state.ending = reading;
   for (const conn of state.links.conns.keys()) out.push({ kind: "close", conn });
-  if (state.renewing) return; // then all of it goes just now
+  if (state.renewing) return; // the partial tree is already being deleted
   if (reading.ok || state.config.wanted.kind !== "tree" || state.fetching === null)
     return stopped(state, out);
   dropWhenStill(state, out);
 }
 
-/** Starts again with a newer version, after the part of the one before was removed. */
+/** Deletes the partly downloaded tree, so that the download can restart with a different version. */
 export function beginAnew(state: ReaderState, found: Found, out: Effect[]): void {
   state.found = found;
   state.fetching = null;
@@ -314,7 +332,7 @@ export function beginAnew(state: ReaderState, found: Found, out: Effect[]): void
   dropWhenStill(state, out);
 }
 
-/** Removes the incomplete part after the last write has ended, which would create it again. */
+/** Deletes the partly downloaded tree, but only once no write is in flight, because a write would recreate it. */
 export function dropWhenStill(state: ReaderState, out: Effect[]): void {
   const { wanted } = state.config;
   if (wanted.kind !== "tree" || [...state.waiting.values()].some(({ kind }) => kind === "block")) return;

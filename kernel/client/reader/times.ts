@@ -1,6 +1,8 @@
 /**
- * When the files of a version were changed, from the server that has sent its index: a program such as `make` compares these times. They
- * are worth a few seconds and no failure. A reader without them is ready all the same.
+ * Fetches the modification times of a version's files from the server that sent the index, because tools such as `make`
+ * compare them.
+ *
+ * This is best effort: if the times do not arrive within a few seconds, the reader becomes ready without them.
  */
 import type { Effect } from "../../effect.ts";
 import type { ConnId, MonoMs, Now } from "../../ids.ts";
@@ -11,9 +13,12 @@ import type { Response } from "../../wire/message.ts";
 import type { Rank } from "../../catalog/version.ts";
 import type { Found, ReaderState, Timing } from "./state.ts";
 
-/** For all questions together. */
+/** Total timeout for all requests for modification times. */
 const TIMES_MS = 5_000;
-/** The year 2255: a server may send any number, and file systems take no later time. */
+/**
+ * Upper limit for a modification time (the year 2255). A server can send any number, but file systems reject later
+ * times.
+ */
 const TIME_MS_MAX = 9e12;
 
 export function areWanted(times: boolean | Rank, { index, origin }: Found): boolean {
@@ -21,7 +26,9 @@ export function areWanted(times: boolean | Rank, { index, origin }: Found): bool
   return times.image !== index.image || times.timestamp !== origin.timestamp;
 }
 
-/** Null where the server cannot be asked for them. */
+/**
+ * Starts fetching modification times. Returns null if the server does not support that, or the request cannot be sent.
+ */
 export function beginTimes(
   state: ReaderState,
   { image, entryCount }: PackedIndex,
@@ -43,7 +50,7 @@ function askTimes(
   return ask(links, conn, { type: "GetTimes", image, path, from }, until, { conn, what: "times" }, out);
 }
 
-/** Whether the server was asked for more; else it has sent all times, or there are none. */
+/** Stores one batch of modification times. Returns true if the next batch was requested, false if the fetch is over. */
 export function takeTimes(state: ReaderState, timing: Timing, response: Response, out: Effect[]): boolean {
   const { times, from } = timing;
   const data = response.type === "GetTimes" ? response.data : null;
@@ -58,7 +65,7 @@ export function takeTimes(state: ReaderState, timing: Timing, response: Response
   return timing.from < times.length && askTimes(state, timing, out);
 }
 
-/** The reader does not wait for the answer any more, and the server is no worse for that. */
+/** Cancels the outstanding request for modification times, without counting it as a failure of the server. */
 export function forgetTimes({ links }: ReaderState, conn: ConnId): void {
   for (const [request, { tag }] of links.conns.get(conn)?.calls ?? [])
     if (tag.what === "times") answered(links, conn, request);

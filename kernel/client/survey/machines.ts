@@ -1,6 +1,6 @@
 /**
- * Each machine once, by all that servers have said: one may be known at several addresses, and one that is down only by
- * the peer lists of the others.
+ * Builds the result of a survey, with one row per machine, from all servers' reports. A machine may be known at several
+ * addresses, and one that is down is known only from the peer lists of the others.
  */
 import { arrivingIn } from "../arriving.ts";
 import { wordsOfDeaf } from "../../contact.ts";
@@ -16,8 +16,8 @@ import type { Heard, Holding, Server, Surveyed, SurveyState } from "./state.ts";
 const DAY_MS = 86_400_000;
 
 /**
- * In the order in which they were found, those that answer first. A server that is down and known not to be configured for
- * the path is left out, and so is the address of a load balancer.
+ * Returns the machines in discovery order, with those that responded first. Omits load balancers, and servers that are
+ * down and known not to be configured for the path.
  */
 export function machinesOf(state: SurveyState, path: VPath | null): readonly Surveyed[] {
   const servers = [...state.servers.values()].filter(
@@ -43,7 +43,8 @@ export function machinesOf(state: SurveyState, path: VPath | null): readonly Sur
     if (row === undefined || !counted.has(server)) return [];
     const isCopy = (machines.get(row.machine ?? "")?.length ?? 0) > 1;
     if (!isCopy || row.relayRoute === undefined) return [{ ...row, isCopy }];
-    // A relay falls back on the machine ID if it does not list the address, and would then reach the other server with that ID.
+    // A relay falls back on the machine ID if it does not list the address, and could then reach the other server with
+    // that ID.
     const { relay, target } = row.relayRoute;
     return [{ ...row, isCopy, relayRoute: { relay, target: { ...target, machine: null } } }];
   });
@@ -51,21 +52,28 @@ export function machinesOf(state: SurveyState, path: VPath | null): readonly Sur
 }
 
 /**
- * Whether two addresses with one machine id lead to one server: both pages are of one run, or the second address does not answer. It
- * is a former one, unless a server has heard both at a time.
+ * Returns true if two addresses with the same machine ID belong to one server: both report the same process, or the
+ * second does not respond. An unresponsive address is assumed to be a former one, unless a peer has seen both in use at
+ * once.
  */
 function areOne({ copies }: SurveyState, first: Server, second: Server): boolean {
   if (second.phase === "done") return (first.page?.run ?? null) === (second.page?.run ?? null);
   return ![...second.names].some((name) => copies.has(name));
 }
 
-/** Ranks the addresses of a machine: a direct response, then a relayed one, then an address that the user or a server knows. */
+/**
+ * Ranks the addresses of a machine: direct responses first, then relayed ones, then entry points, then gossiped
+ * addresses.
+ */
 function weightOf(state: SurveyState, server: Server): number {
   const known = state.initial.has(server.address) ? 2 : heardOf(state, server) === undefined ? 0 : 1;
   return known + (server.phase !== "done" ? 0 : server.relayedBy === null ? 6 : 3);
 }
 
-/** Servers that count: an address without an answer may be a second one of a server that is known by another address of its name. */
+/**
+ * Returns the distinct servers. Drops unresponsive addresses that may be a second address of a known server with the
+ * same name.
+ */
 function countNames(
   state: SurveyState,
   rows: ReadonlyMap<Server, Pick<Surveyed, "answered" | "machine" | "addresses">>,
@@ -84,7 +92,7 @@ function countNames(
   return new Set([...rows.keys()].filter((server) => !second.has(server)));
 }
 
-/** As the user and the peer lists have written it. */
+/** Returns all names of a server, as they appear in the user's arguments and in peer lists. */
 function namesOf({ silent, heard }: SurveyState, { names }: Server): readonly string[] {
   const told = [...names].flatMap((name) =>
     [silent.get(name)?.name ?? [], heard.get(name)?.name ?? []].flat(),
@@ -96,7 +104,7 @@ function machineOf(state: SurveyState, server: Server): string | null {
   return server.page?.machine ?? heardOf(state, server)?.machine ?? null;
 }
 
-/** Null when no server has reported it. */
+/** Returns whether the server is configured for the path, or null if no server has reported that. */
 function isConfigured(state: SurveyState, server: Server, path: VPath | null): boolean | null {
   if (path === null) return null;
   const said = server.phase === "done" ? server.keys : state.configured.get(machineOf(state, server) ?? "");
@@ -156,13 +164,16 @@ function relayObstacleOf(state: SurveyState, server: Server): RelayObstacle | nu
   return isRunning && state.relays.length === 0 && !state.hasDirectPeer ? "relay_too_old" : null;
 }
 
-/** What others say of a server. Of several the one that has heard it last says since when. */
+/**
+ * Summarises the peers' reports that a server is silent, using the most recent sighting. Returns null if there are
+ * none.
+ */
 function silenceOf(state: SurveyState, server: Server): Silence | null {
   const [unheard] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
   const before = heardOf(state, server);
   const answered = server.phase === "done";
   const missers = unheard?.by ?? [];
-  // A datagram that is dropped for its key has passed the firewall. Next speaks a server that has no reason of its own.
+  // Prefer a report about a cluster key, which rules out a firewall. Next, prefer a peer that is not isolated itself.
   const ofKey = missers.find((each) => keyWords(each, server) !== null);
   const by = ofKey ?? missers.find((each) => !isDeaf(each, server, before)) ?? missers[0] ?? null;
   const ofDeaf = answered && by !== null && isDeaf(by, server, before);
@@ -192,7 +203,7 @@ function silenceOf(state: SurveyState, server: Server): Silence | null {
   };
 }
 
-/** What one of two servers says of the cluster key of the other; null where neither does. */
+/** Returns the problem that either server reports with the other's cluster key, or null if there is none. */
 function keyWords(one: Server, other: Server): string | null {
   return saidOfKey(one, other) ?? saidOfKey(other, one);
 }
@@ -205,7 +216,10 @@ function saidOfKey(by: Server, { names }: Server): string | null {
 }
 const KEY_OF = "key of ";
 
-/** Whether `by` is itself the reason why it does not hear a server: others hear that one, or `by` alone misses several. */
+/**
+ * Returns true if the fault lies with `by`: it is isolated, and either others see the server or `by` alone misses
+ * several peers.
+ */
 function isDeaf(by: Server, server: Server, heard: Heard | undefined): boolean {
   if (!hearsNone(by)) return false;
   const missesSeveral = by.page?.problems.some(isCutOff) === true && (by.page.silent?.length ?? 0) > 1;
@@ -223,7 +237,7 @@ function nameOf({ page, address }: Server): string {
 function isMostlyHeard(state: SurveyState, server: Server): boolean {
   const [unheard] = [...server.names].flatMap((name) => state.silent.get(name) ?? []);
   const heard = heardOf(state, server);
-  // The row of a server with the problem `network` says that itself.
+  // Ignore reports from an isolated server, whose own row already shows the `network` problem.
   const isExcused = (by: Server): boolean =>
     by.page?.problems.some(isCutOff) === true && isDeaf(by, server, heard);
   return (heard?.hearers ?? 0) >= (unheard?.by ?? []).filter((by) => !isExcused(by)).length;
@@ -239,11 +253,12 @@ function holdingsOf({ config }: SurveyState, { listings, downloading }: Server):
       const image = parseImageId(textIn(entry, "image") ?? "");
       if (image === null) continue;
       const download = arrivingIn(downloading, path);
-      // The listing is read later. If it names the committed image again, the download was aborted in between.
+      // The listing is fetched after the downloads. If it names the committed image again, the download was aborted in
+      // between.
       const isAborted = download?.committed?.image === image && download.image !== image;
       const arriving = isAborted ? null : download;
       const there = arriving?.committed ? versionOf(arriving.committed) : null;
-      // A repair is of the image that is there, and is not whole.
+      // Also list the committed image, unless the download is a repair of that same image, which is then incomplete.
       if (there !== null && there.image !== image)
         out.push({ path, image: there.image, since: rfc3339(there.timestamp), state: "complete" });
       out.push({
@@ -258,7 +273,7 @@ function holdingsOf({ config }: SurveyState, { listings, downloading }: Server):
   return out;
 }
 
-/** RFC 3339 in UTC orders as text. */
+/** Returns the newest signature time of an entry. RFC 3339 times in UTC can be compared as strings. */
 function newestIn(entry: Page): string {
   const { signatures } = entry;
   const times = (Array.isArray(signatures) ? signatures : []).map((each: unknown) =>

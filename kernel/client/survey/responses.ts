@@ -1,8 +1,9 @@
 /**
- * Records the responses to a survey's requests, and verifies who has sent them.
+ * Records the responses to a survey's requests, and verifies which machine sent them.
  *
- * An address does not identify a machine. A private address may lead to an unrelated server in the client's own network, and a load
- * balancer picks a server for each connection. So every page is checked against the machine id that is expected at its address.
+ * An address does not identify a machine. A private address may lead to an unrelated server in the client's own
+ * network, and a load balancer picks a server for each connection. Every page is therefore checked against the machine
+ * ID that is expected at its address.
  */
 import type { Event } from "../../event.ts";
 import type { Address, MachineId, MonoMs, Now, UnixMs, VPath } from "../../ids.ts";
@@ -13,7 +14,7 @@ import type { PageRequest, Route, Server, SurveyState } from "./state.ts";
 
 export type HttpGot = Extract<Event, { kind: "http_got" }>;
 
-/** A page that is accepted as the server's own. `base`: the base directory of a listing. */
+/** A page whose sender has been verified. If the page is a listing, `base` is its base directory. */
 export type AcceptedPage = {
   readonly path: string;
   readonly base: VPath | null;
@@ -25,7 +26,7 @@ const RELAYS_MAX = 8;
 const RELAY_BUSY = 503;
 const BUSY_BACKOFF_MS = 250;
 const BUSY_RETRIES_MAX = 20;
-/** The pages that name other servers; nothing else is read from a load balancer. */
+/** The pages that identify other servers. No other page is fetched from a load balancer. */
 const DISCOVERY_PAGES = ["/status/", "/peers/", "/cluster/configs/"];
 
 export function receive(
@@ -78,7 +79,7 @@ function receiveDirect(
   );
 }
 
-/** Returns false if the machine is not the one that this address stands for. */
+/** Records which machine responded at a server's address. Returns false if a different machine was expected there. */
 function acceptResponder(state: SurveyState, server: Server, machine: MachineId): boolean {
   if (server.responder === machine || server.isBalancer) return true;
   const isEntryPoint = state.initial.has(server.address);
@@ -94,7 +95,10 @@ function acceptResponder(state: SurveyState, server: Server, machine: MachineId)
   return true;
 }
 
-/** Without a relay, an unexpected responder cannot be distinguished from a machine that was replaced a moment ago. */
+/**
+ * Returns true if the responder's ID must match. Without a relay, we cannot tell a wrong machine from one that was just
+ * replaced.
+ */
 function mustVerify(state: SurveyState, server: Server): boolean {
   return expectedMachine(state, server) !== null && relaysFor(state, server).length > 0;
 }
@@ -108,7 +112,7 @@ function receiveRelayed(
 ): readonly AcceptedPage[] {
   const [machine] = responses.flatMap((response, at) => senderOf(paths[at] ?? "", response) ?? []);
   if (machine !== undefined && server.responder === null && machine === server.unexpectedResponder) {
-    // The relay finds the same machine there, so the id from gossip was outdated and the direct route is right.
+    // The relay reaches the same machine, so the gossiped ID was outdated and the direct route is correct after all.
     server.responder = machine;
     server.unexpectedResponder = null;
     server.direct.state = "unused";
@@ -132,7 +136,7 @@ function receiveRelayed(
   return accepted;
 }
 
-/** A server whose status cannot be read a second time has stopped meanwhile. */
+/** Handles a page that was fetched a second time. If `/status/` now fails, the server has stopped in the meantime. */
 function receiveRecheck(
   server: Server,
   path: string,
@@ -167,7 +171,7 @@ function fail(route: Route, state: "retryable" | "failed", { timedOut }: PageRes
   route.hasTimedOut ||= timedOut === true;
 }
 
-/** Older servers name their machine only in the body of `/status/`. */
+/** Returns the machine that sent a response. Older servers report their ID only in the body of `/status/`. */
 function senderOf(path: string, { machine, page }: PageResponse): MachineId | null {
   return machine ?? (path === "/status/" && page !== null ? machineIn(page) : null);
 }

@@ -2,10 +2,10 @@
  * Decides how a survey fetches the pages that it still needs from a server.
  *
  *   direct --fails--> direct again, unless the server has refused the request --+--> done, once every page has arrived
- *              `----> through a relay, up to twice -----------------------------+--> silent, once both routes have failed
+ *                `----> through a relay, up to twice ---------------------------+--> silent, once both routes have failed
  *
- * The retry and the relay run side by side, so that a firewall that drops packets costs one timeout, not one for each page or attempt.
- * `responses.ts` records the results.
+ * The retry and the relayed request run in parallel, so that a firewall that drops packets costs one timeout in total,
+ * not one per page or attempt. `responses.ts` records the results.
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
@@ -15,40 +15,51 @@ import { firstBatch, printRelayRequest, type RelayTarget } from "../../relay.ts"
 import type { Heard, Route, Server, SurveyState } from "./state.ts";
 
 const ATTEMPTS_MAX = 2;
-/** A load balancer may pick a backend that is down, or too old to relay. Such failures are immediate, so more attempts are cheap. */
+/**
+ * Attempt limit behind a load balancer, which may pick a backend that is down or too old. Such failures are fast and
+ * cheap.
+ */
 const BALANCED_ATTEMPTS_MAX = 5;
-/** Once only relayed requests have reached peers, a direct request gets this head start instead of its full timeout. */
+/**
+ * If peers have been reachable only through relays so far, a direct request gets this long before we also try a relay.
+ */
 const HEAD_START_MS = 250;
 
 export function createRoute(): Route {
   return { inFlight: new Set(), attempts: 0, state: "unused", hasTimedOut: false };
 }
 
-/** A server counts as having responded without these pages. Older servers have no history. */
+/**
+ * Returns true for pages that a server may fail to provide and still count as responsive. Older servers have no history
+ * page.
+ */
 export function isOptional(page: string): boolean {
   return page === "/configs/" || page === "/cluster/configs/" || page.startsWith(HISTORY);
 }
 
-/** Sends the requests that are due for a server in phase `asked`, or ends that phase. */
+/** Sends the requests that are due for a server that is being queried, or marks the server as done or silent. */
 export function advance(state: SurveyState, server: Server, now: Now, out: Effect[]): void {
-  // This runs for each event, and a server may have many thousands of listings, so sizes are compared before pages are scanned.
+  // Compare sizes before scanning the pages, because this runs on every event and a server may have thousands of
+  // listings.
   if (server.needed.size <= server.unavailable.size && missingPages(server).length === 0)
     return finish(state, server, "done");
   if (hasUsedHeadStart(state, server, now) && isAlias(state, server)) return finish(state, server, "silent");
   advanceDirect(state, server, out);
   const isRelaying = advanceRelayed(state, server, now, out);
   if (isRelaying || !hasFailed(server.direct)) return;
-  // A history that is late is not an empty history.
+  // A history request that timed out must not be mistaken for an empty history.
   const isComplete = !server.isHistoryLate && missingPages(server).every(isOptional);
   finish(state, server, isComplete ? "done" : "silent");
 }
 
-/** Reads a page of a server again, along the route that has worked. */
+/** Fetches a page from a server again, over the route that worked before. */
 export function recheck(state: SurveyState, server: Server, page: string, out: Effect[]): void {
   if (!server.isBalancer) send(state, server, [page], server.relayedBy, true, out);
 }
 
-/** Whether each route has had one attempt. No relay is awaited for a server that its peers already report as silent. */
+/**
+ * Returns true once each route has been tried. We do not wait for a relay to a server that its peers report as silent.
+ */
 export function isPastFirstAttempts(state: SurveyState, server: Server): boolean {
   const { phase, direct, relayed } = server;
   if (phase !== "asked") return phase !== "waiting";
@@ -72,7 +83,7 @@ function advanceDirect(state: SurveyState, server: Server, out: Effect[]): void 
     if (!direct.inFlight.has(page) && !server.held.has(page)) send(state, server, [page], null, false, out);
 }
 
-/** Returns whether the relayed route may still succeed. */
+/** Sends the next relayed request if one is due. Returns true if the relayed route may still succeed. */
 function advanceRelayed(state: SurveyState, server: Server, now: Now, out: Effect[]): boolean {
   const { relayed } = server;
   if (relayed.inFlight.size > 0) return true;
@@ -100,7 +111,7 @@ function needsRelay(state: SurveyState, server: Server, now: Now): boolean {
   if (server.isBalancer || isAlias(state, server)) return false;
   if (hasUsedHeadStart(state, server, now)) return true;
   if (state.config.prefersDirect === true) return direct.state === "failed";
-  // A server that responds directly in part gets its retry first: it is reachable, so its pages should not count as relayed.
+  // A server that has sent some pages directly is reachable, so exhaust the direct retries before using a relay.
   if (server.responder !== null) return direct.state === "failed";
   return direct.state !== "working" || direct.attempts > 1;
 }
@@ -117,7 +128,7 @@ function beginAttempt(state: SurveyState, server: Server, route: Route): void {
   route.state = "working";
   route.hasTimedOut = false;
   server.unavailable.clear();
-  // A listing also names images that are being downloaded, so it must not be paired with an outdated list of downloads.
+  // Fetch the downloads again: a listing also names incomplete images, so it must not be paired with an outdated list.
   if (state.config.holdings !== false && !server.isBalancer) server.needed.set("/downloading/", null);
 }
 
@@ -142,7 +153,7 @@ function send(
   out.push({ kind: "http_get", op, address: server.address, path: pages[0] ?? "/", ...timeout });
 }
 
-/** Abandons the requests of the route that has lost. */
+/** Marks a server as done or silent, and cancels its remaining requests. */
 function finish(state: SurveyState, server: Server, phase: "done" | "silent"): void {
   server.phase = phase;
   if (server.direct.inFlight.size + server.relayed.inFlight.size === 0) return;
@@ -158,10 +169,13 @@ function hasFailed({ state, inFlight }: Route): boolean {
   return state === "failed" && inFlight.size === 0;
 }
 
-/** Servers that can relay to this one. The one that has seen it last comes first, because it lists it and can reach it. */
+/**
+ * Returns the servers that can relay to this one. The peer that saw it last comes first, because it can probably reach
+ * it.
+ */
 export function relaysFor(state: SurveyState, server: Server): readonly Server[] {
   const witness = heardOf(state, server)?.by;
-  // The witness may respond at several addresses; the first of them is the one that the user has named.
+  // If that peer responds at several addresses, prefer the first, which is the one that the user gave.
   const first =
     state.relays.find(({ responder, isBalancer }) => !isBalancer && responder === witness?.responder) ??
     witness;
@@ -175,7 +189,9 @@ export function relayTargetOf(state: SurveyState, server: Server): RelayTarget {
   return { address: listed ?? server.address, machine: server.responder ?? expectedMachine(state, server) };
 }
 
-/** The machine that other servers know at this address. The user's own word for an entry point needs no check. */
+/**
+ * Returns the machine ID that peers report at this address. Returns null for an entry point, which is trusted as given.
+ */
 export function expectedMachine(state: SurveyState, server: Server): MachineId | null {
   return state.initial.has(server.address) ? null : (heardOf(state, server)?.machine ?? null);
 }
@@ -188,7 +204,9 @@ function isReportedSilent({ silent }: SurveyState, { names }: Server): boolean {
   return [...names].some((name) => silent.has(name));
 }
 
-/** Whether the machine has already responded at another address, as the server at the end of a port forward has. */
+/**
+ * Returns true if the expected machine has already responded at another address, for example through a port forward.
+ */
 function isAlias(state: SurveyState, server: Server): boolean {
   const machine = expectedMachine(state, server);
   const known = machine === null ? undefined : state.runners.get(machine);

@@ -1,4 +1,4 @@
-/** What a survey knows: each address that was asked, and what servers say of the others. */
+/** The state and result types of a survey: the servers that it has queried, and their reports about each other. */
 import type { Address, ImageId, MachineId, MonoMs, OpId, UnixMs, VPath } from "../../ids.ts";
 import type { Page } from "../../page.ts";
 import type { PageResponse, RelayTarget } from "../../relay.ts";
@@ -7,155 +7,162 @@ import type { ListedVersion, RefusedVersion } from "./versions.ts";
 import type { PendingHook, Problem, ServerPage, Silence } from "../server-page.ts";
 
 export type SurveyConfig = {
-  /** An image, or a base directory; null for everything. */
+  /** The image or base directory to report on, or null for all of them. */
   readonly path: VPath | null;
   readonly entryPoints: readonly string[];
   readonly deadlineMs: number;
-  /** False: it is asked which servers there are, and not what they hold. */
+  /** Set to false to discover the servers without fetching their images. */
   readonly holdings?: boolean;
-  /** The servers also say which versions of `path` they keep. */
+  /** Set to true to also fetch each server's version history for `path`. */
   readonly history?: boolean;
-  /** Use a relay only after the direct retry has failed too. Slower; for callers that cannot use a relayed response. */
+  /**
+   * Use a relay only after the direct retry has failed. This is slower, and suits callers that cannot use relayed
+   * responses.
+   */
   readonly prefersDirect?: boolean;
 };
 
-/** While a newer version arrives at a path, there are two of it: first the one that is there. */
+/**
+ * An image that a server has or is downloading. During an update a path has two holdings, with the committed one first.
+ */
 export type Holding = {
   readonly path: VPath;
   readonly image: ImageId;
-  /** Time of its newest signature, as RFC 3339; empty without one. */
+  /** Time of the image's newest signature in RFC 3339, or an empty string if it has none. */
   readonly since: string;
   readonly state: "complete" | "downloading";
-  /** Of one that is complete, and does not show yet. */
+  /** Why a fully downloaded image has not been committed yet. */
   readonly hold?: Hold;
 };
 
-/** One machine, however many of its addresses are known. */
+/** The survey result for one machine, which may have several addresses. */
 export type Surveyed = {
   readonly address: Address;
-  /** All that lead to it, that one first. */
+  /** All known addresses of the machine, starting with `address`. */
   readonly addresses: readonly Address[];
   readonly machine: string | null;
   readonly hostname: string | null;
   readonly answered: boolean;
-  /** Whether it is configured for the path; null when no server has reported it. One that is not does not count. */
+  /** Whether the server is configured for the path, or null if that is unknown. Callers ignore servers that are not. */
   readonly isConfigured: boolean | null;
   readonly holdings: readonly Holding[];
-  /** Versions that it has of the path; null where it was not asked, or does not say. */
+  /** The server's version history for the path. Null if it was not requested, or the server does not report one. */
   readonly versions: readonly ListedVersion[] | null;
-  /** Of the path, what its check keeps out. */
+  /** The version of the path that the server's `check` hook has refused, if any. */
   readonly refused: RefusedVersion | null;
-  /** Problems of its own page that may be why it lacks what is asked for. */
+  /** The problems on the server's status page that could explain why it is missing the image. */
   readonly problems: readonly Problem[];
-  /** How far its clock is ahead of ours; null when it did not say. */
+  /** How far the server's clock is ahead of ours, or null if it did not report its time. */
   readonly aheadMs: number | null;
-  /** It says which servers of its peer list are silent, so that those are known too. */
+  /** True if the server reports its silent peers, so that the survey can discover them too. */
   readonly namesSilent: boolean;
-  /** Names of what it speaks beyond 0.6.12. */
+  /** The protocol extensions beyond 0.6.12 that the server supports. */
   readonly features: readonly string[];
-  /** What others say of one that has not answered, or that some of them do not hear; null when there is nothing to say. */
+  /** Peers' reports about this server if it did not respond or some of them cannot see it. Otherwise null. */
   readonly silence: Silence | null;
-  /** Whether most of the servers that list it hear it. */
+  /** True if at least half of the peers that report on this server have seen it recently. */
   readonly isHeard: boolean;
-  /** Another server has its machine id: only its address tells it apart. */
+  /** True if another server has the same machine ID, so that only the address identifies this one. */
   readonly isCopy: boolean;
-  /** Versions whose `after` hook has not finished; absent if it reports none. */
+  /** Versions whose `after` hook has not finished. Absent if the server reports none. */
   readonly afterPending?: readonly PendingHook[];
-  /** The server through which its pages came; absent if they came directly, or not at all. */
+  /** The relay through which the server's pages arrived. Absent if they arrived directly or not at all. */
   readonly relayedBy?: Address;
-  /** By page, the error status that it has returned through a relay; absent if there was none. */
+  /** The HTTP error status of each page that failed through a relay. Absent if none failed. */
   readonly relayedErrors?: ReadonlyMap<string, number>;
-  /** How to reach it through a relay; absent if no reachable server relays. */
+  /** How to reach the server through a relay. Absent if no reachable server can relay. */
   readonly relayRoute?: RelayRoute;
-  /** A direct connection to `address` reaches another machine. */
+  /** Set if a direct connection to `address` reaches a different machine. */
   readonly isMisrouted?: true;
 };
 
 export type RelayRoute = { readonly relay: Address; readonly target: RelayTarget };
 
-/** The requests to a server along one route: direct, or relayed. */
+/** The state of the requests to a server over one route, either direct or relayed. */
 export type Route = {
-  /** Pages. */
+  /** The pages for which a request is in flight. */
   readonly inFlight: Set<string>;
-  /** Attempts that were started. An attempt lasts until it has failed and none of its requests is in flight. */
+  /** The number of attempts started. An attempt ends once it has failed and none of its requests is in flight. */
   attempts: number;
-  /** `retryable` and `failed` describe the latest attempt; after `failed` the route is not tried again. */
+  /** `retryable` and `failed` describe the latest attempt. After `failed`, the route is not tried again. */
   state: "unused" | "working" | "retryable" | "failed";
-  /** A request of the latest attempt has timed out, as opposed to failing at once. */
+  /** True if a request of the latest attempt timed out, as opposed to failing immediately. */
   hasTimedOut: boolean;
 };
 
 export type Server = {
   readonly address: Address;
-  /** The address as others have written it. */
+  /** The names and addresses by which the user and other servers refer to this server. */
   readonly names: Set<string>;
   phase: "waiting" | "asked" | "done" | "silent";
-  /** When its first request was sent. */
+  /** When the first request to this server was sent. */
   askedAt: MonoMs;
-  /** Pages that are still needed; for a listing, with its base directory. */
+  /** The pages that are still needed. A listing page maps to its base directory, any other page to null. */
   readonly needed: Map<string, VPath | null>;
   /** Optional pages for which the current route has returned an error status. */
   readonly unavailable: Set<string>;
-  /** Whether the latest request for its history timed out. */
+  /** True if the latest request for the server's version history timed out. */
   isHistoryLate: boolean;
   readonly direct: Route;
   readonly relayed: Route;
-  /** The machine that has responded directly, once its identity is accepted. */
+  /** The machine that responded directly, once its identity has been accepted. */
   responder: MachineId | null;
-  /** A machine that has responded directly, where the cluster knows another one. */
+  /** A machine that responded directly although the cluster reports a different one at this address. */
   unexpectedResponder: MachineId | null;
-  /** Direct responses without a machine id, held until `/status/` shows who sent them. */
+  /** Direct responses without a machine ID, which are buffered until `/status/` identifies their sender. */
   readonly held: Map<string, PageResponse>;
-  /** Different machines respond at this address: it is a load balancer, and counts only as a relay. */
+  /** True if different machines respond at this address. It is then a load balancer, which we use only as a relay. */
   isBalancer: boolean;
-  /** It has responded directly, and is recent enough to relay. */
+  /** True if the server has responded directly and its release supports relaying. */
   canRelay: boolean;
   relayedBy: Address | null;
-  /** By page, the error status that it has returned through a relay. */
+  /** The HTTP error status of each page that failed through a relay. */
   readonly relayedErrors: Map<string, number>;
-  /** The earliest time for the next relayed request, after a relay was busy; and how often that happened. */
+  /**
+   * Backoff after a relay was busy: the earliest time for the next relayed request, and the number of busy responses.
+   */
   readonly relayBackoff: { until: MonoMs; count: number };
-  /** It has sent some page. */
+  /** True once the server has sent at least one page. */
   hasAnswered: boolean;
-  /** Its status page was read twice, because another server has its machine id. */
+  /** True if the status page was fetched a second time because another server has the same machine ID. */
   isAskedAgain: boolean;
   page: ServerPage | null;
   aheadMs: number | null;
-  /** Virtual paths `/key` that it is configured for; null before it has said so. */
+  /** The top-level virtual paths (`/key`) that the server is configured for, or null until it reports them. */
   keys: ReadonlySet<string> | null;
-  /** The machines on its own `/peers/` page. */
+  /** The machines on the server's `/peers/` page. */
   readonly peers: Set<MachineId>;
-  /** Its page of that name. */
+  /** The contents of the server's `/downloading/` page. */
   downloading: Page;
   versions: readonly ListedVersion[] | null;
   refused: RefusedVersion | null;
   readonly listings: Map<VPath, Page>;
 };
 
-/** What a server says of another one that it has heard. */
+/** The merged reports of the servers that have received gossip from a peer. */
 export type Heard = {
   readonly machine: MachineId | null;
   readonly hostname: string | null;
-  /** The text of `peers.txt`. */
+  /** This peer's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
   readonly lastHeard: string | null;
-  /** Servers that have heard it a moment ago. */
+  /** The number of servers that have seen this peer recently. */
   readonly hearers: number;
-  /** The one that has heard it last. */
+  /** The server that saw this peer most recently. */
   readonly by: Server;
-  /** That one has heard it again since it was asked first. */
+  /** True if that server received more gossip from the peer during the survey. */
   readonly isSpeaking: boolean;
 };
 
-/** What servers say of an address at which they hear no server. */
+/** The merged reports of the servers that list an address but receive no gossip from it. */
 export type Unheard = {
-  /** The text of `peers.txt`. */
+  /** This peer's entry in `peers.txt`, as the operator wrote it. */
   readonly name: string;
-  /** When one of them has heard it last, as RFC 3339; null: none has since it started. */
+  /** When any reporting server last saw the peer, in RFC 3339. Null if none has seen it since starting. */
   readonly since: string | null;
-  /** Since when one of them has not heard it, in milliseconds since 1970. */
+  /** The earliest time since which a reporting server has not seen the peer, in Unix milliseconds. */
   readonly from: number;
-  /** These servers, but for those that have just started. */
+  /** The servers that report the peer as silent, except for those that have only just started. */
   readonly by: readonly Server[];
 };
 
@@ -166,44 +173,44 @@ export type Asked =
 export type PageRequest = {
   readonly kind: "pages";
   readonly server: Server;
-  /** Exactly one in a direct request. */
+  /** The requested pages. A direct request always has exactly one. */
   readonly pages: readonly string[];
-  /** Null for a direct request. */
+  /** The relay's address, or null for a direct request. */
   readonly relay: Address | null;
-  /** It reads a page again from a server that is already done. */
+  /** True if the request fetches a page again from a server that is already done. */
   readonly isRecheck: boolean;
 };
 
 export type SurveyState = {
   readonly config: SurveyConfig;
   readonly servers: Map<Address, Server>;
-  /** What the names lead to that the user has given. */
+  /** The addresses of the entry points that the user gave. */
   readonly initial: Set<Address>;
-  /** Addresses as servers have written them. */
+  /** The peer addresses that servers have reported, in their own notation. */
   readonly told: Set<string>;
   readonly heard: Map<string, Heard>;
-  /** Addresses at which a server hears no other one. */
+  /** The addresses that at least one server reports as silent. */
   readonly silent: Map<string, Unheard>;
-  /** Addresses of servers that share their machine id with others. */
+  /** The addresses of servers that share their machine ID with another server. */
   readonly copies: Set<string>;
-  /** By machine id the server that has answered with it last. */
+  /** For each machine ID, the server that most recently responded with it. */
   readonly runners: Map<MachineId, Server>;
-  /** Servers were asked again which others they hear. */
+  /** True once the final recheck of the peer lists has started. */
   hasListened: boolean;
-  /** Virtual paths `/key` that a machine is configured for, as others know it. */
+  /** The top-level virtual paths (`/key`) that each machine is configured for, according to its peers. */
   readonly configured: Map<string, ReadonlySet<unknown>>;
-  /** Servers that were asked for that. */
+  /** The number of servers from which `/cluster/configs/` has been requested. */
   configsAsked: number;
   readonly waiting: Map<OpId, Asked>;
   /** Some of the servers that can relay, in the order in which they responded. */
   readonly relays: Server[];
-  /** Whether any server that the user has not named has responded directly, and whether one has needed a relay. */
+  /** Whether any discovered server has responded directly, and whether any server has needed a relay. */
   hasDirectPeer: boolean;
   hasRelayedPeer: boolean;
   deadline: MonoMs;
-  /** The deadline was extended because the client was paused; that happens only once. */
+  /** True if the deadline was extended because the client process was paused. This happens at most once. */
   wasPaused: boolean;
-  /** What our clock showed last. */
+  /** The wall-clock time of the latest event. */
   wall: UnixMs;
   tickAt: MonoMs;
   nextOp: number;

@@ -1,4 +1,4 @@
-/** The versions of a path as a server lists them on its page `/history/PATH/`. */
+/** Parses the version history that a server reports for a path on its `/history/PATH/` status page. */
 import { type ImageId, parseImageId, type VPath } from "../../ids.ts";
 import { isPage, type Page, textIn } from "../../page.ts";
 import { parseRfc3339 } from "../../rfc3339.ts";
@@ -8,25 +8,25 @@ import { fromBase64 } from "../../text.ts";
 export type ListedVersion = ListedSigning & {
   readonly image: ImageId;
   readonly isPresent: boolean;
-  /** By a failed canary release, or by a user. */
+  /** True if the version was rolled back, either by a failed canary release or by a user. */
   readonly isTakenBack: boolean;
-  /** The command `after` has failed for it. */
+  /** True if the `after` hook failed for this version. */
   readonly afterFailed: boolean;
-  /** How it came first, if it was signed again since. */
+  /** The original signature, if the version has been signed again since. */
   readonly first: ListedSigning | null;
 };
 export type ListedSigning = {
-  /** Milliseconds since 1970. */
+  /** The signed timestamp in Unix milliseconds. */
   readonly timestamp: number;
   readonly signatures: readonly Uint8Array[];
-  /** The signed bytes. */
+  /** The bytes that the signatures cover. */
   readonly payload: Uint8Array;
-  /** The key that has signed it, as a line of a key file, and its comment: both by the word of the server. */
+  /** The signing key in key file format, followed by its comment. Both are reported by the server and unverified. */
   readonly key: string | null;
   readonly comment: string | null;
 };
 
-const VERSIONS_MAX = 1_000; // a server keeps at most 100
+const VERSIONS_MAX = 1_000; // a server retains at most 100
 
 export function versionsIn(page: Page, path: VPath): readonly ListedVersion[] {
   const { versions } = page;
@@ -62,7 +62,7 @@ export function versionsIn(page: Page, path: VPath): readonly ListedVersion[] {
   });
 }
 
-/** A version that the check of the server keeps out, and when it was signed. */
+/** A version that the server's `check` hook has refused, with its signed timestamp. */
 export type RefusedVersion = { readonly image: ImageId; readonly timestamp: number };
 
 export function refusedIn({ refused }: Page): RefusedVersion | null {

@@ -1,9 +1,9 @@
 /**
- * Maps machines to addresses and back. There are three sources, in this order of precedence:
+ * Maps machine IDs to addresses and back. There are three sources, in this order of precedence:
  *
- *   1. the connection on which a server identified itself, which may be a tunnel
- *   2. its name from peers.txt as this client resolves it, unless other servers share that name
- *   3. the address at which its peers list it
+ * 1. The connection on which a server identified itself, which may be a tunnel.
+ * 2. Its name from `peers.txt`, as this client resolves it, unless other servers share that name.
+ * 3. The address at which its peers list it.
  */
 import { type Address, hostOf, type MachineId } from "../../ids.ts";
 import type { ServerName } from "../../report.ts";
@@ -33,14 +33,17 @@ export function recordDetails(cluster: Cluster, dialled: Address, details: HostD
   for (const [machine, address] of details.addresses) recordListed(cluster, machine, address);
 }
 
-/** `text` is untrusted input, and the client may connect to it. */
+/**
+ * Records the address at which peers list a machine. `text` is untrusted, and is validated because we may connect to
+ * it.
+ */
 export function recordListed({ book, initial }: Cluster, machine: MachineId, text: string): void {
   const [address] = isIpAndPort(text) ? withoutNear([text as Address], initial) : [];
   if (address === undefined) return;
   if (book.listedAt.size < SERVERS_MAX || book.listedAt.has(machine)) book.listedAt.set(machine, address);
 }
 
-/** Whether the machine's name also leads to other servers, as the name of a Kubernetes service does. */
+/** Returns true if the machine's name also resolves to other servers, as the name of a Kubernetes service does. */
 export function isSharedName(transfer: Transfer, machine: MachineId, name: ToldName): boolean {
   const resolved = transfer.cluster.candidates.get(name) ?? [];
   if (resolved.length === 0) return false;
@@ -50,7 +53,9 @@ export function isSharedName(transfer: Transfer, machine: MachineId, name: ToldN
   );
 }
 
-/** The machine's addresses from sources 2 and 3. None is known to belong to another server. */
+/**
+ * Returns a machine's addresses from DNS or from peer lists, avoiding names that are known to lead to other servers.
+ */
 export function addressesOf(transfer: Transfer, machine: MachineId): readonly Address[] {
   const { cluster, discovered } = transfer;
   const name = discovered.get(machine);
@@ -62,7 +67,7 @@ export function addressesOf(transfer: Transfer, machine: MachineId): readonly Ad
   return listed === null ? [] : [listed];
 }
 
-/** The address and host name under which reports show a machine. */
+/** Returns the address and host name under which reports show a machine. */
 export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
   const { cluster, discovered, done } = transfer;
   const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
@@ -75,13 +80,13 @@ export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
   return { machine, address, hostname: hostname ?? (address === null ? listedAs : null) };
 }
 
-/** Null if no address is known to be its own. */
+/** Returns the address to show for a machine, or null if no address is known to belong to it. */
 function displayAddressOf(transfer: Transfer, machine: MachineId): Address | null {
   const { book, candidates } = transfer.cluster;
   const shown = book.shownAt.get(machine);
   if (shown !== undefined && !hasWrongPort(transfer, machine, shown)) return shown;
   const connected = [...transfer.machineAt, ...book.machineAt].find(([, each]) => each === machine)?.[0];
-  // A load balancer leads to a different server on each connection.
+  // Do not show one address for two machines: a load balancer leads to a different server on each connection.
   const isTaken = connected !== undefined && [...book.shownAt.values()].includes(connected);
   const address = connected === undefined || isTaken ? namedAddressOf(transfer, machine) : connected;
   const name = transfer.discovered.get(machine);
@@ -90,7 +95,10 @@ function displayAddressOf(transfer: Transfer, machine: MachineId): Address | nul
   return address;
 }
 
-/** An older server does not report its port, so the names that it sends get the port that was dialled, which may be that of a tunnel. */
+/**
+ * Detects a wrongly guessed port. Older servers do not report theirs, so we assume the dialled one, which may be a
+ * tunnel's.
+ */
 function hasWrongPort(transfer: Transfer, machine: MachineId, address: Address): boolean {
   const listed = listedAddressOf(transfer, machine);
   if (listed === null || listed === address || portOf(listed) === portOf(address)) return false;
@@ -109,7 +117,7 @@ function namedAddressOf(transfer: Transfer, machine: MachineId): Address | null 
   const own = addressesOf(transfer, machine);
   const listed = listedAddressOf(transfer, machine);
   if (listed !== null && own.includes(listed)) return listed;
-  // Several addresses of one family may belong to servers that this client has not discovered.
+  // If the name has several addresses of one IP family, they may belong to servers that we have not discovered.
   const ipv6 = own.filter((address) => address.startsWith("[")).length;
   return ipv6 > 1 || own.length - ipv6 > 1 ? listed : (own[0] ?? null);
 }
@@ -119,12 +127,12 @@ function listedAddressOf({ cluster, job }: Transfer, machine: MachineId): Addres
   return cluster.book.listedAt.get(machine) ?? surveyed?.address ?? null;
 }
 
-/** The machine that has identified itself at an address. */
+/** Returns the machine that has identified itself on a connection to this address, if any. */
 export function identifiedAt({ machineAt, cluster }: Transfer, address: Address): MachineId | null {
   return machineAt.get(address) ?? cluster.book.machineAt.get(address) ?? null;
 }
 
-/** The machine at an address, according to any source. */
+/** Returns the machine at an address, based on connections, DNS or peer lists. */
 export function machineAtAddress(transfer: Transfer, address: Address): MachineId | null {
   const identified = identifiedAt(transfer, address);
   if (identified !== null) return identified;

@@ -1,6 +1,7 @@
 /**
- * The servers of a cluster: which of them are asked to take a transfer, and what they answer. Names that servers tell
- * are tried before the entry points.
+ * Offers an upload to servers of a cluster, and handles their responses and receipts.
+ *
+ * Peers that servers have reported as configured for the path are tried before the remaining entry points.
  */
 import { escapeBytes } from "../../index/escape.ts";
 import { fileWithoutText } from "../../index/text-names.ts";
@@ -20,20 +21,20 @@ import { discover, discoverHosts, lookUp, qualifiedName } from "./names.ts";
 import { connectionsFor, dialled, divide, knows } from "./sharing.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 
-/** Answers an upload may be refused with and try elsewhere. */
+/** Rejection reasons that apply to one server only, so that another server may still accept the upload. */
 const ELSEWHERE = ["no_config"];
-/** Another version has taken the place of ours, which is so on each server sooner or later. */
+/** Rejection reasons that mean another version has superseded ours. Every server will eventually report the same. */
 const OVERTAKEN = ["superseded_by_newer", "older_than_present", "taken_back", "canary_failed"];
-/** The server does not take this signature, whatever it has. */
+/** Rejection reasons that concern our signature, and so hold even if the server already has the image. */
 const OF_SIGNATURE = ["signature_mismatch", "already_removed", "dir_is_append_only", FUTURE];
-/** What an append that may be left alone meets: an image, or one that may never be whole. */
+/** Rejection reasons that a weak append tolerates: the path already has an image, or one is being downloaded there. */
 const EXISTS = "already_exists";
 const ARRIVES = "already_uploading_different_version";
 const OCCUPIED_MS = 5_000;
-/** Of a server whose release does not know how to wait. */
+/** Reason code for a server whose release does not support canary uploads. */
 const NO_CANARY = "canary_unknown";
 
-/** Keeps some servers at work on a transfer: those that its servers name first, then the entry points. */
+/** Dials servers until the transfer has enough connections, preferring reported peers to entry points. */
 export function connect(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
   const { cluster } = transfer;
   for (const name of cluster.candidates.keys()) lookUp(state, cluster, name, out);
@@ -41,7 +42,7 @@ export function connect(state: UploaderState, transfer: Transfer, now: Now, out:
   if (transfer.conns.size >= connections) return;
   let left = connections - dialled(state, transfer).length;
   if (left <= 0) return;
-  // Of a thousand servers most often none is left to be asked: only those are put into an order.
+  // Filter before shuffling, because in a large cluster there is usually no server left to dial.
   const isFree = (address: Address): boolean =>
     !transfer.rejected.has(address) &&
     !state.links.dialled.has(address) &&
@@ -60,7 +61,7 @@ export function announce(state: UploaderState, transfer: Transfer, now: Now, out
   const connections = connectionsFor(state, transfer);
   for (const address of directOfferTargets(transfer)) {
     if (transfer.conns.size >= connections + DIRECT_OFFERS_MAX) break;
-    transfer.cluster.named.add(address); // notifications count only from known addresses
+    transfer.cluster.named.add(address); // notifications are accepted only from known addresses
     const conn = connectionTo(state.links, address, now.mono, out);
     if (conn !== null) offer(state, transfer, { conn, oldImage: null }, now, out);
   }
@@ -71,7 +72,7 @@ export function announce(state: UploaderState, transfer: Transfer, now: Now, out
   }
 }
 
-/** Sends the upload request, if the connection is open and does not carry the transfer yet. */
+/** Sends the upload request, if the connection is open and does not carry this transfer yet. */
 function offer(
   state: UploaderState,
   transfer: Transfer,
@@ -85,7 +86,7 @@ function offer(
   const line = state.links.conns.get(conn);
   if (transfer.conns.has(conn) || line?.open !== true) return;
   if (now.mono < (transfer.occupied.get(line.address) ?? 0)) return;
-  // 0.6.12 does not compare timestamps: a late retry would replace the newer upload.
+  // Do not retry a superseded upload: 0.6.12 does not compare timestamps, so it would replace the newer version.
   if (transfer.overtakenAt !== null && transfer.occupied.has(line.address)) return;
   const upload = { path: job.path, image, ...signed };
   if (signed.canary !== undefined && !speaks(state.links, conn, "canary")) {
@@ -108,25 +109,33 @@ function offer(
   ) {
     transfer.conns.set(conn, "asked");
     transfer.announced = true;
-    divide(state, transfer, out); // before the index, so that the server knows its part when it requests the first blocks
+    // Must precede the index, so that the server knows its share before it requests blocks.
+    divide(state, transfer, out);
     const { text } = source;
     if (text !== null && text.length <= INDEX_SENT_BYTES_MAX && speaks(state.links, conn, "follow"))
       send(state.links, conn, { kind: "notification", notification: { type: "Index", image, text } }, out);
   }
 }
 
-/** The server would take the version at once, and so would all that hear of it there. */
+/**
+ * Treats a server without canary support as rejecting the upload, because it would commit and spread the version at
+ * once.
+ */
 function refuseCanary(transfer: Transfer, host: Address, out: Effect[]): void {
   const subject = subjectOf(transfer);
   transfer.rejected.set(host, { reason: NO_CANARY, fatal: true });
   if (subject !== null) report(out, { type: "rejected", host, reason: NO_CANARY, fatal: true, ...subject });
 }
 
-/** 0.6.12 cannot cancel a download, so it rejects the stop of a release until its download of that release has ended. */
+/**
+ * Returns true if the upload stops a release. 0.6.12 cannot cancel a download, so it rejects this until the download
+ * ends.
+ */
 function stopsRelease({ job }: Transfer): boolean {
   return job.signedAt !== undefined && job.oldImage === null;
 }
 
+/** Handles a server's response to an upload request. */
 export function response(
   state: UploaderState,
   transfer: Transfer,
@@ -147,7 +156,7 @@ export function response(
   discoverHosts(transfer, address, message.hosts, message.details);
   const isWeak = transfer.job.mode === "append_weak";
   if (message.reason === ARRIVES && (isWeak || stopsRelease(transfer))) {
-    // The server is busy with another image. Retry until it has committed that image or given it up.
+    // The server is downloading another image. Retry until it has committed or aborted that download.
     if (!transfer.occupied.has(address))
       report(out, { type: "rejected", host: address, reason: ARRIVES, fatal: false, ...subject });
     transfer.occupied.set(address, (now.mono + OCCUPIED_MS) as MonoMs);
@@ -175,6 +184,7 @@ export function response(
   if (!isBehind) report(out, { type: "rejected", host: address, reason, fatal, ...subject });
 }
 
+/** Handles a receipt or an abort notification, which the sender may have forwarded for a peer. */
 export function notification(
   state: UploaderState,
   conn: ConnId,
@@ -189,11 +199,12 @@ export function notification(
     if (subject === null || transfer.job.path !== message.path || address === undefined) continue;
     if (!knows(transfer, address)) continue;
     if (message.image !== subject.image) {
-      // Another client's image is no receipt for ours, but a weak append can get its answer now.
+      // A receipt for another image does not count for ours, but it means that a weak append can be retried now.
       if (transfer.job.mode === "append_weak") transfer.occupied.clear();
       continue;
     }
-    // A server that has not answered yet gives up an earlier upload of another client: the same image, signed before.
+    // If the server has not responded to us yet, this abort refers to another client's earlier upload of the same
+    // image.
     if (message.type === "AbortedImage" && !message.forwarded && transfer.conns.get(conn) === "asked")
       continue;
     const { machine, hostname: host } = message;
@@ -222,7 +233,7 @@ export function notification(
     }
     if (!message.forwarded) {
       transfer.doneAt.add(address);
-      transfer.rejected.delete(address); // it was busy, or gave it up, and has it of another server since
+      transfer.rejected.delete(address); // the server was busy or aborted, but has since fetched the image from a peer
     }
     if (message.hooks?.after === "failed") transfer.troubled.add(machine);
     if (transfer.done.has(machine)) {
@@ -249,8 +260,8 @@ export function notification(
 }
 
 /**
- * Another server reports that a server has the image after all. The report may be older than a version that has overtaken ours there,
- * and says nothing of our signature.
+ * Clears a server's rejection after a peer has forwarded its receipt. Rejections about a newer version or about our
+ * signature stay, because the receipt may predate that version and does not cover the signature.
  */
 function forgetRefusal(transfer: Transfer, machine: MachineId): void {
   const { rejected } = transfer;
@@ -260,13 +271,15 @@ function forgetRefusal(transfer: Transfer, machine: MachineId): void {
   }
 }
 
-/** A server tells a code alone: which of its files has a name that is not UTF-8, the client sees for itself. */
+/** Adds the offending file name to an `index_not_text` abort, because the server sends only the reason code. */
 function reasonOf({ source }: Transfer, reason: string): { readonly reason: string; readonly file?: string } {
   const file = reason === "index_not_text" && source.index !== null ? fileWithoutText(source.index) : null;
   return file === null ? { reason } : { reason, file: escapeBytes(file) };
 }
 
-/** `host` is the name that the receipt has, which may be that of a peer list. */
+/**
+ * Returns a machine's address and host name for a report. The `host` in a receipt may be just a name from a peer list.
+ */
 function placeOf(transfer: Transfer, machine: MachineId): Pick<ServerName, "address" | "hostname"> {
   const { address, hostname } = nameOf(transfer, machine);
   return { address, hostname };
@@ -282,7 +295,7 @@ export function connClosed(state: UploaderState, conn: ConnId, now: Now, out: Ef
   }
 }
 
-/** The source is signed: reports servers that could not be reached before. */
+/** Reports the entry points that could not be reached while the source was still being scanned and signed. */
 export function reportFailures(state: UploaderState, transfer: Transfer, out: Effect[]): void {
   for (const address of transfer.cluster.initial)
     if (state.links.failures.has(address)) reportFailed(transfer, address, out);

@@ -1,6 +1,9 @@
 /**
- * A server that lacks the version before refuses an upload with that condition. A client that signs a version of the servers again has seen
- * the condition on all of them: this one is behind, and hears of the upload by the others. That is trouble only if no other one takes it.
+ * Recognises rejections from lagging servers when an existing image is signed again, as in a rollback.
+ *
+ * A server that does not have the expected old image rejects a conditional replace. Before re-signing, the client has
+ * already checked that condition across the cluster, so such a server is merely behind and will get the version from
+ * its peers. The rejection is reported only if no server receives the upload.
  */
 import type { Effect } from "../../effect.ts";
 import type { Subject } from "../../report.ts";
@@ -12,7 +15,7 @@ export function saysBehind({ job }: Transfer, reason: string): boolean {
   return reason === BEHIND && job.known !== undefined;
 }
 
-/** The upload has ended without any server. */
+/** Reports the suppressed rejections, once the upload has ended without any server receiving it. */
 export function reportBehind(transfer: Transfer, subject: Subject, out: Effect[]): void {
   for (const [host, { reason }] of transfer.rejected)
     if (saysBehind(transfer, reason))

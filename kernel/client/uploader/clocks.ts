@@ -1,14 +1,17 @@
-/** Finds the wrong clock when a server refuses a signature as dated in the future: most others agree with the right one. */
+/**
+ * Diagnoses clock skew when a server rejects a signature as dated in the future. Of the client's clock and that
+ * server's, the one that more of the other servers agree with is taken to be correct.
+ */
 import type { Effect } from "../../effect.ts";
 import type { Address, Now } from "../../ids.ts";
 import type { Surveyed } from "../survey.ts";
 import { report, subjectOf, type Transfer } from "./state.ts";
 
 export const FUTURE = "timestamp_in_future";
-/** Clocks that are nearer than this agree. */
+/** Two clocks agree if they differ by at most this much. */
 const NEAR_MS = 60_000;
 
-/** Once, with both times, after servers have said what their clocks show. */
+/** Reports the skew to each rejecting server, and which clock is probably wrong. This happens once per transfer. */
 export function tellClocks(transfer: Transfer, machines: readonly Surveyed[], now: Now, out: Effect[]): void {
   const subject = subjectOf(transfer);
   if (transfer.clocks !== "wanted" || subject === null) return;
@@ -37,7 +40,7 @@ export function tellClocks(transfer: Transfer, machines: readonly Surveyed[], no
   }
 }
 
-/** Whether every server that refused the signature as dated in the future has reported its clock. */
+/** Returns true if every server that rejected the signature as dated in the future has reported its time. */
 export function areRefusingClocksKnown({ rejected }: Transfer, machines: readonly Surveyed[]): boolean {
   const isKnown = (address: Address): boolean =>
     machines.some(({ addresses, aheadMs }) => aheadMs !== null && addresses.includes(address));

@@ -1,54 +1,59 @@
-/** The state behind an uploader's view of a cluster, kept by `addresses.ts`, `membership.ts`, `shares.ts` and `waiting.ts`. */
+/**
+ * Types for the uploader's view of a cluster, which `addresses.ts`, `membership.ts`, `shares.ts` and `waiting.ts`
+ * maintain.
+ */
 import type { Address, MachineId, MonoMs } from "../../ids.ts";
 import type { Missing, WaitCause } from "../../report.ts";
 
 export type AddressBook = {
-  /** The machine that last identified itself at a dialled address. */
+  /** The machine that last identified itself at each dialled address. */
   readonly machineAt: Map<Address, MachineId>;
-  /** The port on which the server behind a dialled address listens. */
+  /** The port on which the server behind each dialled address listens. */
   readonly listenPort: Map<Address, number>;
-  /** The address at which peers list a machine. */
+  /** The address at which peers list each machine. */
   readonly listedAt: Map<MachineId, Address>;
-  /** The address under which a machine was first reported. It keeps that address in later reports. */
+  /** The address under which each machine was first shown to the user. Later reports use the same address. */
   readonly shownAt: Map<MachineId, Address>;
-  /** The host name that a machine has reported itself. It keeps that name while it is unreachable. */
+  /** The host name that each machine has reported for itself. It is kept while the machine is unreachable. */
   readonly hostnames: Map<MachineId, string>;
 };
 
-/** A machine id, or an address where the machine is not known. */
+/** Identifies a cluster member by its machine ID, or by its address if the ID is unknown. */
 export type MemberKey = MachineId | Address;
 
 export type Member = {
-  /** Null for an address at which no server has been seen. */
+  /** The member's machine ID, or null if no server has been seen at its address. */
   readonly machine: MachineId | null;
-  /** The addresses at which peers list it. */
+  /** The addresses at which peers list this member. */
   readonly addresses: Set<string>;
-  /** Its line in peers.txt. */
+  /** This member's entry in `peers.txt`. */
   name: string | null;
-  /** The servers that have listed it, each with the number of surveys in which it has since omitted it. */
+  /**
+   * The servers that have listed this member, each with the number of surveys in which it has since omitted the member.
+   */
   readonly listers: Map<MemberKey, number>;
-  /** A server with a complete list has removed it. */
+  /** True if a server that reports its complete peer list has removed this member. */
   isRemoved: boolean;
   hasLeft: boolean;
 };
 
 export type Membership = {
   readonly members: Map<MemberKey, Member>;
-  /** By responding address: the server's process, and when this client first saw it. */
+  /** For each responding address, the server's process ID (`run`) and when this client first saw that process. */
   readonly runs: Map<Address, { readonly run: string | null; readonly since: MonoMs }>;
 };
 
 export type Poll = {
-  /** Consecutive requests that had no valid response. */
+  /** The number of consecutive polls without a valid response. */
   readonly failures: number;
-  /** The state of its download of the image; null if it has none. */
+  /** The state of the server's download of our image, or null if it has none. */
   readonly download: Pick<Missing, "cause" | "waitsFor"> | null;
 };
 
 export type WaitLog = {
-  /** The cause of each server at the previous evaluation. */
+  /** The reason why we were waiting for each server at the previous evaluation. */
   previous: ReadonlyMap<string, WaitCause>;
-  /** The last reported `summaryOf` for each server. */
+  /** The `summaryOf` value that was last reported for each server. */
   readonly reported: Map<string, string>;
   isShortfallReported: boolean;
   reports: number;

@@ -1,9 +1,15 @@
 /**
- * `--confirm`: the client asks each server for its index of the path until it equals the uploaded one, byte by byte;
- * a server with `index-differences` verifies its index and sends the id alone. It
- * asks the servers that another one names as configured for the path, in an answer to the upload or to such a question;
- * servers that have reported the image, also through another one; servers that were asked to take it; and servers in a peer
- * list that were never heard, since they may be configured for the path. `relayed-confirm.ts` polls those that it cannot reach.
+ * Implements `--confirm`: polls each server for its index of the path until that equals the uploaded index, byte for
+ * byte. A server that supports `index-differences` verifies its own index and sends only the image ID.
+ *
+ * We poll the servers that:
+ *
+ * - a peer reports as configured for the path, in a response to the upload or to a poll
+ * - have sent a receipt, directly or through a peer
+ * - were offered the upload
+ * - are in a peer list but have never been seen, because they may be configured for the path
+ *
+ * `relayed-confirm.ts` polls the servers that the client cannot reach directly.
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, ConnId, MachineId, MonoMs, Now } from "../../ids.ts";
@@ -21,12 +27,18 @@ import { discoverHosts, lookUp, sharedNames } from "./names.ts";
 import { type Confirm, report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 
 const AGAIN_MS = 2_000;
-const AGAIN_MS_MAX = 30_000; // as long as an address is left alone at most
-const QUESTIONS_MAX = 8; // an answer is an index, of some megabytes
-/** Surveys that try to read the pages of a server that has confirmed; a proxy may block the pages. */
+const AGAIN_MS_MAX = 30_000; // matches the longest reconnection backoff
+const QUESTIONS_MAX = 8; // each response may be an index of several megabytes
+/**
+ * Number of surveys that try to read a confirming server's status pages before we give up, since a proxy may block
+ * them.
+ */
 const SURVEYS_MIN = 3;
 
-/** Asks servers that have reported the image at once, and the others later, because a report may be lost. */
+/**
+ * Polls servers for confirmation: immediately after their receipt, and otherwise periodically, because a receipt can be
+ * lost.
+ */
 export function confirm(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
   if (state.config.confirm === null || transfer.done.size === 0) return;
   const { questions, done, doneAt } = transfer;
@@ -67,7 +79,10 @@ export function confirm(state: UploaderState, transfer: Transfer, now: Now, out:
   }
 }
 
-/** An answer is an index of up to some megabytes: after each one that differs, the client waits longer. */
+/**
+ * Returns the time of the next poll. It backs off exponentially, because each response may be an index of several
+ * megabytes.
+ */
 function againAt(now: Now, tries: number): MonoMs {
   return (now.mono + Math.min(AGAIN_MS_MAX, AGAIN_MS * 2 ** Math.min(tries - 1, 16))) as MonoMs;
 }
@@ -104,7 +119,7 @@ export function confirmed(
     report(out, { type: "confirmed", host: address, servers: serversConfirmed(transfer), ...subject });
 }
 
-/** False for a server of another cluster, which a private address may lead to from the client's network. */
+/** Returns false for a server of another cluster, which a private address may lead to from the client's network. */
 function isMember(
   { cluster, job, discovered, accepted }: Transfer,
   address: Address,
@@ -114,7 +129,10 @@ function isMember(
   return isSurveyed || discovered.has(machine) || cluster.initial.has(address) || accepted.has(address);
 }
 
-/** Whether the required servers have confirmed the image, and no server has another one that may replace it. */
+/**
+ * Returns true if the required servers have confirmed the image, and no server has a conflicting upload that may
+ * replace it.
+ */
 export function isConfirmed(transfer: Transfer, wanted: Confirm): boolean {
   const open = [...serversOf(transfer)].filter(([server, own]) => !says(transfer, server, own));
   if (wanted === "all")
@@ -123,7 +141,10 @@ export function isConfirmed(transfer: Transfer, wanted: Confirm): boolean {
   return !open.some(([, own]) => own.some((address) => mayYetHold(transfer, address)));
 }
 
-/** Whether every machine that servers list has confirmed the image, including those that no server has ever heard. */
+/**
+ * Returns true if every machine in the servers' peer lists has confirmed the image, including any that no peer has ever
+ * seen.
+ */
 function areAllSeen(transfer: Transfer): boolean {
   const { seen, looks } = transfer.cluster.surveys;
   const machines = seen.get(transfer.job.path)?.machines ?? [];
@@ -132,7 +153,7 @@ function areAllSeen(transfer: Transfer): boolean {
   return machines.length > 0 && machines.every(isAccountedFor);
 }
 
-/** Whether too many of the servers do not let this user read the path, so that waiting cannot help. */
+/** Returns true if so many servers deny this user read access to the path that confirmation cannot succeed. */
 export function isUnconfirmable(transfer: Transfer, wanted: Confirm): boolean {
   const { unreadable } = transfer;
   if (unreadable.size === 0) return false;
@@ -142,7 +163,7 @@ export function isUnconfirmable(transfer: Transfer, wanted: Confirm): boolean {
   );
 }
 
-/** Whether each server has confirmed the image, refused it for good, or given it up. */
+/** Returns true if every server has either confirmed the image, rejected it permanently or aborted its download. */
 export function isSettled(transfer: Transfer): boolean {
   const { aborted, rejected, confirmed: who } = transfer;
   const refuses = (address: Address) =>
@@ -155,7 +176,9 @@ export function isSettled(transfer: Transfer): boolean {
   );
 }
 
-/** Whether a server has refused it for good or given it up, and does not say that it holds it after all. */
+/**
+ * Returns true if some server has permanently rejected or aborted the upload, and has not confirmed the image since.
+ */
 export function isLost(transfer: Transfer): boolean {
   const { aborted, rejected } = transfer;
   const holding = [...serversOf(transfer)].filter(([server, own]) => says(transfer, server, own));
@@ -167,7 +190,7 @@ export function isLost(transfer: Transfer): boolean {
   );
 }
 
-/** What it refused it for may go, and then it takes ours from the others. */
+/** Returns true if a server rejected the upload because of a conflict that we may still win through anti-entropy. */
 function mayYetHold({ rejected }: Transfer, address: Address): boolean {
   return isUndecided(rejected.get(address)?.reason ?? "");
 }
@@ -182,20 +205,25 @@ function says(transfer: Transfer, server: string, own: readonly Address[]): bool
   return confirmerFor(transfer, server, own) !== null;
 }
 
-/** @param server  a key of `serversOf`: a machine id or an address */
+/**
+ * Returns the identity whose confirmation counts for a server, or null if it has not confirmed.
+ *
+ * @param server a key of `serversOf`: a machine ID or an address
+ */
 function confirmerFor(transfer: Transfer, server: string, own: readonly Address[]): string | null {
   if (transfer.discovered.has(server as MachineId)) return confirmerOf(transfer, server, own);
-  // A server that is known by its address may have confirmed through a port forward.
+  // A server that we know only by address may have confirmed at another address, through a port forward.
   const seen = seenAt(transfer, server as Address);
   const elsewhere = seen === null || seen.isCopy ? null : confirmerOf(transfer, seen.machine, []);
   return elsewhere ?? confirmerOf(transfer, null, own);
 }
 
 /**
- * Each server by its addresses: those that are known by name, and those that have taken it, or may yet, and are none of
- * them. A server whose name leads nowhere has none, and cannot be asked. Of a name that several servers have, each address
- * stands for itself until it is known whose it is: one server does not speak for the others. So does each server of those that
- * share a machine id.
+ * Returns the servers that must be polled, with their addresses.
+ *
+ * Discovered servers are keyed by machine ID; one whose name does not resolve has no address and cannot be polled.
+ * Other servers that accepted the upload, or may still adopt it, are keyed by address. So are servers with a duplicate
+ * machine ID, and the unidentified addresses of a shared name, so that one server cannot confirm on behalf of another.
  */
 function serversOf(transfer: Transfer): ReadonlyMap<string, readonly Address[]> {
   const { cluster, discovered, machineAt, accepted, rejected } = transfer;

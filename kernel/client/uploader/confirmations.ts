@@ -1,12 +1,18 @@
 /**
- * Which servers have confirmed an upload. A confirmation counts for the machine that has sent it, not for the address that was dialled:
- * behind a port forward or a load balancer, several addresses may lead to one machine, and one address to several.
+ * Records which servers have confirmed an upload.
+ *
+ * A confirmation counts for the machine that sent it, not for the address that we dialled. Behind a port forward or a
+ * load balancer, several addresses may lead to one machine, and one address to several machines.
  */
 import type { Address, MachineId } from "../../ids.ts";
 import type { Transfer } from "./state.ts";
 import { seenAt } from "./surveys.ts";
 
-/** @param responder  null for an older server, which does not name itself */
+/**
+ * Records a confirmation that arrived from `address`.
+ *
+ * @param responder the sender's machine ID, or null for an older server, which does not report it
+ */
 export function recordConfirmation(transfer: Transfer, address: Address, responder: MachineId | null): void {
   transfer.confirmed.add(address);
   if (responder === null) return;
@@ -15,9 +21,10 @@ export function recordConfirmation(transfer: Transfer, address: Address, respond
 }
 
 /**
- * Identifies the sender of the confirmation that counts for a server; null if there is none. Servers with the same result are one.
+ * Returns the identity whose confirmation counts for a server, or null if there is none. Equal results mean the same
+ * server.
  *
- * @param machine  null for a server that is known only by its addresses
+ * @param machine the server's machine ID, or null if it is known only by its addresses
  */
 export function confirmerOf(
   transfer: Transfer,

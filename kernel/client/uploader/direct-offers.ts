@@ -1,17 +1,19 @@
 /**
- * Selects servers that get the upload directly because they seem to have aborted its download.
+ * Selects the servers to which the upload is offered directly because they seem to have aborted its download.
  *
- * A server sends an abort such as `no_space` only to its own clients, so any other client would wait for it until the deadline. A survey
- * shows the problem `download PATH`, but not which version it concerns. The server's response to the upload itself settles that.
+ * A server sends an abort such as `no_space` only to its own clients, so any other client would wait for it until the
+ * deadline. A survey shows the problem `download PATH`, but not which version it concerns. The server's response to a
+ * direct offer settles that.
  *
- * No server is selected before another one has committed the version. From then on it spreads by anti-entropy, which ignores the
- * `oldImage` condition, so a direct offer omits it too. A server that also missed the previous version would otherwise report a conflict.
+ * No server is selected until another one has committed the version. From then on the version spreads by anti-entropy,
+ * which ignores the `oldImage` condition, so a direct offer omits it too. Otherwise a server that also missed the
+ * previous version would report a conflict.
  */
 import type { Address, MachineId } from "../../ids.ts";
 import type { Surveyed } from "../survey.ts";
 import type { Transfer } from "./state.ts";
 
-/** Connections that direct offers may use in addition to the regular ones. */
+/** Number of connections that direct offers may use in addition to the regular ones. */
 export const DIRECT_OFFERS_MAX = 8;
 
 export function directOfferTargets(transfer: Transfer): readonly Address[] {

@@ -1,8 +1,10 @@
 /**
- * Applies the membership that `membership.ts` tracks to the running uploads, so that they wait for the same servers as an upload that
- * starts now: servers that have left are dropped, new ones are added, and one that has moved gets its new address.
+ * Applies the membership changes that `membership.ts` detects to the running uploads, so that they wait for the same
+ * servers as an upload that starts now. Departed servers are dropped, new ones are added, and a server that has moved
+ * gets its new address.
  *
- * The receipt or refusal of a server that has left stays on record. No server would forward the receipt again if it came back.
+ * The receipt or rejection of a departed server stays on record, because no peer would forward the receipt again if the
+ * server returned.
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
@@ -19,7 +21,11 @@ function runningOn({ transfers }: UploaderState, cluster: Cluster): readonly Tra
   return transfers.filter((each) => each.cluster === cluster && each.finished === null);
 }
 
-/** Call this while `surveys.seen` still holds the previous survey. Returns whether another survey should follow at once. */
+/**
+ * Stops waiting for servers that have left the cluster. Returns true if another survey should follow immediately.
+ *
+ * Must be called while `surveys.seen` still holds the previous survey.
+ */
 export function dropDepartedServers(
   state: UploaderState,
   cluster: Cluster,
@@ -38,14 +44,14 @@ export function dropDepartedServers(
     reported.add(server.address);
     report(out, { type: "membership", cluster: cluster.job.name, change: "left", server });
   }
-  // This is repeated after each survey, because a delayed receipt can discover a server again.
+  // Drop departed servers again after every survey, because a delayed receipt can rediscover them.
   for (const member of cluster.membership.members.values())
     if (member.hasLeft) for (const transfer of transfers) drop(state, transfer, member, survey, out);
   followMoves(state, cluster, survey);
   return isUndecided;
 }
 
-/** Null for a server that the upload was not waiting for. */
+/** Returns a member's name for reports, or null if the upload was not waiting for it. */
 function knownNameOf(transfer: Transfer, { machine, addresses }: Member): ServerName | null {
   if (machine !== null && transfer.discovered.has(machine)) return nameOf(transfer, machine);
   const rows = transfer.cluster.surveys.seen.get(transfer.job.path)?.machines ?? [];
@@ -66,7 +72,7 @@ function drop(
     each === machine ? [address] : [],
   );
   const named = machine !== null && transfer.discovered.has(machine) ? addressesOf(transfer, machine) : [];
-  // Another server may have taken over an address, or share it behind a load balancer.
+  // Keep addresses that are still in use: another server may have taken one over, or share it behind a load balancer.
   const vacated = [...member.addresses, ...named, ...connected].filter((each) => !isInUse(survey, each));
   for (const address of vacated) member.addresses.add(address);
   const obsolete = new Set([...vacated, ...connected] as Address[]);
@@ -96,7 +102,10 @@ function forgetAddresses({ candidates }: Cluster, addresses: readonly string[]):
       );
 }
 
-/** A rescheduled container keeps its machine id and gets a new address. */
+/**
+ * Updates the addresses of machines that have moved. A rescheduled container keeps its machine ID but gets a new
+ * address.
+ */
 function followMoves(state: UploaderState, cluster: Cluster, survey: SurveyState): void {
   const { book } = cluster;
   for (const [address, { machine }] of survey.heard) {
@@ -119,8 +128,8 @@ function followMoves(state: UploaderState, cluster: Cluster, survey: SurveyState
 }
 
 /**
- * The servers of a new survey, corrected by what is known of the membership. An entry point that has left is removed. A member is kept,
- * as unreachable, if the survey missed it because the servers that list it did not respond.
+ * Corrects the results of a survey using the tracked membership. Removes entry points that have left. Keeps a member,
+ * as unreachable, if the survey missed it only because the servers that list it did not respond.
  */
 export function currentMembers(
   { membership: { members } }: Cluster,
@@ -146,8 +155,8 @@ export function currentMembers(
 }
 
 /**
- * Waits for servers that a server with the upload has seen since its response. Only its peers count, because it forwards the receipts.
- * Like that response, this includes a peer on another port only while the peer is reachable.
+ * Adds the peers that an accepting server has seen since it responded to the upload. Only its own peers count, because
+ * it forwards their receipts. As in that response, a peer on a different port is included only while it is reachable.
  */
 export function addJoinedServers(
   state: UploaderState,
@@ -167,7 +176,7 @@ export function addJoinedServers(
         if (transfer.discovered.has(machine) || row?.isConfigured !== true) continue;
         if (!row.answered && portOf(row.address) !== port) continue;
         if (!discoverAt(transfer, machine, row.address)) break;
-        // The first survey only completes the initial picture.
+        // Servers found by the first survey were already members, so do not report them as having joined.
         if (cluster.surveys.looks > 1) joined.set(machine, nameOf(transfer, machine));
       }
     }
@@ -177,8 +186,8 @@ export function addJoinedServers(
 }
 
 /**
- * Whether a canary release is held for a server that has left. Servers never skip a canary, so it cannot finish. They name a canary
- * by its machine id once it is no longer their peer.
+ * Returns true if a canary release is waiting for a server that has left, and so can never finish: servers do not skip
+ * canaries. They refer to a canary by its machine ID once it is no longer their peer.
  */
 export function isHeldForDepartedCanary({ signed, accepted, doneAt, polls, cluster }: Transfer): boolean {
   if (signed?.canary === undefined) return false;
@@ -189,7 +198,7 @@ export function isHeldForDepartedCanary({ signed, accepted, doneAt, polls, clust
   );
 }
 
-/** Adds a server under its address as its name. False if there are too many servers. */
+/** Adds a discovered server, using its address as its name. Returns false if there are too many servers. */
 export function discoverAt(transfer: Transfer, machine: MachineId, address: Address): boolean {
   const name = address as string as ToldName;
   if (!discover(transfer, machine, name)) return false;

@@ -1,14 +1,15 @@
 /**
- * Follows the peer lists of a cluster while an upload waits, and decides when a server has left.
+ * Tracks the peer lists of a cluster while an upload waits, and decides when a server has left.
  *
  * A server that is down remains a member as long as any server lists it. It has left when all of these hold:
  *
- *   - the latest survey found it in no peer list, and it did not respond at an entry point
- *   - every server that listed it has since omitted it in two surveys, or is leaving too
- *   - at least one of these servers also reports the listed peers that it has never seen, which older releases do not
+ * - The latest survey found it in no peer list, and it did not respond at an entry point.
+ * - Every server that listed it has since omitted it in two surveys, or is leaving too.
+ * - At least one of those servers also reports listed peers that it has never seen, which older releases do not.
  *
- * So a late or failed response removes no server, and when lists disagree the longer one wins. An omission counts only once the server has
- * resolved its peers.txt. It must occur twice because a list is read from two pages, and a peer can move between them.
+ * A late or failed response therefore removes no server, and when lists disagree the longer one wins. An omission
+ * counts only once the server has resolved its `peers.txt`. It must occur twice because a list is read from two pages,
+ * and a peer can move between them.
  */
 import type { Address, MachineId, Now } from "../../ids.ts";
 import type { ServerPage } from "../server-page.ts";
@@ -17,16 +18,18 @@ import { SERVERS_MAX } from "./addresses.ts";
 import type { Member, MemberKey, Membership } from "./cluster-view.ts";
 
 export type MembershipUpdate = {
-  /** Members that left with this survey. */
+  /** The members that this survey found to have left. */
   readonly left: readonly Member[];
-  /** An omission awaits its second survey. */
+  /** True if a member was omitted from a peer list for the first time, which a second survey must confirm. */
   readonly isUndecided: boolean;
 };
 
 const OMISSIONS_REQUIRED = 2;
-/** Bounds the state in a large cluster. Beyond this limit, a lister still counts in each survey to which it responds. */
+/**
+ * Maximum number of listing servers tracked per member. Further ones still count in each survey to which they respond.
+ */
 const LISTERS_MAX = 16;
-/** After this uptime a server reports each name that it could not resolve as a problem. */
+/** After this uptime, a server reports each peer name that it could not resolve as a problem. */
 const RESOLVED_AFTER_MS = 15_000;
 
 export function createMembership(): Membership {
@@ -66,12 +69,19 @@ export function recordListing(
 type PeerList = {
   readonly server: Server;
   readonly page: ServerPage;
-  /** Addresses and names that it lists without having a peer there, and machines whose id is shared. */
+  /**
+   * The addresses and names that the server lists but has no live peer for, and the machine IDs that are duplicated.
+   */
   readonly others: ReadonlySet<string>;
   readonly isResolved: boolean;
 };
 
-/** @param machineAt  the machine that identified itself at a dialled address, for listers that are known only by that address */
+/**
+ * Updates the membership from a finished survey.
+ *
+ * @param machineAt returns the machine that identified itself at a dialled address, for listers known only by that
+ *   address
+ */
 export function updateMembership(
   membership: Membership,
   survey: SurveyState,
@@ -82,7 +92,7 @@ export function updateMembership(
   const listOf = new Map<MemberKey | null, PeerList>();
   for (const list of lists)
     listOf.set(list.server.address, list).set(list.page.machine ?? list.server.address, list);
-  // Once a server has been seen at an address, its machine id stands for it.
+  // Once a server has been seen at an address, it is tracked by its machine ID instead.
   for (const address of survey.heard.keys()) membership.members.delete(address as Address);
 
   let isUndecided = false;
@@ -103,7 +113,10 @@ export function updateMembership(
   return { left: markDepartures(membership, presentIn(membership, survey), machineAt), isUndecided };
 }
 
-/** Older releases do not report silent peers, or no count against which `/peers/` can be checked. */
+/**
+ * Returns true if an omission is reliable. Older releases report no silent peers, or no count to check `/peers/`
+ * against.
+ */
 function canProveRemoval({ silent, knownPeers }: ServerPage, { machine }: Member): boolean {
   return silent !== null && (machine === null || knownPeers !== null);
 }
@@ -111,18 +124,19 @@ function canProveRemoval({ silent, knownPeers }: ServerPage, { machine }: Member
 function peerListOf({ runs }: Membership, server: Server, now: Now): PeerList | null {
   const { page, address } = server;
   if (server.phase !== "done" || page === null) return null;
-  if (server.peers.size + page.copies.length < (page.knownPeers ?? 0)) return null; // the two pages disagree
+  if (server.peers.size + page.copies.length < (page.knownPeers ?? 0)) return null; // `/status/` and `/peers/` disagree
   const before = runs.get(address);
   const since = before?.run === page.run ? before.since : now.mono;
   if (runs.size < SERVERS_MAX || before !== undefined) runs.set(address, { run: page.run, since });
   const unresolved = page.problems.flatMap(({ about }) => /^peer (.*)$/.exec(about)?.[1] ?? []);
-  // An older server names its peers without their addresses, so a member may be known by its name alone.
+  // An older server reports its peers without their addresses, so a member may be known only by name.
   const silent = (page.silent ?? []).flatMap(({ addr, name }) => [addr, silentName(name)]);
   const copies = page.copies.flatMap(({ addr, machine }) => [addr, machine ?? addr]);
-  // A closed cluster hides these problems from most users, and then any member may be behind the unresolved name.
+  // A closed cluster hides unresolved names from most users, and a hidden name could belong to any member.
   const namesUnresolved = page.isListResolved === null || unresolved.length > 0;
   const isStarted = (page.upMs ?? now.mono - since) >= RESOLVED_AFTER_MS;
-  // A release that reports neither its uptime nor its process cannot be caught restarting.
+  // If a release reports neither its uptime nor its process ID, we cannot detect restarts and assume that its list is
+  // resolved.
   const isResolved = page.isListResolved === true || (namesUnresolved && (isStarted || page.run === null));
   return { server, page, others: new Set([...silent, ...copies, ...unresolved]), isResolved };
 }
@@ -148,19 +162,21 @@ function recordListings(membership: Membership, survey: SurveyState, lists: read
     const lister = page.machine ?? server.address;
     for (const machine of server.peers)
       recordListing(membership, lister, { machine, address: null, name: null, ...heard.get(machine) });
-    // A server that has restarted knows a peer that is down only by its address.
+    // After a restart, a server knows a peer that is down only by its address.
     for (const { addr: address, name } of page.silent ?? [])
       recordListing(membership, lister, { machine: machinesAt.get(address) ?? null, address, name });
   }
 }
 
-/** The machines and addresses that responded to the survey or occur in a peer list, even in an incomplete one. */
+/**
+ * Returns the machines and addresses that responded to the survey or appear in any peer list, even an incomplete one.
+ */
 function presentIn({ members }: Membership, { servers, heard, silent }: SurveyState): ReadonlySet<string> {
   const present = new Set<string>(silent.keys());
   for (const { machine } of heard.values()) if (machine !== null) present.add(machine);
   for (const { page, address, hasAnswered } of servers.values()) {
     if (hasAnswered) present.add(page?.machine ?? address);
-    // A server that has just started may respond at an address that is known only as a silent one.
+    // A server that has just started may respond at an address that its peers still report as silent.
     if (hasAnswered && members.has(address)) present.add(address);
   }
   return present;
@@ -181,7 +197,8 @@ function markDepartures(
     const member = members.get(machineAt(lister as Address) ?? lister);
     return member !== undefined && leaving.has(member);
   };
-  // Servers that are removed together still list each other. A lister that stays keeps everything that it lists.
+  // Servers that are removed together still list each other, so iterate: any member that a remaining server lists also
+  // remains.
   for (let size = -1; size !== leaving.size; ) {
     size = leaving.size;
     for (const member of leaving) if (![...member.listers.keys()].every(isLeaving)) leaving.delete(member);

@@ -1,18 +1,20 @@
-/** How fast the bytes of a transfer go, over its last seconds; and when they will have gone. */
+/** Measures a transfer's throughput over a sliding window, and estimates the remaining time. */
 import type { MonoMs } from "../../ids.ts";
 
 type Sample = { readonly at: MonoMs; readonly bytes: number };
 
-/** Oldest first. */
+/** Samples of the total number of bytes sent, oldest first. */
 export type Meter = { readonly samples: Sample[] };
 
-const WINDOW_MS = 8_000; // longer than one fsync of a server, short enough to show that something has stopped
+const WINDOW_MS = 8_000; // outlasts a server's fsync, but shows a stall quickly
 
 export function createMeter(): Meter {
   return { samples: [] };
 }
 
-/** Takes what was served until now; a sample that is older than the window leaves when a newer one covers it. */
+/**
+ * Records the total number of bytes sent so far, and drops the samples that are no longer needed to span the window.
+ */
 export function measure(meter: Meter, bytes: number, at: MonoMs): void {
   const { samples } = meter;
   samples.push({ at, bytes });
@@ -27,8 +29,10 @@ export function bytesPerSecond({ samples }: Meter): number {
 }
 
 /**
- * Null when nothing moves, and when everything has gone once: what follows is for further servers.
- * @param held  percent of what is new that the servers have, if they have said so: of an update most bytes are never sent
+ * Estimates the time left. Returns null if the transfer is stalled, or if every byte has already been sent once.
+ *
+ * @param held the percentage of new data that the servers have, if known. For an update, most of the image is never
+ *   sent.
  */
 export function remainingMs(meter: Meter, bytesTotal: number, held: number | null): number | null {
   const rate = bytesPerSecond(meter);

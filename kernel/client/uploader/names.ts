@@ -1,4 +1,7 @@
-/** Which servers there are, and what their names lead to: of the entry points, and of those that servers tell. */
+/**
+ * Server discovery for the uploader: tracks the servers that peers report, and resolves their names and those of the
+ * entry points.
+ */
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId } from "../../ids.ts";
 import { isIpAndPort, withoutNear } from "../near.ts";
@@ -9,12 +12,12 @@ import { isSharedName, recordDetails, SERVERS_MAX } from "./addresses.ts";
 import { recordListing } from "./membership.ts";
 import { type Cluster, report, type Transfer, type UploaderState, type Waiting } from "./state.ts";
 
-/** Names that are tried until enough servers have taken an upload. */
+/** Maximum number of reported peer names that are kept as candidates to receive the upload. */
 const CANDIDATES_MAX = 256;
-/** Names that are resolved at once. */
+/** Maximum number of concurrent DNS lookups. */
 const LOOKING_MAX = 64;
 
-/** Other servers that a server names as configured for the path. Their names lead to their addresses. */
+/** Records the peers that a server reports as configured for the path, and queues their names for resolution. */
 export function discoverHosts(
   transfer: Transfer,
   teller: Address,
@@ -34,7 +37,7 @@ export function discoverHosts(
   }
 }
 
-/** A server is known, if only by its own name, which may lead nowhere; false when there are too many. */
+/** Adds a machine under the given name, which need not resolve. Returns false if there are too many servers. */
 export function discover(transfer: Transfer, machine: MachineId, name: ToldName): boolean {
   const { discovered } = transfer;
   if (discovered.has(machine)) return true;
@@ -46,7 +49,7 @@ export function discover(transfer: Transfer, machine: MachineId, name: ToldName)
   return true;
 }
 
-/** The address of a name that is an IP address. */
+/** Returns the name itself if it is an IP address and port, and null otherwise. */
 function addressOfName(name: ToldName): string | null {
   return isIpAndPort(name) ? name : null;
 }
@@ -69,7 +72,7 @@ export function setName({ discovered, nameUses }: Transfer, machine: MachineId, 
   nameUses.set(name, (nameUses.get(name) ?? 0) + 1);
 }
 
-/** Names that lead to the addresses of several servers, as that of a service does. */
+/** Returns the names that resolve to several servers, as the name of a Kubernetes service does. */
 export function sharedNames(transfer: Transfer): ReadonlySet<ToldName> {
   const shared = new Set<ToldName>();
   for (const [machine, name] of transfer.discovered)
@@ -77,7 +80,7 @@ export function sharedNames(transfer: Transfer): ReadonlySet<ToldName> {
   return shared;
 }
 
-/** Resolves a name that the user has given. */
+/** Starts resolving an entry point that the user gave. */
 export function resolve(state: UploaderState, cluster: Cluster, name: string, out: Effect[]): void {
   cluster.resolving += 1;
   out.push({ kind: "resolve", op: operation(state, { kind: "resolve", cluster, name }), name });
@@ -100,7 +103,7 @@ export function resolved(
   }
 }
 
-/** Resolves a name that servers have told, once; in its turn. */
+/** Starts resolving a reported peer name, unless that has been done already or too many lookups are in flight. */
 export function lookUp(state: UploaderState, cluster: Cluster, name: ToldName, out: Effect[]): void {
   if ((cluster.candidates.get(name) ?? null) !== null || cluster.looking.has(name)) return;
   if (cluster.looking.size >= LOOKING_MAX) return;

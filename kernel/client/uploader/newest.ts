@@ -1,10 +1,12 @@
 /**
- * Looks up the newest signature of each path, so that the upload is signed later than that, also where the clock is behind. It
- * reads status pages, usually while the sources are read, so that it costs no time. It does
- * not wait for servers that do not answer.
+ * Queries servers for the latest signed timestamp of each path, so that the upload is signed with a later one even if
+ * the client's clock is behind.
  *
- *   of each server:  our paths ---------------------------------------------------> signatures of far times -> done | failed
- *                     \-> no such page: base directories -> listings of ours -/
+ * The status pages are usually fetched while the sources are being scanned, so this adds no delay. We do not wait for
+ * unresponsive servers.
+ *
+ *   per server:  newest versions of our paths -----------------------> verify far-future timestamps -> done | failed
+ *                 \-> page missing: base directories -> listings -/
  */
 import { freeMoment, versionOf, WAY_BACK_MS } from "../../catalog/version.ts";
 import type { Effect } from "../../effect.ts";
@@ -17,19 +19,22 @@ import { checksBy, signedBy, type Signers } from "../../signature/signers.ts";
 import { signedStateIn } from "../arriving.ts";
 import type { Cluster, Look, Transfer, UploaderState, Waiting } from "./state.ts";
 
-/** Servers of a cluster that are asked at once: as many as it is uploaded to. */
+/** Number of servers to query per cluster. It equals the default number of upload connections. */
 const LOOKS_MAX = 3;
-/** What a server of ours lets a signature be ahead of its own clock. */
+/** How far ahead of its own clock a server allows a signature to be. */
 const AHEAD_MS_MAX = 300_000;
-/** One has answered: what the others are waited for. */
+/** How long we wait for the other servers after the first one has responded. */
 const LOOK_ON_MS = 250;
-/** The last moment that has a year of four digits: a page with a later one ends a server of 0.6.12. */
+/** The last millisecond of the year 9999. A 0.6.12 server crashes when it prints a later time on a status page. */
 const SIGNED_MS_MAX = 253_402_300_799_999;
 const NO_SIGNERS: Signers = { keys: [] };
 
 type PageAsked = Extract<Waiting, { kind: "page" }>;
 
-/** Asks a first server of each cluster, or another one after a failure; none for a source that does not exist. */
+/**
+ * Queries the first few entry points of each cluster, replacing any that fail. Waits until every source is known to
+ * exist.
+ */
 export function look(state: UploaderState, now: Now, out: Effect[]): void {
   if (state.config.lookMs === 0) return;
   for (const source of state.sources.values()) if (source.phase === "walking") return;
@@ -49,7 +54,7 @@ export function look(state: UploaderState, now: Now, out: Effect[]): void {
   }
 }
 
-/** Whether something may be learnt of a transfer that would change its signature. */
+/** Returns true if signing should wait, because an outstanding query could still change the transfer's timestamp. */
 export function isLooking(state: UploaderState, transfer: Transfer, now: Now): boolean {
   const { cluster } = transfer;
   if (now.mono >= (state.lookUntil ?? 0) || !isUnknown(state, transfer, now)) return false;
@@ -59,7 +64,7 @@ export function isLooking(state: UploaderState, transfer: Transfer, now: Now): b
   return [...cluster.looks.values()].some(({ phase }) => phase === "asked");
 }
 
-/** What a server has said, or that it has not. */
+/** Handles the response to a timestamp query, or its failure. */
 export function looked(
   state: UploaderState,
   waiting: PageAsked,
@@ -70,7 +75,7 @@ export function looked(
   const { cluster, own, about } = waiting;
   const page = pageOf(body);
   if (page === null && about === "paths") {
-    // A silent server has used up the time.
+    // Fall back on listings for an older server, unless the request failed by using up the available time.
     if (!own.isOlder && now.mono < (state.lookUntil ?? 0))
       askPage(state, { ...waiting, about: "bases" }, "/base-dirs/", out);
     own.isOlder = true;
@@ -92,7 +97,7 @@ export function looked(
   answered(cluster, own, now);
 }
 
-/** Whether a trusted key has signed a time far ahead. */
+/** Handles the verification of a far-future timestamp, which we accept only if a trusted key has signed it. */
 export function verified(
   { transfer, own, timestamp }: Extract<Waiting, { kind: "verify" }>,
   holds: readonly boolean[],
@@ -111,15 +116,17 @@ function answered(cluster: Cluster, own: Look, now: Now): void {
 }
 
 export type Moment = {
-  /** Milliseconds since 1970. */
+  /** The timestamp to sign with, in Unix milliseconds. */
   readonly timestamp: number;
-  /** The latest time that a server has told, and that does not count; 0: none. */
+  /** The latest reported timestamp that was ignored because no trusted key signed it, or 0 if there is none. */
   readonly doubted: number;
 };
 
 /**
- * When to sign: later than all that counts of these paths. A server could keep a signature for a far date, and make that version win
- * when the date has come. So such a time counts only in a signature of a trusted key.
+ * Chooses a timestamp later than every existing version of these paths.
+ *
+ * A malicious server could report a far-future time, keep our signature, and make that version win when the date
+ * arrives. Such a time is therefore honoured only if a trusted key has signed it.
  */
 export function momentOf(transfers: readonly Transfer[], now: Now): Moment {
   const provedAt = Math.max(0, ...transfers.map((each) => each.provedAt));
@@ -145,7 +152,11 @@ function askPage(state: UploaderState, asked: PageAsked, path: string, out: Effe
   out.push({ kind: "http_get", op: operation(state, asked), address: asked.address, path });
 }
 
-/** @param listed  by path */
+/**
+ * Records the timestamps that a server lists, and starts verifying any that are far in the future.
+ *
+ * @param listed the server's entries, keyed by path
+ */
 function learn(
   state: UploaderState,
   { cluster, own }: PageAsked,
@@ -184,7 +195,10 @@ function pathsOf(state: UploaderState, cluster: Cluster, now: Now): readonly VPa
     .map(({ job }) => job.path);
 }
 
-/** A caller that passes a time has read it from the first cluster; one far ahead needs its signature. */
+/**
+ * Returns true if we must query the timestamp. One from the caller covers only the first cluster, and only if it is
+ * plausible.
+ */
 function isUnknown(state: UploaderState, { job, cluster, signed }: Transfer, now: Now): boolean {
   const isTold = job.newest !== undefined && !isFar(Math.max(job.newest, job.signedAt ?? 0), now);
   return signed === null && (!isTold || cluster !== state.clusters[0]);

@@ -1,6 +1,8 @@
 /**
- * Which blocks a source has, and where. They are found by their hashes for servers of 0.6.12, for those that found one missing,
- * and where the source has only some blocks of the tree.
+ * Locates blocks in an upload source.
+ *
+ * Lookup by hash is needed for 0.6.12 servers, for servers that request a missing block individually, and for sources
+ * that have only some blocks of the tree.
  */
 import type { BlockHash } from "../../ids.ts";
 import { type BlockTable, findBlock, tableOf } from "../../index/block-table.ts";
@@ -13,11 +15,11 @@ import type { ByteString } from "../../text.ts";
 import type { BlockHint } from "../../wire/message.ts";
 import type { Run, Source } from "./state.ts";
 
-/** The number of a block that the source has, or -1. */
+/** Returns the number of the source's block with this hash, or -1 if the source does not have it. */
 export function findOwn(source: Source, hash: BlockHash, hint: BlockHint | null = null): number {
   const { index } = source;
   if (index === null) return -1;
-  // An update of one small file needs no table.
+  // Try the hint first, so that an update of one small file does not have to build the hash table.
   const hinted =
     source.blocks === null && hint !== null ? findHinted(index, hint.file, hint.offset, hash) : null;
   if (hinted !== null) return hinted;
@@ -25,7 +27,11 @@ export function findOwn(source: Source, hash: BlockHash, hint: BlockHint | null 
   return findBlock(source.blocks, index, hash);
 }
 
-/** @param own  what of the index comes from the source itself */
+/**
+ * Builds a hash table of the blocks that belong to files in the source.
+ *
+ * @param own the entries of the index that come from the source rather than from the base tree
+ */
 export function blocksIn(index: PackedIndex, own: IndexBody): BlockTable {
   const files: Gap[] = [];
   for (let at = 0; at < own.entryCount; at++) {
@@ -44,7 +50,7 @@ export function blocksOfRuns(index: PackedIndex, runs: readonly Run[]): BlockTab
 
 export type SourcePlace = { readonly file: ByteString; readonly offset: number; readonly length: number };
 
-/** Where the source has blocks that follow each other in a file; null when it lacks one of them. */
+/** Returns where the source stores `count` consecutive blocks of one file, or null if any of them is missing. */
 export function placeInSource(
   { prepared }: Source,
   index: PackedIndex,

@@ -1,8 +1,9 @@
 /**
- * `--confirm` for servers to which the client has no connection: it reads their page `/confirmation/PATH/` through a relay.
+ * Implements `--confirm` for servers to which the client has no connection, by fetching their `/confirmation/PATH/`
+ * page through a relay.
  *
- * An older server does not have that page. It confirms if it has sent a receipt, which follows its hooks, and if its relayed pages
- * still list the image with no download at the path.
+ * Older servers do not have that page. Such a server counts as confirmed if it has sent a receipt, which it does after
+ * its hooks, and its relayed pages still list the image with no download at the path.
  */
 import type { Effect } from "../../effect.ts";
 import { type Address, type MachineId, type MonoMs, type Now, parentOf } from "../../ids.ts";
@@ -28,7 +29,7 @@ import {
   type Waiting,
 } from "./state.ts";
 
-/** The time that a direct connection gets, unless a survey has already found the direct route closed. */
+/** How long we wait for a direct connection before using a relay, unless a survey has already needed one. */
 const DIRECT_FIRST_MS = 2_000;
 const BACKOFF_MS = 500;
 const BACKOFF_MS_MAX = 10_000;
@@ -100,7 +101,7 @@ function createPoll({ relayedBy }: Surveyed, now: Now): RelayedPoll {
   return { isInFlight: false, nextAt, attempts: 0, hadReceipt: false, isOlderServer: false };
 }
 
-/** Whether `confirm.ts` polls this very machine over an open connection. */
+/** Returns true if `confirm.ts` is polling this same machine over an open connection. */
 function isConnected({ links }: UploaderState, transfer: Transfer, server: Surveyed): boolean {
   const machine = server.machine as MachineId;
   const reaches = (address: Address): boolean => {

@@ -1,7 +1,11 @@
 /**
- * From a directory to a signed image: scanned (`storage/source-scan.ts`), printed, signed.
+ * Turns a source directory into a signed image: scans it (`storage/source-scan.ts`), serialises the index, and signs
+ * the image ID.
  *
- *   walking (the first walk) -> digesting (the rest of the scan, and any rescans) -> sealing -> sealed (until the newest signature is known) -> ready
+ *   walking -> digesting -> sealing -> sealed -> ready
+ *
+ * Walking is the first directory walk, and digesting is the rest of the scan, including any rescans. Sealing serialises
+ * and hashes the index. A sealed source is signed once the latest timestamp of its paths is known.
  */
 import type { Effect } from "../../effect.ts";
 import type { ImageId, Now, VPath } from "../../ids.ts";
@@ -22,7 +26,7 @@ import { report, type Source, type Transfer, type UploaderState, type Waiting } 
 import { operation } from "../../operations.ts";
 
 const NAMES_MAX = 100;
-/** The code of a source that has neither file nor link, where an upload has asked for some. */
+/** Error code for a source that contains no file or symlink, if the upload requires at least one. */
 export const SOURCE_EMPTY = "source_empty";
 
 /** Starts the disk requests that the scan of a source needs next. */
@@ -48,7 +52,7 @@ function beginSeal(
   });
 }
 
-/** Returns why the source cannot be uploaded, or null. */
+/** Handles the result of a scan step. Returns the error if the source cannot be uploaded, and null otherwise. */
 export function scanStepDone(
   state: UploaderState,
   { source, step }: Extract<Waiting, { kind: "scan" }>,
@@ -68,7 +72,7 @@ function sealScanned(state: UploaderState, source: Source, scanned: ScannedTree,
   source.tree = tree;
   source.known = known;
   source.skipped = namesOf(scanned.skipped);
-  // What is put over a tree was prepared for that, with modes of its own.
+  // Skip the permission warnings for an overlay, whose files were prepared for the upload with their own modes.
   const closed = source.base === null ? scanned.closed : [];
   source.closed = namesOf(closed);
   source.closedCount = closed.length;
@@ -93,6 +97,7 @@ export function reportScan(source: Source, out: Effect[]): void {
   });
 }
 
+/** Stores the finished index of a source, updates the digest cache, and reports the scan. */
 export function sealed(
   state: UploaderState,
   source: Source,
@@ -107,7 +112,7 @@ export function sealed(
   else source.blocks = source.base === null || source.tree === null ? null : blocksIn(index, source.tree);
   const { known } = source;
   if (known?.isStale === true && source.base === null) {
-    const op = operation(state, { kind: "keep" }); // however it ends
+    const op = operation(state, { kind: "keep" }); // the result is ignored
     out.push({ kind: "disk", op, request: { kind: "keep_digests", known, tree: index, text } });
   }
   source.tree = null;
@@ -147,7 +152,7 @@ export function isRefusedAsEmpty(state: UploaderState, source: Source): boolean 
   );
 }
 
-/** Signs what is sealed, later than what was seen of its paths. */
+/** Requests signatures for a sealed source, with a timestamp later than every known version of its paths. */
 export function planSign(state: UploaderState, source: Source, now: Now, out: Effect[]): void {
   const { index } = source;
   if (source.phase !== "sealed" || index === null) return;
@@ -171,7 +176,7 @@ export function planSign(state: UploaderState, source: Source, now: Now, out: Ef
 
 type Retreating = { readonly transfer: Transfer; readonly path: VPath; readonly before: ImageId };
 
-/** What is signed beside the uploads: the images that come back if those are bad. */
+/** Returns the pre-signed rollbacks to sign along with the uploads: the images to restore if a canary release fails. */
 function retreatsOf(transfers: readonly Transfer[]): readonly Retreating[] {
   return transfers.flatMap((transfer) => {
     const { path, canary } = transfer.job;
@@ -180,7 +185,7 @@ function retreatsOf(transfers: readonly Transfer[]): readonly Retreating[] {
   });
 }
 
-/** The signatures are there, in the order of `planSign`. */
+/** Attaches the signatures to their transfers. They arrive in the order of the payloads in `planSign`. */
 export function signed(
   transfers: readonly Transfer[],
   timestamp: number,

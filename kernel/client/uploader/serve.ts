@@ -1,4 +1,7 @@
-/** Answers of an uploader: the index from memory, blocks from the source, as long as they are what was announced. */
+/**
+ * Serves the requests that servers send to the uploader. The index comes from memory. Blocks are read from the source,
+ * and the upload fails if they no longer match the index.
+ */
 import { assert } from "../../assert.ts";
 import type { Effect } from "../../effect.ts";
 import { firstBits, hashesOfBlocks, placesOf, wholeBlocks } from "../../index/some-blocks.ts";
@@ -39,7 +42,7 @@ export function serve(state: UploaderState, conn: ConnId, id: number, message: R
   reply(state, conn, id, { type: "Error", text: "not a server" }, out);
 }
 
-/** The difference to the server's index, or the whole text where there is none. */
+/** Responds with the delta against the server's index, or with the full index if no delta could be computed. */
 export function indexCut(
   state: UploaderState,
   { conn, request, text }: Extract<Waiting, { kind: "index" }>,
@@ -62,7 +65,7 @@ function serveBlock(
   reply(state, conn, id, { type: "Error", text: NO_SUCH_BLOCK }, out);
 }
 
-/** What of them cannot be served so is asked for one by one. */
+/** Serves a batched block request. The server requests any block that we cannot supply this way individually. */
 function serveBlocks(
   state: UploaderState,
   conn: ConnId,
@@ -92,7 +95,7 @@ function serveBlocks(
   });
 }
 
-/** Null when the source lacks one of them. */
+/** Returns the file locations of the blocks, or null if the source is missing any of them. */
 function placesIn(
   source: Source,
   index: PackedIndex,
@@ -113,8 +116,8 @@ function placesIn(
 }
 
 /**
- * Whether none of them was given to any server, and notes that they are. A server compares each block with its hash, and asks again
- * where it is another one: only then does the client look whether the source has changed.
+ * Marks blocks as sent, and returns true if none of them was sent before. We skip hashing on the first send, because
+ * the server verifies each block. Only when it requests one again do we check whether the source has changed.
  */
 function areNew(source: Source, { blockCount }: PackedIndex, blocks: readonly number[]): boolean {
   if (source.given.length === 0) source.given = new Uint8Array(Math.ceil(blockCount / 8));
@@ -145,7 +148,7 @@ const NO_BYTES = new Uint8Array();
 
 type BlockAsked = Omit<Extract<Waiting, { kind: "block" }>, "kind">;
 
-/** From the first source that has the block and was not tried; false when there is none. */
+/** Reads a block from the first untried source that has it. Returns false if there is no such source. */
 function readBlock(
   state: UploaderState,
   asked: BlockAsked,
@@ -158,7 +161,7 @@ function readBlock(
   );
   if (source === undefined || source.index === null) return false;
   const place = placeInSource(source, source.index, findOwn(source, hash, hint));
-  assert(place !== null, "a source has the blocks that it lists");
+  assert(place !== null, "a source can locate every block in its table");
   out.push({
     kind: "disk",
     op: operation(state, { kind: "block", ...asked, tried: [...tried, source] }),
@@ -167,13 +170,13 @@ function readBlock(
   return true;
 }
 
-/** The request fails now, and the server repeats it. */
+/** Transient read errors. The request fails, and the server repeats it. */
 const PASSING: readonly string[] = ["too_many_open", "queue_full"];
 
 export function blockRead(state: UploaderState, asked: BlockAsked, result: DiskResult, out: Effect[]): void {
   const { conn, request, tried } = asked;
   if (result.ok) {
-    assert(result.value.kind === "bytes", "of a source bytes are read");
+    assert(result.value.kind === "bytes", "reading a source block returns bytes");
     const data = result.value.bytes;
     reply(state, conn, request, { type: "GetBlock", data }, out);
     countServed(state, tried.at(-1), conn, data.length);
@@ -190,7 +193,10 @@ function countServed(state: UploaderState, source: Source | undefined, conn: Con
     if (transfer.source === source && transfer.conns.has(conn)) transfer.servedBytes += bytes;
 }
 
-/** No source has the block any more: what needs it, and is not whole on any server, has failed. */
+/**
+ * Handles a block that no source has any more: fails the transfers that need it, unless a server already has the whole
+ * image.
+ */
 function blockLost(
   state: UploaderState,
   { conn, hash, tried }: BlockAsked,

@@ -1,4 +1,7 @@
-/** The servers of an upload by name: each has the same address and host name in all reports of a run. */
+/**
+ * Lists the servers that have or are missing an upload, for reports. Each server keeps the same address and host name
+ * in all reports of one command.
+ */
 import type { MachineId } from "../../ids.ts";
 import type { Missing, ServerName } from "../../report.ts";
 import type { Surveyed } from "../survey.ts";
@@ -17,7 +20,7 @@ export function countAccepting(transfer: Transfer): number {
   return servers.size;
 }
 
-/** Those that have reported the image, or say themselves that they hold it. */
+/** Returns the servers that have the image, according to their receipts or confirmations. */
 export function holdersOf(transfer: Transfer): readonly ServerName[] {
   const copies = copiesOf(transfer);
   const single = [...transfer.done.keys()].filter((id) => !copies.some(({ machine }) => machine === id));
@@ -28,7 +31,10 @@ export function holdersOf(transfer: Transfer): readonly ServerName[] {
   ];
 }
 
-/** The explanation that came with an abort is the server's problem `download PATH`, and is newer than the last survey. */
+/**
+ * Returns a server's problems. The detail of an abort replaces its `download PATH` problem, being newer than the last
+ * survey.
+ */
 function problemsOf(
   { job, rejected }: Transfer,
   { address }: ServerName,
@@ -42,11 +48,11 @@ function problemsOf(
     : [{ about, what }, ...surveyed.filter((each) => each.about !== about)];
 }
 
-/** Servers that lack the image, as far as is known, and why. */
+/** Returns the servers that are not known to have the image, with the reason for each. */
 export function missingOf(transfer: Transfer): readonly Missing[] {
   const { cluster, job, discovered, accepted, rejected, aborted } = transfer;
   const missing: Missing[] = [];
-  // The loops below find one server under different identifiers: its machine id, and each of its addresses.
+  // Deduplicate, because the loops below can find one server by its machine ID and by each of its addresses.
   const listed = new Set<string>();
   const add = (name: ServerName, seen: Surveyed | null, refusal: string | null): void => {
     const { silence = null, isCopy = false, addresses = [] } = seen ?? {};
@@ -64,7 +70,8 @@ export function missingOf(transfer: Transfer): readonly Missing[] {
     const name = nameOf(transfer, machine);
     const refused = name.address === null ? undefined : rejected.get(name.address);
     if (refused?.reason === "no_config") continue;
-    // A survey does not learn the machine id of a server that is down and that its peers have forgotten.
+    // Fall back on the address: a survey cannot learn the ID of a server that is down and that its peers have
+    // forgotten.
     const seen = byMachine?.get(machine) ?? (name.address === null ? null : seenAt(transfer, name.address));
     add(name, seen, aborted.get(machine) ?? refused?.reason ?? null);
     for (const address of addressesOf(transfer, machine)) if (!rejected.has(address)) listed.add(address);
@@ -89,11 +96,15 @@ export function missingOf(transfer: Transfer): readonly Missing[] {
   return missing;
 }
 
-/** @param seen  the server, where its machine id does not tell it from another one */
+/**
+ * Returns true if the machine has the image.
+ *
+ * @param seen the survey result that identifies the server if its machine ID is duplicated
+ */
 function hasIt(transfer: Transfer, machine: MachineId, seen: Surveyed | null = null): boolean {
   const { done, doneAt, cluster, job, confirmed, questions } = transfer;
   const isCopy = seen?.isCopy === true;
-  // Where servers are asked themselves, a receipt with that id is not enough.
+  // With `--confirm`, a receipt for a duplicate machine ID is not enough, because the other server may have sent it.
   if (done.has(machine) && (!isCopy || questions.size === 0)) return true;
   const { addresses = [] } = isCopy
     ? seen

@@ -1,6 +1,7 @@
 /**
- * How much of what is new each server has: now and then, servers that lack the image are asked for their page
- * `/downloading/`. Of one that reuses old files only the rest counts, so that these shares grow from nothing to all.
+ * Tracks the download progress of each server by polling the `/downloading/` page of those that are missing the image.
+ *
+ * Progress counts only the blocks that a server has to fetch, not files that it reuses, so it always runs from 0 to 1.
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, VPath } from "../../ids.ts";
@@ -15,9 +16,9 @@ import { missingOf } from "./servers.ts";
 import { report, subjectOf, type Transfer, type UploaderState, type Waiting } from "./state.ts";
 import { seenAt } from "./surveys.ts";
 
-/** Of a large cluster a few servers at a time, in turn. */
+/** Maximum number of servers polled per round. Larger clusters are polled in rotation. */
 const ASKED_MAX = 16;
-/** Parts of an image in a mask, beside the bit for its index. */
+/** Number of progress bits in a download's mask, not counting the bit for the index. */
 const SLICES = 15;
 const PAGE = "/downloading/";
 
@@ -66,7 +67,8 @@ export function shareCame(
     transfer.polls.set(address, { failures: 0, download: downloadIn(page, transfer) });
     const before = transfer.shares.get(address) ?? 0;
     const now = shareIn(page, transfer.job.path, transfer.source.index?.image ?? null);
-    // The page has no line of a download that has ended, or has not begun.
+    // The page lists neither finished nor unstarted downloads, so treat a missing entry as finished only if it had
+    // begun.
     const hasBegun = before > 0 || taken.includes(transfer);
     const share = Math.max(before, now ?? (hasBegun ? 1 : 0));
     transfer.shares.set(address, share);
@@ -85,7 +87,7 @@ function downloadIn(page: Page, { job, source }: Transfer): Poll["download"] {
   return hold === null ? { cause: "fetching" } : { cause: "canary", waitsFor: hold.waitsFor };
 }
 
-/** Null where it does not fetch this image. */
+/** Returns the fraction of the download that is complete, or null if the server is not downloading this image. */
 function shareIn(page: Page, path: VPath, image: string | null): number | null {
   const entry = page[path];
   if (!isPage(entry) || textIn(entry, "image_id") !== image) return null;
@@ -102,8 +104,8 @@ function isCount(value: unknown): value is number {
 }
 
 /**
- * Percent of what is new that the servers have together; null before one of them has said what it lacks. Servers that do not answer, or
- * have refused the image, do not count. It never falls when another server turns up.
+ * Returns the overall progress in percent, or null until a server has reported any. Unresponsive and rejecting servers
+ * are excluded. The value never decreases, even when another server is discovered.
  */
 export function percentOf(
   transfer: Transfer,

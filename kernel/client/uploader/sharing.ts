@@ -1,16 +1,17 @@
 /**
- * To how many servers a client sends an image, and which part each of them requests.
+ * Decides how many servers receive an image from the client, and which share of its blocks each one requests.
  *
- * A server that gets blocks from the client has something to give to all others. With few such servers their lines are busy from the
- * beginning to the end while others are idle. So a large image goes to more of the entry points, but to no other servers: these would
- * join later, and request blocks that the client has sent already.
+ * A server that gets blocks from the client passes them on to all others. If there are only a few such servers, their
+ * links are saturated throughout while other links are idle. A large image is therefore offered to more of the entry
+ * points. It is not offered to more discovered servers, which would join late and request blocks that the client has
+ * already sent.
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, ConnId } from "../../ids.ts";
 import { send, speaks } from "../../rpc/links.ts";
 import type { Transfer, UploaderState } from "./state.ts";
 
-/** For each server that gets any image, this many get a large one. */
+/** Factor by which the number of connections is increased for a large image. */
 const MORE = 4;
 
 export function connectionsFor(state: UploaderState, transfer: Transfer): number {
@@ -23,8 +24,9 @@ export function connectionsFor(state: UploaderState, transfer: Transfer): number
 }
 
 /**
- * Servers that follow each other need each block only once from the client: each gets a part. Servers that are still being dialled
- * have theirs from the beginning. The parts are new when another number of servers takes part.
+ * Assigns each connected server with the "follow" feature a share of the image, so that the client sends each block
+ * only once. Shares are reserved for servers that are still being dialled, and reassigned when the number of servers
+ * changes.
  */
 export function divide(state: UploaderState, transfer: Transfer, out: Effect[]): void {
   const image = transfer.source.index?.image;
@@ -49,7 +51,7 @@ export function divide(state: UploaderState, transfer: Transfer, out: Effect[]):
   }
 }
 
-/** Connections of the cluster, open or being dialled, that are not known to reject this transfer. */
+/** Returns the open or pending connections to servers of the cluster that have not rejected this transfer. */
 export function dialled(state: UploaderState, transfer: Transfer): readonly ConnId[] {
   const out: ConnId[] = [];
   for (const [id, { address }] of state.links.conns) {

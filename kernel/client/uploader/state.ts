@@ -1,4 +1,7 @@
-/** What an uploader knows: its sources, its clusters, and one transfer for each upload to each cluster. */
+/**
+ * The uploader's configuration and state: its sources, its clusters, and one transfer for each pair of upload and
+ * cluster.
+ */
 import type { Limits } from "../../config.ts";
 import type { Effect } from "../../effect.ts";
 import type { Features } from "../../features/feature.ts";
@@ -28,32 +31,43 @@ export type UploadJob = {
   readonly path: VPath;
   readonly mode: UploadMode;
   readonly oldImage: ImageId | null;
-  /** Nothing is announced when the source has neither file nor link: a build may have failed. */
+  /** If true, a source without any file or symlink is an error, because it suggests a failed build. */
   readonly mustHaveFiles?: boolean;
-  /** What the source is put over; blocks of it alone are not ours to serve. Without it the source is all. */
+  /** A tree on which the source is overlaid. We do not serve its blocks. If absent, the source is the whole image. */
   readonly base?: IndexBody;
-  /** The text of the index that it was made of, if that is at hand: unchanged lines are not printed again. */
+  /**
+   * The index text that `base` was derived from, if available, so that unchanged lines need not be serialised again.
+   */
   readonly baseText?: Printed;
-  /** The tree is known with all its hashes: the source is not read for them, and has some of its blocks under names of its own. */
+  /**
+   * A tree whose hashes are already known, so no scan is needed. The source holds some of its blocks, under other file
+   * names.
+   */
   readonly prepared?: Prepared;
-  /** An image that servers keep at the path: it is signed again, and no source is read. */
+  /** An image that the servers retain at the path. It is signed again, and no source is read. */
   readonly known?: ImageId;
-  /** When it is to be signed, milliseconds since 1970: the moment after the version that it takes back. */
+  /**
+   * The exact timestamp to sign with, in Unix milliseconds. A rollback uses the one just after the version that it
+   * undoes.
+   */
   readonly signedAt?: number;
-  /** Newest signature that a server has told of the path, milliseconds since 1970: ours is made later. */
+  /** The latest timestamp that a server has reported for the path, in Unix milliseconds. We sign with a later one. */
   readonly newest?: number;
-  /** A time far ahead of the clock, also of `signedAt` and `newest`, counts only where servers list it with a signature of these. */
+  /**
+   * Keys that can vouch for a far-future timestamp. Without their signature it is ignored, even in `signedAt` or
+   * `newest`.
+   */
   readonly trusted?: Signers;
-  /** Servers that try it first, step by step, and the image that comes back when one of them has trouble. */
+  /** The canary servers for each step of the release, and the image to restore if one of them fails. */
   readonly canary?: { readonly steps: CanaryPlan["steps"]; readonly before: ImageId | null };
 };
 
 export type Prepared = {
   readonly tree: IndexBody;
-  /** By their first blocks. All other blocks are on the servers. */
+  /** The block ranges that the source holds, sorted by first block. The servers already have all other blocks. */
   readonly runs: readonly Run[];
 };
-/** Blocks of a tree that follow each other in a file of the source, given by its path there. */
+/** A range of blocks that is stored contiguously in one source file. `file` is the path within the source. */
 export type Run = {
   readonly block: number;
   readonly count: number;
@@ -62,9 +76,9 @@ export type Run = {
 };
 
 export type ClusterJob = {
-  /** As the user wrote it. */
+  /** The cluster's name as the user wrote it. */
   readonly name: string;
-  /** Names or addresses, each `HOST` or `HOST:PORT` as `resolve` takes it. */
+  /** Host names or addresses, each in the form `HOST` or `HOST:PORT`. */
   readonly entryPoints: readonly string[];
 };
 
@@ -75,19 +89,19 @@ export type UploaderConfig = {
   readonly uploads: readonly UploadJob[];
   readonly clusters: readonly ClusterJob[];
   readonly connections: number;
-  /** So many uploads go to a cluster at once. */
+  /** Maximum number of uploads that are sent to a cluster in one batch. */
   readonly turnUploads: number;
   readonly earlyMs: number;
-  /** Of a thousand. */
+  /** The fraction of servers required for early success, in thousandths. */
   readonly earlyShare: number;
   readonly earlyHosts: number;
   readonly deadlineMs: number;
-  /** Instead of the rules of the early time; null: receipts are enough. */
+  /** The confirmations required, which replace the rules for early success. Null if receipts are enough. */
   readonly confirm: Confirm | null;
   readonly progressMs: number;
-  /** So long servers may say what they list of the paths, before anything is signed; 0: none is asked. */
+  /** How long to wait for servers to report the latest timestamps before signing. Zero disables the query. */
   readonly lookMs: number;
-  /** What it offers beyond the protocol of 0.6.12. */
+  /** The protocol extensions beyond 0.6.12 that this client offers. */
   readonly features: Features;
   readonly limits: Limits;
 };
@@ -99,9 +113,9 @@ export type Source = {
   readonly prepared: Prepared | null;
   phase: "walking" | "digesting" | "sealing" | "sealed" | "ready";
   readonly scan: SourceScan;
-  /** From the end of the scan until the index is sealed. */
+  /** The scanned tree, held from the end of the scan until the index is sealed. */
   tree: IndexBody | null;
-  /** Of which entries an earlier upload has left digests; null where none are kept. */
+  /** The digest cache left by an earlier upload, or null if no cache is used. */
   known: Known | null;
   skipped: readonly string[];
   closed: readonly string[];
@@ -109,29 +123,32 @@ export type Source = {
   privileged: readonly string[];
   index: PackedIndex | null;
   text: Uint8Array | null;
-  /** One bit a block: it was given to a server. Empty before the first. */
+  /** A bitmap of the blocks that have been sent to any server. Empty until the first batched request. */
   given: Uint8Array;
-  /** Sums of ranges of blocks, by the first one. */
+  /** Cached weak checksums of block ranges, keyed by the first block of each range. */
   readonly sums: Map<number, Uint8Array>;
-  /** The blocks that it has; of a whole tree not before a server has asked by a hash. */
+  /**
+   * A hash table of the source's blocks. For a complete tree, it is built only when a server first requests a block by
+   * hash.
+   */
   blocks: BlockTable | null;
 };
 
-/** Surveys of a cluster: `surveys.ts`. */
+/** The state of the repeated surveys of a cluster. See `surveys.ts`. */
 export type Surveys = {
   survey: SurveyState | null;
-  /** Finished ones. */
+  /** The number of surveys that have finished. */
   looks: number;
   nextAt: MonoMs;
-  /** The running survey was started early, to confirm that a server has been removed. */
+  /** True if the running survey was started early, to confirm that a server has been removed. */
   isFollowUp: boolean;
-  /** No entry point responded to the last survey, so the next one also starts from the servers that have the upload. */
+  /** True if no entry point responded to the last survey. The next one then also starts from the accepting servers. */
   areEntryPointsDown: boolean;
-  /** Of the last one, by the paths that are uploaded. */
+  /** The results of the latest survey, for each path that is being uploaded. */
   readonly seen: Map<VPath, Seen>;
 };
 export type Seen = {
-  /** Each machine that is configured for the path, or may be. */
+  /** The machines that are or may be configured for the path. */
   readonly machines: readonly Surveyed[];
   readonly byMachine: ReadonlyMap<string, Surveyed>;
 };
@@ -140,51 +157,56 @@ export type Cluster = {
   readonly job: ClusterJob;
   resolving: number;
   readonly initial: Set<Address>;
-  /** Names that servers have told us about, and what they resolved to; null until that is known. */
+  /**
+   * The peer names that servers have reported, with their addresses. Null for a name that has not been resolved yet.
+   */
   readonly candidates: Map<ToldName, readonly Address[] | null>;
-  /** All that these names have led to. */
+  /** All addresses of discovered servers. */
   readonly named: Set<Address>;
-  /** Those of them that are being resolved. */
+  /** The peer names for which a DNS lookup is in flight. */
   readonly looking: Set<ToldName>;
-  /** Servers that are asked for their listings, and when the first one answered. */
+  /** The timestamp query to each server, followed by the time at which the first one completed. */
   readonly looks: Map<Address, Look>;
   answeredAt: MonoMs | null;
   readonly surveys: Surveys;
   readonly book: AddressBook;
   readonly membership: Membership;
-  /** Of the servers that lack an image, the one from which on they are asked next how much they have. */
+  /** Round-robin position of the next progress poll, within the list of servers that are missing an image. */
   sharesFrom: number;
 };
 
-/** Which uploads go to a cluster just now: `turns.ts`. */
+/** The batch of uploads that is currently being sent to a cluster, and the queue behind it. See `turns.ts`. */
 export type Turn = {
   readonly cluster: Cluster;
-  /** None between two turns. */
+  /** The transfers in the current batch. Empty between batches. */
   transfers: readonly Transfer[];
   waiting: Transfer[];
-  /** Connections of the last turn. */
+  /** The connections of the previous batch, which must close before the next batch starts. */
   closing: readonly ConnId[];
-  /** The last turn has reached no server, so the next one does not wait as long again. */
+  /** True if the previous batch reached no server, so that the next one does not wait for the full timeout again. */
   isUnreachable: boolean;
 };
 
-/** What a server is asked for its listings, and how many pages and checks of signatures are still to come. */
+/** A query for one server's latest timestamps. `open` counts the outstanding page requests and signature checks. */
 export type Look = {
   phase: "asked" | "done" | "failed";
   open: number;
-  /** It has no page of single paths, and is asked for listings. */
+  /** True if the server has no page for individual paths, so that we fetch its listings instead. */
   isOlder: boolean;
-  /** When what it lists at our paths was signed last, by its word. */
+  /** The latest timestamp that the server reports for each of our paths. It is unverified. */
   readonly newest: Map<VPath, number>;
 };
 
-/** Whether a server holds it: until when a question waits, for its answer or for its turn. */
+/**
+ * The `--confirm` poll of one server. `until` is the deadline while a request is in flight, and otherwise the next poll
+ * time.
+ */
 export type Question = {
   open: boolean;
   until: MonoMs;
-  /** That it has reported was known when it was asked. */
+  /** True if the server's receipt had already arrived when the last request was sent. */
   reported: boolean;
-  /** How often it was asked since then. */
+  /** The number of requests sent. It restarts when the server's receipt arrives. */
   tries: number;
 };
 
@@ -193,91 +215,98 @@ export type RelayedPoll = {
   isInFlight: boolean;
   nextAt: MonoMs;
   attempts: number;
-  /** Whether the server's receipt had arrived when the latest request was sent. */
+  /** True if the server's receipt had already arrived when the last request was sent. */
   hadReceipt: boolean;
-  /** The server has no page `/confirmation/`. */
+  /** True if the server is too old to have the `/confirmation/` page. */
   isOlderServer: boolean;
 };
 
+/** The state of one upload to one cluster. */
 export type Transfer = {
   readonly job: UploadJob;
   readonly cluster: Cluster;
   readonly source: Source;
-  /** The latest time far ahead of the clock that a trusted key has signed for the path; 0: none. */
+  /** The latest far-future timestamp that a trusted key has signed for the path, or 0 if there is none. */
   provedAt: number;
   signed: {
     readonly timestamp: number;
     readonly signatures: readonly Uint8Array[];
     readonly canary?: CanaryPlan;
   } | null;
-  /** Connections on which it was announced and has not failed. */
+  /** The connections on which the upload has been offered and has not failed. */
   readonly conns: Map<ConnId, "asked" | "accepted">;
   readonly accepted: Set<Address>;
-  /** `detail`: the explanation of a server that has aborted the download. */
+  /** The rejections by server address. `detail` is the explanation from a server that aborted the download. */
   readonly rejected: Map<
     Address,
     { readonly reason: string; readonly fatal: boolean; readonly detail?: string }
   >;
-  /** Servers that are known to be configured for the path, and those of them that hold all of the image. */
+  /** The servers that are known to be configured for the path, with their reported names. */
   readonly discovered: Map<MachineId, ToldName>;
   /** The number of machines in `discovered` that have each name. Only `names.ts` modifies either map. */
   readonly nameUses: Map<ToldName, number>;
-  /** Servers that are downloading another image, with --append-weak: when each is asked again. */
+  /** Servers that were busy downloading another image, each with the time at which the offer is repeated. */
   readonly occupied: Map<Address, MonoMs>;
-  /** There are more than can be known. */
+  /** True if more servers were reported than we can track. */
   isCrowded: boolean;
   readonly done: Map<MachineId, string>;
   readonly doneAt: Set<Address>;
   readonly aborted: Map<MachineId, string>;
-  /** When a server has said first that the version has given way to another one; null: none has. */
+  /** When a server first reported that another version superseded ours, or null if none has. */
   overtakenAt: MonoMs | null;
-  /** Servers that hold it, and whose hook has failed after that. */
+  /** The servers that have the image, but whose `after` hook failed. */
   readonly troubled: Set<MachineId>;
-  /** Servers that have reported their own state, by the address of the connection. */
+  /** The machine behind each connection address, learnt from the server's own receipt or abort, or from a survey. */
   readonly machineAt: Map<Address, MachineId>;
-  /** Servers that are asked whether they hold it. */
+  /** The state of the `--confirm` poll of each server address. */
   readonly questions: Map<Address, Question>;
-  /** Those that hold it by their own word. */
+  /** The addresses of the servers that have confirmed the image. */
   readonly confirmed: Set<Address>;
-  /** The machines that have confirmed, and which one did so last at an address. Older servers do not name themselves. */
+  /**
+   * The machines that have confirmed, and the last one to do so at each address. Older servers do not identify
+   * themselves.
+   */
   readonly confirmedMachines: Set<MachineId>;
   readonly confirmedAt: Map<Address, MachineId>;
   readonly relayedPolls: Map<Address, RelayedPoll>;
-  /** Closed servers that do not tell this user: none of its keys may read the path. */
+  /** Servers in closed mode that refuse to confirm, because none of the user's keys may read the path. */
   readonly unreadable: Set<Address>;
-  /** A server finds the signature dated in the future: which of the clocks is wrong is found out, once. */
+  /** Clock skew diagnosis: "wanted" after a signature is rejected as future-dated, "told" once we have reported it. */
   clocks: "alike" | "wanted" | "told";
-  /** Another image stands there, and may (`append_weak`). */
+  /** True if a weak append found another image at the path, which counts as success. */
   leftAsItIs: boolean;
-  /** Of what is new to each server, the part that it has: from 0 to 1. */
+  /** The download progress of each server from 0 to 1, counting only the blocks that it has to fetch. */
   readonly shares: Map<Address, number>;
-  /** The result of the latest requests for `/downloading/`. */
+  /** The result of the latest `/downloading/` poll of each server. */
   readonly polls: Map<Address, Poll>;
   readonly waitLog: WaitLog;
-  /** Percent of that which all servers have together, as it was told last; null before it is known. */
+  /** The overall progress that was last reported, in percent, or null until it is known. */
   percent: number | null;
   servedBytes: number;
   readonly meter: Meter;
   safe: boolean;
-  /** The source did not have a block any more that a server asked for, before any server had all. */
+  /** True if a server requested a block that the source no longer has, before any server had the whole image. */
   lacksBlock: boolean;
-  /** Connections to servers that have a part of the image each, and the number of parts. */
+  /** The connections that have been assigned a share of the image, and the total number of shares. */
   sharing: { readonly conns: readonly ConnId[]; readonly parts: number };
-  /** Some server was asked to take it: it may have, whatever became of its answer. */
+  /** True once the upload has been offered to any server, which may have accepted it even if the response was lost. */
   announced: boolean;
-  /** Since when no connection carries it; null while one does. */
+  /** Since when no connection has carried the transfer, or null while one does. */
   aloneSince: MonoMs | null;
-  /** When the only server that has taken it had it; null where there are others. */
+  /** When the only accepting server was found to have the image. Null if there are other servers. */
   receivedAt: MonoMs | null;
-  /** When it was signed: the deadline counts from here. */
+  /** When the upload was signed. The deadline counts from this time. */
   startedAt: MonoMs;
-  /** When its first turn began, from which the early time counts; null before. And when its last one did. */
+  /**
+   * When the transfer's first batch began (null before that), which starts the early-success timer. Then when its
+   * latest began.
+   */
   begunAt: MonoMs | null;
   turnAt: MonoMs;
   finished: { readonly ok: boolean; readonly why: Why } | null;
-  /** When it has finished, as long as that is not reported. */
+  /** When the transfer finished, as long as that has not been reported. Otherwise null. */
   untoldSince: MonoMs | null;
-  /** When the verdict became known. All delays for explanations count from this time. */
+  /** When the outcome became known. All delays for gathering explanations count from this time. */
   decidedAt: MonoMs | null;
 };
 
@@ -295,10 +324,13 @@ export type Waiting =
       readonly cluster: Cluster;
       readonly address: Address;
       readonly own: Look;
-      /** The newest versions of our paths; of a server without that page its base directories, and then their listings. */
+      /**
+       * The page requested: the newest versions of our paths or, for an older server, its base directories and then a
+       * listing.
+       */
       readonly about: "paths" | "bases" | { readonly base: VPath };
     }
-  /** Whether a trusted key has signed a time that a server lists. */
+  /** Verifies whether a trusted key has signed a timestamp that a server lists. */
   | {
       readonly kind: "verify";
       readonly transfer: Transfer;
@@ -309,10 +341,10 @@ export type Waiting =
       readonly kind: "survey";
       readonly cluster: Cluster;
       readonly survey: SurveyState;
-      /** The question, as the survey counts them. */
+      /** The operation ID within the nested survey. */
       readonly op: OpId;
     }
-  /** How much of an image a server has. `taken`: uploads that it had accepted by then. */
+  /** Polls a server's download progress. `taken` holds the uploads that it had accepted when the poll was sent. */
   | {
       readonly kind: "share";
       readonly cluster: Cluster;
@@ -347,7 +379,7 @@ export type Waiting =
       readonly conn: ConnId;
       readonly request: number;
       readonly hash: BlockHash;
-      /** Sources that were asked for it, the last one just now. */
+      /** The sources that have been tried for this block. The last one is being read now. */
       readonly tried: readonly Source[];
     };
 
@@ -365,10 +397,10 @@ export type UploaderState = {
   ended: boolean;
   failed: boolean;
   progressAt: MonoMs;
-  /** When servers are asked next how much they have. */
+  /** When the servers are next polled for their download progress. */
   sharesAt: MonoMs;
   tickAt: MonoMs;
-  /** Null before the first server is asked. */
+  /** The deadline for the timestamp queries, or null until they have started. */
   lookUntil: MonoMs | null;
 };
 

@@ -1,4 +1,7 @@
-/** Sums of a source's blocks, by which servers find those that have moved in a file. They are computed when the first server asks. */
+/**
+ * Serves weak checksums of a source's blocks, which servers use to find data that has moved within a file. They are
+ * computed on the first request and then cached.
+ */
 import type { Effect } from "../../effect.ts";
 import type { ConnId } from "../../ids.ts";
 import { firstBlockOf, placeOfBlock, sizeOf } from "../../index/view.ts";
@@ -10,7 +13,7 @@ import type { Request, Response } from "../../wire/message.ts";
 import { placeInSource } from "./own-blocks.ts";
 import type { UploaderState, Waiting } from "./state.ts";
 
-/** Answers that are kept for the next server, of 64 KiB each. */
+/** Maximum number of cached responses, each of up to 64 KiB. */
 const KEPT_MAX = 256;
 
 export function serveSums(
@@ -22,7 +25,7 @@ export function serveSums(
 ): void {
   const reply = (response: Response): void =>
     void send(state.links, conn, { kind: "response", id, response }, out);
-  // What is put over another tree has the same paths in its source; a file that is not there has no sums.
+  // An overlay source uses the same paths as the image. A file that comes from the base tree has no checksums.
   const source = [...state.sources.values()].find(({ index }) => index?.image === image);
   const index = source?.index ?? null;
   if (source === undefined || index === null || block >= index.blockCount)

@@ -1,9 +1,10 @@
 /**
- * Surveys of the cluster, repeated while servers lack the image. They find servers that the upload has not met, such as those
- * that are listed and were never heard; they count each machine once, whatever its address; and they show which problems a
- * server without the image reports.
+ * Runs surveys of the cluster repeatedly while servers are missing the image.
  *
- *   resting -> looking -> seen, and resting for longer each time
+ * Surveys find servers that the upload has not contacted, such as listed servers that no peer has ever seen. They also
+ * identify each machine regardless of its address, and show the problems that servers without the image report.
+ *
+ *   idle -> surveying -> results stored -> idle, with exponential backoff
  */
 import type { Effect } from "../../effect.ts";
 import type { Event } from "../../event.ts";
@@ -25,16 +26,16 @@ import type { Surveys, Cluster, Transfer, UploaderState, Waiting } from "./state
 
 const LOOK_MS = 10_000;
 const AGAIN_MS = 1_000;
-/** The longest pause grows with the cluster: a survey sends requests to every server. */
+/** The longest pause between surveys grows with the cluster, because a survey sends requests to every server. */
 const AGAIN_MS_PER_SERVER = 100;
 const AGAIN_MS_SMALL_CLUSTER = 4_000;
 const AGAIN_MS_MAX = 30_000;
 const FALLBACK_ENTRY_POINTS_MAX = 8;
-/** Shorter uploads start no survey. */
+/** An upload normally starts its first survey only after running for this long. */
 const CURIOUS_MS = 2_000;
-/** So long a server that has taken an upload alone may hold up its end, until it has said which others it does not hear. */
+/** If only one server accepted the upload, how long completion waits for a survey to reveal its silent peers. */
 const ALONE_MS = 1_000;
-/** So long the report of a failure waits for the first survey. */
+/** How long the report of a failure waits for the first survey. */
 const FAILED_MS = 2_000;
 
 export function createSurveys(now: Now): Surveys {
@@ -77,14 +78,19 @@ function isCurious({ config }: UploaderState, transfer: Transfer, now: Now): boo
   return config.confirm === "all" || clocks === "wanted" || isLong || isAlone(transfer);
 }
 
-/** One server has taken it, and names no other: there is none, or it hears none. */
+/**
+ * Returns true if exactly one server accepted the upload and reported no peers: it either has none or cannot see them.
+ */
 function isAlone({ accepted, conns, discovered, machineAt }: Transfer): boolean {
   if (accepted.size !== 1 || [...conns.values()].includes("asked")) return false;
   const own = [...accepted].map((address) => machineAt.get(address));
   return [...discovered.keys()].every((machine) => own.includes(machine));
 }
 
-/** The only server has it, and others may be listed: these are named at the end, however soon it comes. */
+/**
+ * Returns true if completion should wait briefly for a survey, because the only known server may have silent peers to
+ * report.
+ */
 export function mayNameOthers(state: UploaderState, transfer: Transfer, now: Now): boolean {
   const { cluster } = transfer;
   if (cluster.surveys.looks > 0 || !isAlone(transfer)) return false;
@@ -94,7 +100,10 @@ export function mayNameOthers(state: UploaderState, transfer: Transfer, now: Now
   return false;
 }
 
-/** An upload has failed before any survey has ended: one is made now, and may still say why servers lack the image. */
+/**
+ * Returns true if a failure report should wait for the first survey, which may explain it. Starts that survey if
+ * necessary.
+ */
 export function maySayWhy(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): boolean {
   const { cluster } = transfer;
   const { surveys } = cluster;
@@ -105,7 +114,10 @@ export function maySayWhy(state: UploaderState, transfer: Transfer, now: Now, ou
   return false;
 }
 
-/** Whether the verdict has to wait for the report of wrong clocks. Once it is overdue, it waits only for the servers that refused. */
+/**
+ * Returns true if completion must wait for the clock skew report. Once overdue, that needs only the rejecting servers'
+ * times.
+ */
 export function awaitsClocks(transfer: Transfer, now: Now, out: Effect[]): boolean {
   const { survey } = transfer.cluster.surveys;
   if (survey !== null && isOverdue(transfer, now)) reportKnownClocks(transfer, survey, now, out);
@@ -116,7 +128,7 @@ function isOverdue({ decidedAt }: Transfer, now: Now): boolean {
   return decidedAt !== null && now.mono - decidedAt >= FAILED_MS;
 }
 
-/** An answer for the survey that has asked; one that is over hears nothing. */
+/** Forwards a response to the survey that requested it. Responses for a finished survey are dropped. */
 export function surveyAnswered(
   state: UploaderState,
   { cluster, survey, op }: Extract<Waiting, { kind: "survey" }>,
@@ -135,13 +147,17 @@ function feed(state: UploaderState, cluster: Cluster, event: Event, now: Now, ou
       out.push({ ...effect, op: operation(state, { kind: "survey", cluster, survey, op: effect.op }) });
     if (effect.kind === "stopped") ended(state, cluster, survey, now, out);
   }
-  // Retries take seconds. An upload with a short deadline should still be able to say which servers are silent.
+  // Store preliminary results, because retries take seconds and an upload with a short deadline should still name
+  // silent servers.
   if (event.kind === "wake" && cluster.surveys.looks === 0 && isRetrying(survey))
     note(state, cluster, survey);
   reportClocksEarly(state, cluster, survey, now, out);
 }
 
-/** An upload does not end before it has reported wrong clocks. That report must not wait for the retries of unrelated servers. */
+/**
+ * Reports clock skew without waiting for the retries of unrelated servers, because the upload cannot end before that
+ * report.
+ */
 function reportClocksEarly(
   state: UploaderState,
   cluster: Cluster,
@@ -179,7 +195,9 @@ function ended(state: UploaderState, cluster: Cluster, survey: SurveyState, now:
   }
 }
 
-/** A server names only others with its own port (`told-name.ts`). The upload waits for the rest just as well. */
+/**
+ * Returns the servers on other ports. Peers do not report them (see `told-name.ts`), but the upload waits for them too.
+ */
 function atOtherPorts({ accepted }: Transfer, machines: readonly Surveyed[]): readonly Surveyed[] {
   const portOf = (address: Address): string => address.slice(hostOf(address).length);
   const ports = new Set([...accepted].map(portOf));
@@ -188,7 +206,7 @@ function atOtherPorts({ accepted }: Transfer, machines: readonly Surveyed[]): re
     : machines.filter(({ addresses }) => !addresses.some((each) => ports.has(portOf(each))));
 }
 
-/** What is known of the servers by now. */
+/** Stores the survey's current results for each path that is being uploaded. */
 function note(state: UploaderState, { surveys }: Cluster, survey: SurveyState): void {
   for (const { job, cluster } of state.transfers) {
     if (cluster.surveys !== surveys) continue;
@@ -208,8 +226,8 @@ function note(state: UploaderState, { surveys }: Cluster, survey: SurveyState): 
 }
 
 /**
- * Servers that no other has named are asked too whether they hold it, and those whose names lead nowhere for this client, or to
- * several servers.
+ * Adds responding servers that no peer has reported to the transfer. Also records the address of a known server whose
+ * name does not resolve for this client, or resolves to several servers.
  */
 function meet(transfer: Transfer, machines: readonly Surveyed[]): void {
   const { cluster, discovered, machineAt } = transfer;
@@ -226,7 +244,7 @@ function meet(transfer: Transfer, machines: readonly Surveyed[]): void {
   }
 }
 
-/** Servers that share their machine id with another one: what is said of that id may be meant of either. */
+/** Returns the servers with a duplicate machine ID. A message that carries such an ID could refer to any of them. */
 export function copiesOf({ cluster, job }: Transfer): readonly Surveyed[] {
   return (cluster.surveys.seen.get(job.path)?.machines ?? []).filter(({ isCopy }) => isCopy);
 }

@@ -1,9 +1,11 @@
 /**
- * Many destinations go to a cluster in turns. A server takes 256 paths and images of one connection (`watchesPerConnMax`), and forgets
- * them only when that ends. So each turn has connections of its own.
+ * Sends a large number of uploads to a cluster in batches.
  *
- *   waiting -> in its turn -> finished
- *      \-----------/  servers have it, and it has not ended for long: it is announced again after the others
+ * A server tracks at most 256 paths and images per connection (`watchesPerConnMax`), and forgets them only when the
+ * connection closes. Each batch therefore uses its own connections.
+ *
+ *   queued -> in the current batch -> finished
+ *      ^-----------/  some server has the image, but the upload is slow to finish: it is offered again after the others
  */
 import type { Effect } from "../../effect.ts";
 import type { Now } from "../../ids.ts";
@@ -11,11 +13,18 @@ import { knows } from "./sharing.ts";
 import type { Cluster, Transfer, Turn, UploaderConfig, UploaderState } from "./state.ts";
 import { judge } from "./verdict.ts";
 
-/** Uploads that only wait for further servers give way after the early time and this much, but within a minute. */
+/**
+ * An upload that only awaits more receipts is requeued this long after its early-success time, and within a minute at
+ * most.
+ */
 const HOLD_MS = 1_000;
 const HOLD_MS_MAX = 60_000;
 
-/** @param all  uploads to the cluster */
+/**
+ * Creates the first batch for a cluster and queues the rest.
+ *
+ * @param all all uploads to the cluster
+ */
 export function firstTurn(cluster: Cluster, all: readonly Transfer[], { turnUploads }: UploaderConfig): Turn {
   const [transfers, waiting] = [all.slice(0, turnUploads), all.slice(turnUploads)];
   return { cluster, transfers, waiting, closing: [], isUnreachable: false };
@@ -25,7 +34,7 @@ export function underWay({ turns }: UploaderState): readonly Transfer[] {
   return turns.flatMap(({ transfers }) => transfers);
 }
 
-/** When the connections of the last turn have ended. */
+/** Starts the next batch once the connections of the previous one have closed. */
 export function beginTurn({ links, config }: UploaderState, turn: Turn, now: Now): void {
   if (turn.transfers.length > 0 || turn.closing.some((conn) => links.conns.has(conn))) return;
   turn.transfers = turn.waiting.splice(0, config.turnUploads);
@@ -36,7 +45,7 @@ export function beginTurn({ links, config }: UploaderState, turn: Turn, now: Now
   }
 }
 
-/** When other uploads wait, and all of this turn give way. */
+/** Ends the current batch if other uploads are queued and each of its transfers has finished or can be requeued. */
 export function endTurn(state: UploaderState, turn: Turn, now: Now, out: Effect[]): void {
   endLate(state, turn, now, out);
   const { transfers, waiting } = turn;
@@ -61,12 +70,12 @@ function givesWay(
   return safe && now.mono - turnAt >= Math.min(HOLD_MS_MAX, config.earlyMs + HOLD_MS);
 }
 
-/** The deadline also ends uploads that wait for their turn. */
+/** Applies the deadline to the uploads that are still queued. */
 function endLate(state: UploaderState, turn: Turn, now: Now, out: Effect[]): void {
   const late = turn.waiting.filter(({ startedAt }) => now.mono - startedAt >= state.config.deadlineMs);
   if (late.length === 0) return;
   for (const transfer of late) if (transfer.finished === null) judge(state, transfer, now, out);
-  // A failure may be reported a moment later, which happens in a turn.
+  // Keep a failed upload in the queue until it has been reported, which happens only within a batch.
   turn.waiting = turn.waiting.filter(
     ({ finished, untoldSince }) => finished === null || untoldSince !== null,
   );

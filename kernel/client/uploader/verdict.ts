@@ -1,4 +1,9 @@
-/** How far a transfer is, and when it has ended: the rules of 0.6.12, and an end at once when nothing can follow. */
+/**
+ * Decides when a transfer has succeeded or failed, and builds its progress and completion reports.
+ *
+ * The success rules are those of 0.6.12: all servers have the image, or enough of them do after the early-success time.
+ * In addition, a transfer fails immediately when success has become impossible.
+ */
 import { assert } from "../../assert.ts";
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, Now } from "../../ids.ts";
@@ -15,12 +20,13 @@ import { percentOf } from "./shares.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 import { explainMissing, unconfirmedOf } from "./waiting.ts";
 
-/** The upload ends after no server could be reached for this long. */
+/** An upload that was never offered fails after no server has been reachable for this long. */
 const HOPELESS_MS = 3_000;
 
-/** Servers that have not said yet how it has ended there have this long, once another version has come. */
+/** After our version is superseded, how long we wait for the remaining servers to report their outcome. */
 const OVERTAKEN_MS = 3_000;
 
+/** Finishes the transfer if its outcome is known and no explanation is still being gathered. */
 export function judge(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
   if (transfer.conns.size > 0) transfer.aloneSince = null;
   else transfer.aloneSince ??= now.mono;
@@ -36,8 +42,8 @@ export function judge(state: UploaderState, transfer: Transfer, now: Now, out: E
 }
 
 /**
- * Reports the verdict. A failure is delayed until a survey shows why other servers are missing the image. If the servers that
- * refused the upload send receipts during that delay, the verdict is withdrawn, and `judge` decides again.
+ * Reports the outcome. A failure is delayed until a survey shows why other servers are missing the image. If the
+ * servers that rejected the upload send receipts during that delay, the outcome is withdrawn and `judge` decides again.
  */
 export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
   const { finished, untoldSince, accepted } = transfer;
@@ -53,7 +59,7 @@ export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out:
   if (isOpen && maySayWhy(state, transfer, now, out)) return;
   transfer.untoldSince = null;
   const subject = subjectOf(transfer);
-  assert(subject !== null, "what is finished was scanned");
+  assert(subject !== null, "a finished transfer has an index");
   if (transfer.done.size === 0) reportBehind(transfer, subject, out);
   report(out, {
     type: "finished",
@@ -86,7 +92,10 @@ export function progressOf(state: UploaderState, transfer: Transfer): Progress {
   };
 }
 
-/** None while no server has the image, and with `--confirm`, which knows no early success. */
+/**
+ * Returns the early-success rules that are not met. Empty until a server has the image, and with `--confirm`, which has
+ * none.
+ */
 export function unmetRules(
   config: UploaderState["config"],
   done: number,
@@ -106,7 +115,7 @@ function unmetCounts(
   return (["hosts", "fraction"] as const).filter((rule) => done < Math.min(known, least[rule]));
 }
 
-/** Names of servers of which something more is expected. */
+/** Returns the names of the servers that have not reported an outcome yet. */
 export function waitingFor(transfer: Transfer): readonly string[] {
   const names: string[] = [];
   for (const [machine, name] of transfer.discovered)
@@ -118,33 +127,33 @@ function refused({ rejected }: Transfer): boolean {
   return [...rejected.values()].some(({ fatal }) => fatal);
 }
 
-/** The receipt of a server that has left the cluster does not count. */
+/** Counts the receipts, excluding those of servers that have left the cluster. */
 function countReceipts({ done, discovered }: Transfer): number {
   let count = 0;
   for (const machine of done.keys()) if (discovered.has(machine)) count += 1;
   return count;
 }
 
-/** Servers of the cluster that are known to be configured for the path. */
+/** Returns the number of servers that are known to be configured for the path. */
 function knownServers(transfer: Transfer): number {
   return Math.max(transfer.discovered.size, countAccepting(transfer));
 }
 
-/** Whether a server has the image, has aborted the download, or has permanently rejected the upload. */
+/** Returns true if a server has the image, has aborted the download, or has permanently rejected the upload. */
 function hasAnswered(transfer: Transfer, machine: MachineId): boolean {
   const { done, aborted, rejected } = transfer;
   if (done.has(machine) || aborted.has(machine)) return true;
   if (rejected.size === 0) return false;
   for (const [address, { fatal }] of rejected)
     if (fatal && identifiedAt(transfer, address) === machine) return true;
-  // A rejection from an older server does not name its machine.
+  // A rejection from an older server carries no machine ID, so match it by address.
   const addresses = addressesOf(transfer, machine);
   return addresses.length > 0 && addresses.every((address) => rejected.get(address)?.fatal === true);
 }
 
 /**
- * The server at an address holds the image. After its connection has ended, other servers report that, by the name under
- * which they know it.
+ * Returns true if the server at this address has the image. If its connection has closed, we rely on a receipt that a
+ * peer has forwarded under the server's name.
  */
 function isDoneAt(transfer: Transfer, address: Address): boolean {
   if (transfer.doneAt.has(address)) return true;
@@ -153,7 +162,9 @@ function isDoneAt(transfer: Transfer, address: Address): boolean {
   return false;
 }
 
-/** The rules of 0.6.12: all servers have the image, or after the early time enough of them. */
+/**
+ * Applies the success rules of 0.6.12: all servers have the image, or enough of them do after the early-success time.
+ */
 function isReceived({ config }: UploaderState, transfer: Transfer, elapsed: number): boolean {
   const { accepted, doneAt, rejected } = transfer;
   const unanswered = [...transfer.conns.values()].includes("asked");
@@ -185,10 +196,11 @@ function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null
   if (transfer.overtakenAt !== null && now.mono - transfer.overtakenAt >= OVERTAKEN_MS) return "rejected";
   if (elapsed >= config.deadlineMs) return "deadline";
   const { cluster } = transfer;
-  // Another server may serve a path for which the first ones have no configuration; after any other refusal none helps.
+  // After `no_config`, a peer whose name is still unresolved may serve the path. After any other rejection, none can
+  // help.
   const elsewhere = [...cluster.candidates.values()].includes(null) && !refused(transfer);
   const busy = cluster.resolving > 0 || unanswered || elsewhere;
-  // A server that accepted the upload may refuse it later: a newer image has arrived, or it has restarted without ours.
+  // A server can reject an upload after accepting it, if a newer image arrives or it restarts without ours.
   const stillTaken = [...accepted].some((address) => !rejected.has(address));
   if (!stillTaken && !busy) {
     const every = [...cluster.initial, ...[...cluster.candidates.values()].flatMap((each) => each ?? [])];
@@ -197,12 +209,13 @@ function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null
     if (every.length > 0 && every.every((address) => transfer.rejected.has(address))) return "rejected";
     const hopeless = every.every((address) => transfer.rejected.has(address) || failed(address));
     if (hopeless && transfer.rejected.size > 0) return "rejected";
-    // A server may still wait for blocks that only the client has: it waits as long as servers wait for a holder.
+    // A server may still need blocks that only we have, so keep reconnecting for as long as servers wait for a block
+    // source.
     const alone = now.mono - (transfer.aloneSince ?? now.mono);
     const patience = transfer.announced ? config.limits.abandonMs : HOPELESS_MS;
     if (hopeless && alone >= patience) return "unreachable";
   }
-  // Every server that took it has given it up.
+  // Fail if every server that accepted the upload has aborted it.
   if (
     transfer.accepted.size > 0 &&
     transfer.conns.size === 0 &&

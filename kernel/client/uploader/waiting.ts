@@ -1,8 +1,9 @@
 /**
- * Explains a wait: determines why each outstanding server has not finished, and reports that when a cause appears or changes.
+ * Explains why an upload is still waiting: determines a cause for each outstanding server, and reports causes when they
+ * appear or change.
  *
- * Nothing here affects the verdict. A cause is reported once it has held for two consecutive evaluations, and the interval between
- * reports grows, so that a flapping server or a large cluster cannot flood a log.
+ * Nothing here affects the outcome. A cause is reported once it has held for two consecutive evaluations, and the
+ * interval between reports grows, so that a flapping server or a large cluster cannot flood a log.
  */
 import type { Effect } from "../../effect.ts";
 import type { Address, MachineId, MonoMs, Now } from "../../ids.ts";
@@ -17,9 +18,12 @@ import { holdersOf, missingOf } from "./servers.ts";
 import { report, subjectOf, type Transfer, type UploaderState } from "./state.ts";
 import { seenAt } from "./surveys.ts";
 
-/** Most uploads finish before this, and report no wait. */
+/** Delay before the first evaluation. Most uploads finish sooner, and report no wait. */
 const FIRST_EVALUATION_MS = 2_000;
-/** The first requests to a server have succeeded or timed out by then, so a cause that is still unknown is reported as such. */
+/**
+ * After this time the first requests to a server have succeeded or timed out, so an unknown cause is reported as
+ * unknown.
+ */
 const CAUSE_FOUND_MS = 6_000;
 const EVALUATION_INTERVAL_MS = 1_000;
 const REPORT_INTERVAL_MS_MAX = 30_000;
@@ -49,7 +53,7 @@ export function reportWait(state: UploaderState, transfer: Transfer, now: Now, o
   const awaited = awaitedServers(state, transfer);
   const stable = awaited.filter((server) => log.previous.get(keyOf(server)) === server.cause);
   log.previous = new Map(awaited.map((server) => [keyOf(server), server.cause ?? "pending"]));
-  // While the client sends blocks, its progress report already explains a server that is merely not done.
+  // While the client is sending blocks, its progress report already accounts for servers that are simply not finished.
   const isWorthReporting = ({ cause, address }: Missing): boolean =>
     cause === "pending"
       ? !isSending && (hasResponded(transfer, address) || now.mono >= begunAt + CAUSE_FOUND_MS)
@@ -68,9 +72,12 @@ export function reportWait(state: UploaderState, transfer: Transfer, now: Now, o
   report(out, { type: "waiting", servers: awaited, changed, shortfall, ...subject });
 }
 
-/** A server is reported again when a survey finds its problem with this download, which says more than the cause. */
+/**
+ * Returns the key for detecting changes. It includes whether a survey found a download problem, so that this is
+ * reported too.
+ */
 function summaryOf({ job }: Transfer, { cause = "pending", problems }: Missing): string {
-  // A download that starts or ends normally is no new cause.
+  // A download that starts or ends normally does not count as a change of cause.
   const kind = cause === "fetching" ? "pending" : cause;
   return problems.some(({ about }) => about === `download ${job.path}`) ? `${kind} with problem` : kind;
 }
@@ -83,7 +90,9 @@ function keyOf({ machine, address }: Pick<Missing, "machine" | "address">): stri
   return address ?? machine ?? "";
 }
 
-/** The servers that can delay the verdict. Without `--confirm`, one that no peer has ever seen does not. */
+/**
+ * Returns the servers that can delay completion. Without `--confirm`, that excludes servers that no peer has ever seen.
+ */
 function awaitedServers(state: UploaderState, transfer: Transfer): readonly Missing[] {
   const isAwaited = ({ machine, address, cause }: Missing): boolean =>
     cause !== undefined &&
@@ -94,7 +103,10 @@ function awaitedServers(state: UploaderState, transfer: Transfer): readonly Miss
   return [...explainMissing(state, transfer).filter(isAwaited), ...unconfirmedOf(state, transfer)];
 }
 
-/** `--confirm N` cannot succeed until a server is added: all known servers have confirmed, and they are too few. */
+/**
+ * Detects that `--confirm N` cannot succeed until a server is added, because all known servers have confirmed but are
+ * too few.
+ */
 function shortfallOf(
   { config: { confirm } }: UploaderState,
   transfer: Transfer,
@@ -105,11 +117,11 @@ function shortfallOf(
   return confirmed > 0 && confirmed < confirm ? { required: confirm, confirmed } : null;
 }
 
-/** The servers that have sent no receipt. Each one that has not refused the upload has a cause. */
+/** Returns the servers that have sent no receipt, with a cause for each one that has not rejected the upload. */
 export function explainMissing(state: UploaderState, transfer: Transfer): readonly Missing[] {
   const missing = [...missingOf(transfer)];
   const unanswered = unansweredAt(state, transfer);
-  // No other source knows an entry point before its first response.
+  // Add the entry points that have not responded yet, because nothing else knows about them.
   for (const address of unanswered) {
     const machine = machineAtAddress(transfer, address);
     const isKnown = (each: Missing): boolean =>
@@ -140,7 +152,7 @@ function explain(
   const poll = transfer.polls.get(address);
   const known = transfer.cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine ?? "");
   const seen = known?.isCopy === false ? known : seenAt(transfer, address);
-  // The last report of an unreachable server may be stale, so it has no share.
+  // Omit the progress of an unreachable server, because its last report may be stale.
   if (isUnreachable(transfer, seen, poll)) return { cause: "unreachable" };
   const share = transfer.shares.get(address);
   const progress = share === undefined ? {} : { share };
@@ -151,27 +163,29 @@ function explain(
   return { cause: seen?.afterPending?.some(isOurs) === true ? "after" : "pending", ...progress };
 }
 
-/** Consecutive failed polls after which a server counts as unreachable. One response may merely be late. */
+/**
+ * Number of consecutive failed polls after which a server counts as unreachable. A single response may just be late.
+ */
 const POLL_FAILURES_MAX = 2;
 
 function isUnreachable(transfer: Transfer, seen: Surveyed | null, poll: Poll | undefined): boolean {
   if (seen?.answered === false) return true;
   if ((poll?.failures ?? 0) < POLL_FAILURES_MAX) return false;
-  // Behind a tunnel every direct poll fails. That says nothing about the server until a survey has tried a relay.
+  // Behind a tunnel every direct poll fails, which says nothing about the server until a survey has tried a relay.
   const { book } = transfer.cluster;
   const isDirect = (dialled: Address): boolean =>
     book.listedAt.get(book.machineAt.get(dialled) as MachineId) === dialled;
   return seen !== null || [...transfer.accepted].some(isDirect);
 }
 
-/** Addresses at which the upload request is in flight. */
+/** Returns the addresses at which the upload request is in flight. */
 function unansweredAt({ links }: UploaderState, { conns }: Transfer): readonly Address[] {
   return [...conns].flatMap(([conn, phase]) =>
     phase === "asked" ? (links.conns.get(conn)?.address ?? []) : [],
   );
 }
 
-/** With `--confirm`, the servers that have a receipt but have not confirmed the image themselves. */
+/** With `--confirm`, returns the servers that have sent a receipt but have not confirmed the image yet. */
 export function unconfirmedOf({ config }: UploaderState, transfer: Transfer): readonly Missing[] {
   const { discovered, cluster, job } = transfer;
   if (config.confirm === null || transfer.leftAsItIs) return [];
