@@ -1,21 +1,23 @@
 /**
- * BLAKE2b-256, the protocol's hash, which Node's OpenSSL lacks. libsodium uses the processor's vectors and takes less than half
- * the time of WebAssembly: it is taken where the system has it, after one digest was compared.
+ * BLAKE2b-256, the protocol's hash function, which Node's OpenSSL does not provide.
+ *
+ * We prefer libsodium, which uses SIMD instructions and takes less than half the time of the WebAssembly fallback. It
+ * is used only if it is installed and reproduces a known test vector.
  */
 import { createBLAKE2b } from "hash-wasm";
 import koffi from "koffi";
 import { equalBytes } from "../kernel/text.ts";
 
-/** Writes 32 bytes into `into` from `at` on. */
+/** Hashes `bytes` and writes the 32-byte digest to `into` at offset `at`. */
 export type Blake2b = (bytes: Uint8Array, into: Uint8Array, at: number) => void;
 
 const DIGEST_BYTES = 32;
-/** By the two ABIs that libsodium has had since 2017. */
+/** Shared library names for the two ABI versions that libsodium has had since 2017. */
 const LIBRARIES = ["libsodium.so.23", "libsodium.so.26"];
-/** Of "abc", by `b2sum -l 256`: RFC 7693 has a vector of 512 bits only. */
+/** Test vector: the digest of "abc" from `b2sum -l 256`. RFC 7693 only has a 512-bit vector. */
 const ABC = "bddd813c634239723171ef3fee98579b94964e3bb1cb3e427262c8c068d52319";
 
-/** @param native  false: WebAssembly, whatever the system has */
+/** @param native  pass false to use WebAssembly even if libsodium is installed */
 export async function createBlake2b(
   native = process.env["CIRUELA_NO_SODIUM"] === undefined,
 ): Promise<Blake2b> {
@@ -48,6 +50,6 @@ function loadFrom(name: string): Blake2b | null {
       into.set(out, at);
     };
   } catch {
-    return null; // it is not there
+    return null; // The library is not installed.
   }
 }

@@ -1,6 +1,6 @@
 import { dropOldest } from "../kernel/bounded.ts";
 
-/** Keeps what was put in last, up to a bound: for answers that can be had again. */
+/** A map with a size limit that evicts its oldest entries. Use it only to cache values that can be fetched again. */
 export class BoundedMap<V> extends Map<string, V> {
   readonly #max: number;
 

@@ -1,14 +1,15 @@
 /**
- * Bytes of whatever can be read to its end: a file, a pipe, a terminal, a device. A program that writes to a pipe may take
- * any time, also to open it. No call waits for it, in this thread or in one that the end of the process waits for, so that a
- * signal is heard all the time.
+ * Opens a file, pipe, terminal or device as a readable stream without blocking.
+ *
+ * The writer of a pipe may take arbitrarily long to open it or write to it. No call may wait for the writer, either on
+ * this thread or on a thread that is joined at exit, or the process would stop responding to signals.
  */
 import { constants, createReadStream, fstatSync, openSync, type PathLike } from "node:fs";
 import { Socket } from "node:net";
 import type { Readable } from "node:stream";
 import { isatty, ReadStream } from "node:tty";
 
-/** @throws what opening it throws; what reading it throws comes with the bytes */
+/** @throws if the file cannot be opened; read errors are emitted by the stream */
 export function streamOf(file: PathLike): Readable {
   const fd = openSync(file, constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
   if (isatty(fd)) return new ReadStream(fd);

@@ -1,12 +1,13 @@
-/** The two clocks of the system, and one alarm. */
+/** The clock port: the operating system's monotonic and wall clocks, and a single alarm. */
 import type { MonoMs, Now, UnixMs } from "../kernel/ids.ts";
 import type { Clock } from "./port.ts";
 
-const TIMER_MS_MAX = 2 ** 31 - 1; // above it Node's timers ring at once; a far alarm rings early and is set again
+/** Node fires longer timers immediately. A more distant alarm therefore fires early and is set again. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
 
 export type SystemClock = Clock & { close(): void };
 
-/** @param wall  milliseconds since 1970 */
+/** @param wall  returns milliseconds since the Unix epoch */
 export function createClock(wall: () => number = Date.now): SystemClock {
   let timer: NodeJS.Timeout | null = null;
   let timerAt = -1;
@@ -21,7 +22,7 @@ export function createClock(wall: () => number = Date.now): SystemClock {
     now: () => now(wall),
     setAlarm(at, ring) {
       ringing = ring;
-      if (timer !== null && timerAt === at) return; // most events leave the alarm where it is
+      if (timer !== null && timerAt === at) return; // Most events do not change the alarm time.
       cancel();
       timerAt = at;
       const wait = Math.min(Math.max(at - performance.now(), 0), TIMER_MS_MAX);

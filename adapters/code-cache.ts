@@ -1,7 +1,9 @@
 /**
- * Compiled code of the programs: a file for each program, version of V8, and set of its flags. V8 runs the code of
- * such a file, so it is used only from a folder that no other user can write: beside the program with the program's owner, or
- * this user's own. V8 looks at no more than its first bytes, and crashes at a damaged one: a checksum ends each.
+ * On-disk cache of V8's compiled code, with one file for each executable, V8 version and set of V8 flags.
+ *
+ * V8 executes whatever such a file contains, so we only read from a directory that no other user can write: either next
+ * to the executable and owned by its owner, or in the current user's cache directory. V8 validates only the first bytes
+ * of the file and crashes on corrupted code, so each file ends with a checksum.
  */
 import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -12,9 +14,10 @@ import { closeQuietly, removeQuietly } from "./os-error.ts";
 const OFF = "CIRUELA_NO_CODE_CACHE";
 const SUM_BYTES = 4;
 const OTHERS_WRITE = 0o022;
-const FILES_MAX = 16; // of 1 to 2 MiB: a server has three and a client one, of each version and set of flags
+/** Each file is 1 to 2 MiB. For each version and set of flags, a server needs three files and a client one. */
+const FILES_MAX = 16;
 
-/** A folder that may have such files, the owner that it must have, and the folder that has to exist before it is made. */
+/** A candidate cache directory with its required owner. The directory is only created if `above` already exists. */
 type Place = {
   readonly folder: string;
   readonly owner: number;
@@ -23,18 +26,21 @@ type Place = {
 };
 
 export type CodeCache = {
-  /** Null when there is none that counts. */
+  /** Returns the cached code, or null if there is no trusted file with a valid checksum. */
   read(): Buffer | null;
-  /** Null when it could not be kept. A disk that is full after that is no error. */
+  /**
+   * Returns a function that stores code, or null if no cache directory is writable. Write errors such as a full disk
+   * are ignored.
+   */
   writer(): ((code: Buffer) => void) | null;
 };
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
- * @param program  a file in `dist/code/`
- * @param text     its content
- * @returns null when it is switched off
+ * @param program  path of a file in `dist/code/`
+ * @param text     the content of that file
+ * @returns null if the cache is disabled
  */
 export function codeCacheOf(
   program: string,
@@ -42,7 +48,7 @@ export function codeCacheOf(
   environment: Environment = process.env,
 ): CodeCache | null {
   const user = process.geteuid?.();
-  const crc32 = "crc32" in zlib ? zlib.crc32 : null; // Node 22.0 and 22.1 have none
+  const crc32 = "crc32" in zlib ? zlib.crc32 : null; // Node 22.0 and 22.1 have no `zlib.crc32`.
   if (user === undefined || crc32 === null || environment[OFF] !== undefined) return null;
   const key = crc32(text);
   const name = [basename(program, ".js"), hex(key), hex(cachedDataVersionTag())].join("-");
@@ -84,8 +90,9 @@ function placesOf(program: string, user: number, environment: Environment): read
     above,
     mode: 0o700,
   });
-  if (service) return [beside, own(service)]; // of systemd
-  if (caches?.startsWith("/")) return [beside, own(caches, "ciruela")]; // XDG ignores a relative path
+  if (service) return [beside, own(service)]; // systemd sets CACHE_DIRECTORY.
+  // The XDG specification says to ignore relative paths.
+  if (caches?.startsWith("/")) return [beside, own(caches, "ciruela")];
   return home ? [beside, own(home, ".cache", "ciruela")] : [beside];
 }
 
@@ -109,13 +116,16 @@ function readOwned({ folder, owner }: Place, name: string): Buffer | null {
     fd = fs.openSync(join(folder, name), "r");
     return isOwned(fs.fstatSync(fd), owner) ? fs.readFileSync(fd) : null;
   } catch {
-    return null; // it is not there, or not for this user
+    return null; // The file is missing, or this user cannot read it.
   } finally {
     if (fd !== null) closeQuietly(fd);
   }
 }
 
-/** Root with the home of another user makes nothing there. */
+/**
+ * Creates the cache directory if needed and returns true if it is usable. Root creates nothing in another user's home
+ * directory.
+ */
 function isMade({ folder, owner, above, mode }: Place): boolean {
   try {
     if (fs.statSync(above).uid !== owner) return false;
@@ -138,6 +148,6 @@ function writeWhole(folder: string, name: string, parts: readonly Buffer[]): voi
     const old = times.toSorted(([, a], [, b]) => b - a).slice(FILES_MAX);
     for (const [each] of old) fs.rmSync(join(folder, each), { force: true });
   } catch {
-    removeQuietly(young); // the next start tries again
+    removeQuietly(young); // The next start will try again.
   }
 }

@@ -1,4 +1,7 @@
-/** Threads run compiled JavaScript: from the sources (tests, a loader) it is found in `dist/` beside them. */
+/**
+ * Returns the URL of a worker's compiled JavaScript. When running from TypeScript sources (tests, a loader), that file
+ * is in `dist/`.
+ */
 export function compiledUrl(relative: string, base: string): URL {
   const url = new URL(relative, base);
   if (!base.endsWith(".ts")) return new URL(url.href.replace(/\.ts$/, ".js"));

@@ -1,4 +1,7 @@
-/** BLAKE2b-256 of what is too long for a decision: at 900 MB/s the longest listing takes some milliseconds. */
+/**
+ * The digester port: computes BLAKE2b-256 of inputs that are too large to hash inside a kernel step. At 900 MB/s, the
+ * largest listing takes a few milliseconds.
+ */
 import type { Digest } from "../kernel/ids.ts";
 import { toHex } from "../kernel/text.ts";
 import { createBlake2b } from "./blake2b.ts";

@@ -1,7 +1,8 @@
 /**
- * The loop between a machine and its ports, the same in production and in the simulator: one event, all its effects
- * in order, the alarm, the next event. `step` is never re-entered: an event that arrives while effects are performed
- * waits for its turn.
+ * The event loop that connects a state machine to its ports. Production and the simulator use the same driver.
+ *
+ * The driver passes one event to the machine, performs all resulting effects in order, and sets the alarm once the
+ * queue is empty. `step` is never re-entered: an event that arrives while effects are being performed is queued.
  */
 import type { Effect } from "../kernel/effect.ts";
 import type { Event } from "../kernel/event.ts";
@@ -34,7 +35,8 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
     feed({ kind: "wake" });
   }
 
-  // Each answer is made apart from its effect: what waits for it would else keep the effect's bytes alive.
+  // These callbacks are created outside `perform`, because a closure created there would keep the effect's bytes alive
+  // until completion.
   function sent(conn: ConnId): () => void {
     return () => feed({ kind: "sent", conn });
   }
@@ -94,21 +96,21 @@ export function createDriver(machine: Machine, ports: Ports): Driver {
         );
       case "run_hook": {
         const { kind: _, op, ...run } = effect;
-        assert(ports.hooks !== undefined, "only a server has hooks");
+        assert(ports.hooks !== undefined, "only a server runs hooks");
         return ports.hooks.run(op, run, (end) => feed({ kind: "hook_done", op, end }));
       }
       case "end_hook":
         return ports.hooks?.end(effect.op);
       case "sign":
-        assert(ports.signer !== undefined, "only an uploader signs");
+        assert(ports.signer !== undefined, "only an uploader emits sign effects");
         return ports.signer.sign(effect.payloads, signed(effect.op, effect.timestamp));
       case "report":
-        assert(ports.reporter !== undefined, "only an uploader reports");
+        assert(ports.reporter !== undefined, "only an uploader emits report effects");
         return ports.reporter.report(effect.report);
       case "trace":
         return ports.tracer.trace(effect.mark, effect.fields);
       case "block":
-        assert(ports.taker !== undefined, "only a reader is asked for blocks");
+        assert(ports.taker !== undefined, "only a reader emits block effects");
         return ports.taker.take(effect.block, effect.given);
       case "ready":
         return ports.ready?.();

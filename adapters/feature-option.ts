@@ -1,4 +1,4 @@
-/** `--disable-feature`, the same for servers and clients. */
+/** Defines the `--disable-feature` option, which servers and clients share. */
 import { InvalidArgumentError, Option } from "commander";
 import { FEATURES, type Features, isFeature } from "../kernel/features/feature.ts";
 

@@ -1,4 +1,7 @@
-/** Formats a size in binary units, for the terminal and the dashboard. It runs in browsers too, so it must not use Node's modules. */
+/**
+ * Formats a size in binary units, for the terminal and the dashboard. This module also runs in browsers, so it must not
+ * import Node modules.
+ */
 const UNITS = ["KiB", "MiB", "GiB", "TiB"];
 
 export function formatBytes(bytes: number): string {

@@ -1,19 +1,26 @@
 /**
- * Gives back large buffers of a thread. Such a buffer costs V8's heap a hundred bytes, so the text of an index of 200,000 files would stay
- * for as long as the thread has little to do. The buffers of a program are freed when it ends. Shared memory goes only when each thread has
- * looked for garbage, which takes as long as to digest 20 MB: so a thread looks when much has come, or some seconds after its work.
+ * Releases a thread's large buffers promptly.
+ *
+ * A large buffer occupies only about 100 bytes of V8's heap, so on a mostly idle thread the text of an index of 200,000
+ * files would never be collected. We therefore free a storage routine's buffers explicitly when it ends.
+ *
+ * Shared memory is released only after every thread has run a garbage collection, which takes as long as hashing 20 MB.
+ * A thread forces a collection when many bytes have accumulated, or a few seconds after it becomes idle.
  */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { free } from "./net/own-frame.ts";
 
 const LOOK_BYTES = 24 * 1024 * 1024;
-/** Smaller buffers go with the objects that V8 counts. */
+/** Buffers below this size are left to V8's normal garbage collection. */
 const LARGE_BYTES = 1024 * 1024;
-/** So long a thread at rest keeps less than `LOOK_BYTES`. Updates that follow each other share one look. */
+/**
+ * Delay before an idle thread collects less than `LOOK_BYTES` of garbage. It lets consecutive updates share one
+ * collection.
+ */
 const KEPT_MS = 8_000;
 
-/** `looks`: how many the thread had made before the buffer. */
+/** A tracked buffer. `looks` is the number of collections that the thread had run when the buffer was allocated. */
 export type Tracked = {
   readonly buffer: WeakRef<ArrayBuffer>;
   readonly bytes: number;
@@ -21,15 +28,18 @@ export type Tracked = {
 };
 
 export type Garbage = {
-  /** Of a buffer that was made for a program; nothing for a small one. */
+  /** Starts tracking a buffer that a storage routine has allocated. Returns an empty list for a small buffer. */
   readonly track: (buffer: ArrayBuffer) => readonly Tracked[];
-  /** Their program has ended. A buffer that has moved to another thread is left alone. */
+  /** Frees the buffers of a finished routine, except those that were transferred to another thread. */
   readonly free: (spent: readonly Tracked[]) => void;
-  /** Of memory that this thread sees with others. It counts once, however often it comes under its name. */
+  /** Accounts for shared memory that this thread references. Each name is counted once per collection. */
   readonly shared: (name: string, bytes: number) => void;
-  /** A program goes on: it may have let go of what it read, and still hold what it made of it. */
+  /**
+   * Call when a routine yields. Collects if enough has accumulated, since the routine may have dropped its input while
+   * it still holds the parsed result.
+   */
   readonly paused: () => void;
-  /** No program is under way. */
+  /** Call when no storage routine is running. Runs or schedules a collection if one is needed. */
   readonly atRest: () => void;
 };
 
@@ -83,7 +93,10 @@ export function createGarbage(keptMs = KEPT_MS): Garbage {
   };
 }
 
-/** V8 gives it to contexts that are made under a flag. The flag is that of all threads, so none may take it back. */
+/**
+ * Returns V8's `gc` function, which exists only in contexts created under `--expose-gc`. The flag is process-wide, so
+ * no thread may clear it.
+ */
 function collector(): () => void {
   setFlagsFromString("--expose-gc");
   return runInNewContext("gc") as () => void;

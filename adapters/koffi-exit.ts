@@ -1,6 +1,8 @@
 /**
- * Keeps a failing disk from blocking the end of the process. The exit handler of koffi's native library calls fsync on stderr. If that
- * fails, as it can for a log file under a quota, the handler deadlocks while it reports the error, and only SIGKILL ends the process.
+ * Prevents a failing disk from blocking process exit.
+ *
+ * The exit handler of the koffi FFI library calls fsync on stderr. If that fails, as it can for a log file under a
+ * quota, the handler deadlocks while it reports the error, and only SIGKILL ends the process.
  */
 import { fsyncSync } from "node:fs";
 import { isMainThread } from "node:worker_threads";
@@ -16,8 +18,9 @@ export function guardExit(libc: ReturnType<typeof koffi.load>): void {
     try {
       fsyncSync(STDERR);
     } catch (error) {
-      if (osErrorName(error) === "EINVAL") return; // a pipe or a terminal, which koffi accepts
-      // The handler that is registered last runs first, and gets the exit status as its argument.
+      if (osErrorName(error) === "EINVAL") return; // Stderr is a pipe or terminal, which koffi tolerates.
+      // Register `_exit` as an exit handler. The last handler registered runs first, and receives the exit status as
+      // its argument.
       libc.func("int on_exit(void *handler, void *argument)")(libc.symbol("_exit"), null);
     }
   });

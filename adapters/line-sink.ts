@@ -1,4 +1,7 @@
-/** Lines to a descriptor, in order: written at once, and kept up to a bound while the reader does not keep up. */
+/**
+ * Writes lines to a descriptor in order. Each line is written immediately, or buffered up to a limit while the reader
+ * is too slow.
+ */
 import { writeSync } from "node:fs";
 import { osErrorName } from "./os-error.ts";
 
@@ -6,7 +9,7 @@ const BACKLOG_BYTES_MAX = 1024 * 1024;
 const AGAIN_MS = 50;
 
 export type LineSink = {
-  /** Whole lines; what is beyond the bound is dropped and counted. */
+  /** Writes a whole line. If the backlog is full, the line is dropped and counted. */
   write(line: string): void;
   droppedCount(): number;
 };
@@ -18,7 +21,7 @@ export function createLineSink(fd: number): LineSink {
   let timer: NodeJS.Timeout | null = null;
   let gone = false;
 
-  /** What is left of the bytes. */
+  /** Writes as much as possible without blocking, and returns the unwritten remainder. */
   function push(bytes: Buffer): Buffer {
     let rest = bytes;
     while (rest.length > 0) {
@@ -27,7 +30,8 @@ export function createLineSink(fd: number): LineSink {
       } catch (error) {
         const code = osErrorName(error);
         if (code === "EAGAIN") return rest;
-        // A log that cannot be written must not end the server. After an error of the disk, the next line tries again.
+        // A logging failure must not stop the server. A closed descriptor is permanent, but after a disk error the next
+        // line tries again.
         if (code === "EPIPE" || code === "EBADF") gone = true;
         return Buffer.alloc(0);
       }

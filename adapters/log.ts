@@ -1,6 +1,8 @@
 /**
- * The log: one JSON object a line on stderr, with the stable name of an event and flat fields. What a stranger chose
- * (paths, names, reasons) is cut and escaped; the same line again and again is counted instead of written.
+ * Structured logging to stderr: one JSON object per line, with a stable event name and flat fields.
+ *
+ * Values that a remote host may control (paths, names, reasons) are truncated and escaped. Repeated lines are
+ * rate-limited, and the number of suppressed lines is logged.
  */
 import { pino } from "pino";
 import { type TraceFields, type FieldsOf, type LogEvent, rowOf } from "../kernel/log-events.ts";
@@ -10,13 +12,14 @@ import { fingerprintOf } from "./keys/public.ts";
 import type { Tracer } from "./port.ts";
 
 const VALUE_CHARACTERS_MAX = 256;
-const SENTENCE_CHARACTERS_MAX = 4_096; // of the server's own words, which end with what to do
+/** Limit for the server's own messages. It is higher because they end with the remedy. */
+const SENTENCE_CHARACTERS_MAX = 4_096;
 const SENTENCES: ReadonlySet<string> = new Set(["what", "problem", "warning"]);
 const WINDOW_MS = 10_000;
-const SAME_LINES_MAX = 5; // of one event with the same fields, in a window
-const EVENT_LINES_MAX = 1_000; // of one event whatever its fields: 100 a second
+const SAME_LINES_MAX = 5; // Limit per window for one event with identical fields.
+const EVENT_LINES_MAX = 1_000; // Limit per window for one event with any fields: 100 per second.
 const HELD_BACK: LogEvent = "lines_held_back";
-const NAMES_MAX = 4_096; // lines and events that are counted at once
+const NAMES_MAX = 4_096; // Maximum number of distinct lines and events that the rate limiter tracks.
 
 export type LogLevel = "trace" | "debug" | "info" | "warn" | "error" | "silent";
 const LEVELS: readonly LogLevel[] = ["trace", "debug", "info", "warn", "error", "silent"];
@@ -26,17 +29,17 @@ function levelOf(mark: string, fields: TraceFields): LogLevel {
   return ("peer" in fields ? row?.levelOfPeers : null) ?? row?.level ?? "info";
 }
 
-/** What a server logs itself, beside its kernel. */
+/** Logger for events that the server emits outside its kernel. */
 export type Log = {
   trace<Event extends LogEvent>(event: Event, fields: FieldsOf<Event>): void;
 };
 
 export type LogOptions = {
   readonly level: LogLevel;
-  /** In each line, when several servers write into one log. */
+  /** Machine ID to add to every line, for when several servers share one log. */
   readonly machine: string | null;
   readonly write: (line: string) => void;
-  /** Milliseconds of a clock that never jumps. */
+  /** Returns monotonic time in milliseconds. */
   readonly mono: () => number;
 };
 
@@ -61,7 +64,10 @@ export function createLog(options: LogOptions): Tracer {
     logger[level](fields, mark);
   }
 
-  /** False when the line is held back; tells how many were, once their window is over. */
+  /**
+   * Applies the rate limit, and returns false if the line must be suppressed. The first line after a window ends also
+   * logs how many were suppressed.
+   */
   function admit(name: string, linesMax: number, told: TraceFields): boolean {
     const now = options.mono();
     const window = windows.get(name);
@@ -69,7 +75,7 @@ export function createLog(options: LogOptions): Tracer {
       if (window !== undefined && window.held > 0) {
         logger.warn({ ...told, held: window.held, window_ms: WINDOW_MS }, HELD_BACK);
       }
-      windows.delete(name); // the newest goes to the end
+      windows.delete(name); // Re-insert the key so that it is evicted last.
       windows.set(name, { until: now + WINDOW_MS, count: 1, held: 0 });
       return true;
     }
@@ -91,7 +97,10 @@ export function createLog(options: LogOptions): Tracer {
   };
 }
 
-/** `CIRUELA_LOG`, else `RUST_LOG` as 0.6.12 has it: a level, or `ciruela=LEVEL` among levels of other modules. */
+/**
+ * Reads the log level from `CIRUELA_LOG`, or from `RUST_LOG` as in 0.6.12. The value is a level, or a list that
+ * includes `ciruela=LEVEL`.
+ */
 export function logLevel(environment: Readonly<Record<string, string | undefined>>): LogLevel {
   const text = environment["CIRUELA_LOG"] ?? environment["RUST_LOG"] ?? "";
   let level: LogLevel | null = null;
@@ -105,7 +114,10 @@ export function logLevel(environment: Readonly<Record<string, string | undefined
 
 const RESERVED = new Set(["event", "level", "time"]);
 
-/** A machine that stands in each line already is not named twice. */
+/**
+ * Prepares fields for output: truncates values, renames reserved keys, and omits a machine ID that every line already
+ * carries.
+ */
 function shownFields(fields: TraceFields, machine: string | null): TraceFields {
   return Object.fromEntries(
     Object.entries(fields)

@@ -1,8 +1,10 @@
 /**
- * Recognizes and names errors of the operating system. Use these functions instead of `error.code`: libuv has no name for many
- * error numbers (EDQUOT, ESTALE, EUCLEAN, EBADMSG), and Node then sets the code to `UNKNOWN` or `Unknown system error -122`.
+ * Recognises and names operating-system errors. Use these functions instead of `error.code`: libuv has no name for many
+ * error numbers (EDQUOT, ESTALE, EUCLEAN, EBADMSG), and Node then sets the code to `UNKNOWN` or
+ * `Unknown system error -122`.
  *
- * An error that `osErrorName` recognizes is a failure of the environment. It fails one operation and is never reported as a bug.
+ * An error that `osErrorName` recognises is a failure of the environment. It fails one operation and is never reported
+ * as a bug.
  */
 import { closeSync } from "node:fs";
 import { constants } from "node:os";
@@ -24,15 +26,15 @@ const LINUX_ERRNOS = {
   EKEYREVOKED: 128,
   EKEYREJECTED: 129,
 };
-/** Second names of EAGAIN and ENOTSUP. */
+/** Alternative names for EAGAIN and ENOTSUP. */
 const ALIASES: ReadonlySet<string> = new Set(["EWOULDBLOCK", "EOPNOTSUPP"]);
 const NUMBERS: ReadonlyMap<string, number> = new Map(Object.entries({ ...constants.errno, ...LINUX_ERRNOS }));
 const NAMES: ReadonlyMap<number, string> = new Map(
   [...NUMBERS].filter(([name]) => !ALIASES.has(name)).map(([name, number]) => [number, name]),
 );
-/** Higher numbers are libuv's own, such as those of name resolution. */
+/** Error numbers above this are libuv's own, such as those for name resolution. */
 const ERRNO_MAX = 2_999;
-/** Codes of libuv and of the resolvers. Node's own codes begin with `ERR_`. */
+/** Matches error codes from libuv and the DNS resolvers, but not Node's own codes, which begin with `ERR_`. */
 const SYSTEM_CODE = /^E(?!RR_)[A-Z0-9_]+$/;
 
 /** A failed system call. It does not extend `Error`, because many are expected results and a stack trace costs more than the call. */
@@ -64,7 +66,7 @@ export function osErrorName(error: unknown): string | null {
   return number === null ? null : errnoName(number);
 }
 
-/** Describes any exception for a message: by its operating-system name, else by Node's code, else by its text. */
+/** Describes any exception for a message, using its errno name, its Node error code or its text, in that order. */
 export function errnoOf(error: unknown): string {
   const code = osErrorName(error) ?? (error instanceof Error && "code" in error ? error.code : null);
   return typeof code === "string" ? code : String(error);
@@ -78,13 +80,13 @@ export function describeOsError(error: unknown): string | null {
   return `${syscall}${path === undefined ? "" : ` ${JSON.stringify(path)}`} failed (${name})`;
 }
 
-/** Whether deleting files can cure the error: the disk is full, or a quota is exhausted. */
+/** Returns true if the disk is full or a quota is exhausted, so that deleting files could fix the error. */
 export function isDiskFull(error: unknown): boolean {
   const name = osErrorName(error);
   return name === "ENOSPC" || name === "EDQUOT";
 }
 
-/** Removes a temporary file or directory. A failure leaves it behind, and does not replace the result of the operation. */
+/** Removes a temporary file or directory, ignoring I/O errors so that they do not mask the result of the operation. */
 export function removeQuietly(path: string): void {
   try {
     removeRecursively(path);

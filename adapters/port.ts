@@ -1,6 +1,8 @@
 /**
- * The ports: what a world must offer. Production implements them with sockets, descriptors and threads, the simulator
- * in memory; one contract suite holds both. No protocol decision is made behind a port.
+ * The ports: the interfaces through which the kernel's effects reach the outside world.
+ *
+ * Production implements them with sockets, descriptors and threads, and the simulator implements them in memory. One
+ * contract test suite covers both. A port must never make a protocol decision.
  */
 import type { SignatureCheck } from "../kernel/signature/payload.ts";
 import type { Effect, HookRun, Mark } from "../kernel/effect.ts";
@@ -15,20 +17,23 @@ import type { DiskRequest, DiskResult } from "../kernel/storage/request.ts";
 
 export type Clock = {
   now(): Now;
-  /** One alarm: the newest call replaces the one before. */
+  /** Sets the single alarm, replacing any previous one. */
   setAlarm(at: MonoMs, ring: () => void): void;
 };
 
-/** `sealed`: with a key of the cluster. */
+/** Sends UDP datagrams. If `sealed` is true, the datagram is encrypted with a cluster key. */
 export type Datagrams = { send(to: Address, bytes: Uint8Array, sealed?: boolean): void };
 
-/** Framed, ordered byte messages. Openings, frames and ends come as events. */
+/**
+ * Connections that carry framed, ordered messages. Opened connections, received frames and closures are delivered as
+ * events.
+ */
 export type Links = {
-  /** `tls`: a server that has a key of the cluster, or none. */
+  /** Opens a connection. If `tls` is true, the server must prove that it has a cluster key. */
   dial(conn: ConnId, address: Address, tls?: boolean): void;
   /**
-   * `sent`: called when the frame has gone out, in the order of sending; not when the connection ends before. `asksIndex`:
-   * the answer may be as long as a message can be.
+   * Sends a frame. `sent` is called, in sending order, once the frame has been written, but not if the connection
+   * closes first. `asksIndex` marks a request for an index, whose response may have the maximum message size.
    */
   send(conn: ConnId, bytes: Uint8Array, sent?: () => void, asksIndex?: boolean): void;
   close(conn: ConnId): void;
@@ -36,8 +41,8 @@ export type Links = {
 
 export type Storage = {
   /**
-   * Runs storage programs; each answer comes once, in any order. `moves`: called every second or so while a long one goes on, and not
-   * while one of its calls waits.
+   * Runs a disk request. `done` is called exactly once, and requests may complete in any order. `moves` is called about
+   * once a second while a long request makes progress, but not while it is blocked in a system call.
    */
   run(request: DiskRequest, done: (result: DiskResult) => void, moves?: () => void): void;
 };
@@ -49,12 +54,12 @@ export type Verifier = {
 };
 
 export type Names = {
-  /** @param port  of a name that has none; without it the one that the user has set */
+  /** @param port  the port for a name that has none; defaults to the configured port */
   resolve(name: string, done: (addresses: readonly Address[]) => void, port?: number): void;
 };
 
 export type Pages = {
-  /** `date`: what the clock of the server showed, when its answer says it. */
+  /** Fetches a status page over HTTP. `date` is the server's clock reading, if the response includes one. */
   get(
     address: Address,
     path: string,
@@ -64,20 +69,20 @@ export type Pages = {
   ): void;
 };
 
-/** Commands of the operator. `done` is called once for each, also after `end`. */
+/** Runs the operator's hook commands. `done` is called exactly once for each run, even after `end`. */
 export type HookRunner = {
   run(op: OpId, run: HookRun, done: (end: HookEnd) => void): void;
   end(op: OpId): void;
 };
 
-/** Signs with every key of the user. */
+/** Signs payloads with each of the user's keys. */
 export type Signer = {
   sign(payloads: readonly Uint8Array[], done: (signatures: readonly (readonly Uint8Array[])[]) => void): void;
 };
 
 export type Reporter = { report(report: Report): void };
 
-/** Takes the blocks that a reader was asked for. */
+/** Receives the blocks that were requested from a reader. */
 export type Taker = { take(block: number, given: Extract<Effect, { kind: "block" }>["given"]): void };
 
 export type Tracer = { trace(mark: Mark, fields: TraceFields): void };
@@ -92,26 +97,26 @@ export type Ports = {
   readonly names: Names;
   readonly pages: Pages;
   readonly tracer: Tracer;
-  /** Of a server alone. */
+  /** Only servers have this port. */
   readonly hooks?: HookRunner;
-  /** Of an uploader alone: a server holds no private key and has no user. */
+  /** Only uploaders have this port and the next: a server holds no private key and has no user to report to. */
   readonly signer?: Signer;
   readonly reporter?: Reporter;
-  /** Of a reader that lives on. */
+  /** Only long-lived readers have this port. */
   readonly taker?: Taker;
-  /** From now on others may connect to a server, or a reader may be asked for blocks. Called once. */
+  /** Called once, when a server can accept connections or a reader can accept block requests. */
   ready?(): void;
-  /** Of a new server: it keeps this mode from now on. */
+  /** Called on a new server to persist the mode that it will use from now on. */
   settleMode?(mode: KeyedMode): void;
-  /** Servers only: measures the disks now, and feeds a `space` event. */
+  /** Servers only: measures free disk space now, and delivers the result as a `space` event. */
   measureSpace?(): void;
-  /** Of a server alone: it cannot begin. */
+  /** Servers only: called if the server cannot start. */
   failed?(code: string, detail: string): void;
-  /** Called once, after `stopped`. */
+  /** Called once, for the `stopped` effect. */
   stopped(): void;
 };
 
-/** A node or an uploader, behind the boundary. */
+/** A state machine on the kernel side of the boundary, such as a node or an uploader. */
 export type Machine = {
   step(event: Event, now: Now): readonly Effect[];
   wakeAt(): MonoMs;

@@ -1,19 +1,26 @@
 /**
- * Text that a terminal shows. Names, reasons and paths come from servers, indexes, disks and files of others, and a
- * sentence may have any of them in it; so what is written for people, into the log or on a status page is made harmless as
- * a whole line, where it is written.
+ * Escapes text before it can reach a terminal.
+ *
+ * Names, reasons and paths come from remote servers, indexes and other people's files, and any message may contain
+ * them. All console output, log lines and status pages are therefore escaped as whole lines, at the point where they
+ * are written.
  */
 
-/** Control characters, what turns the direction of writing, line separators, and halves of characters. */
+/**
+ * Matches control characters, bidirectional and invisible formatting characters, line separators, and lone surrogates.
+ */
 export const HARMFUL =
   /[\p{Cc}\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff\ufff9-\ufffb]|\p{Surrogate}/gu;
 
-/** One line: what a terminal would act upon is shown as an escape. */
+/** Replaces each character that a terminal would interpret with a visible escape sequence. */
 export function escaped(line: string): string {
   return line.replace(HARMFUL, escapeOf);
 }
 
-/** One line of JSON, which says the same: JSON leaves raw half of what a terminal acts upon. */
+/**
+ * Encodes a value as one line of JSON that is safe for terminals. `JSON.stringify` alone leaves many unsafe characters
+ * unescaped.
+ */
 export function jsonLine(value: unknown): string {
   return escaped(JSON.stringify(value));
 }

@@ -1,16 +1,18 @@
 /**
- * The `process` and `threads` members of `/status/`, as 0.6.12 has them: sizes in bytes, times in milliseconds, CPU in
- * percent and transfers a second, over the last two seconds; over ten when no client has asked for a while, since a server
- * at rest should cost nothing. What the system does not tell is 0.
+ * Computes the `process` and `threads` fields of `/status/`, in the same format as 0.6.12: sizes in bytes, times in
+ * milliseconds, CPU in percent, and I/O per second.
+ *
+ * Rates cover the last two seconds, or the last ten if no client has requested them recently, so that an idle server
+ * does almost no work. Values that the operating system does not report are 0.
  */
 import { readdirSync } from "node:fs";
 import { availableParallelism, cpus } from "node:os";
 import { readUtf8 } from "./utf8-file.ts";
 
 const SAMPLE_MS = 2_000;
-const UNASKED_SAMPLES = 5; // so many without a question, and only each fifth is taken
+const UNASKED_SAMPLES = 5; // After this many intervals without a request, only every fifth sample is taken.
 const UNASKED_EACH = 5;
-const TICKS_A_SECOND = 100; // USER_HZ, the same on every Linux
+const TICKS_A_SECOND = 100; // USER_HZ, which is the same on every Linux system.
 const THREADS_MAX = 64;
 
 export type ThreadUsage = {
@@ -20,7 +22,7 @@ export type ThreadUsage = {
 };
 
 export type ProcessStats = {
-  /** Null during the first two seconds. */
+  /** Returns the process statistics, or null during the first two seconds. */
   process(): Readonly<Record<string, number>> | null;
   threads(): Readonly<Record<string, ThreadUsage>>;
   close(): void;
@@ -29,7 +31,7 @@ export type ProcessStats = {
 type Sample = {
   readonly mono: number;
   readonly cpuUs: number;
-  /** Busy milliseconds of all processors since the system started. */
+  /** Total busy time of all CPUs since boot. */
   readonly systemMs: number;
   readonly io: ReadonlyMap<string, number>;
   readonly threads: ReadonlyMap<string, { readonly user: number; readonly system: number }>;
@@ -99,7 +101,10 @@ export function createProcessStats(sampleMs = SAMPLE_MS): ProcessStats {
   };
 }
 
-/** `os.uptime` throws if the file cannot be opened, and aborts the process if it cannot be closed. */
+/**
+ * Reads the uptime from /proc. We avoid `os.uptime`, which throws if it cannot open the file and aborts the process if
+ * it cannot close it.
+ */
 function uptimeMs(): number {
   return Math.round((Number.parseFloat(readText("/proc/uptime")) || 0) * 1000);
 }
@@ -115,12 +120,12 @@ function sample(): Sample {
   };
 }
 
-/** By the names of `/proc/self/status`, such as `VmRSS`. */
+/** Returns memory usage in bytes, keyed by the field names of `/proc/self/status`, such as `VmRSS`. */
 export function memoryBytes(): ReadonlyMap<string, number> {
   return numbersOf("/proc/self/status", 1024);
 }
 
-/** `Name: NUMBER [unit]` a line. */
+/** Parses a /proc file that has one `Name: NUMBER [unit]` per line. */
 function numbersOf(file: string, factor: number): ReadonlyMap<string, number> {
   const out = new Map<string, number>();
   for (const line of readText(file).split("\n")) {
@@ -139,7 +144,7 @@ function threadTicks(): Sample["threads"] {
     return out;
   }
   for (const id of ids.slice(0, THREADS_MAX)) {
-    // The name stands in parentheses and may hold any character, these too.
+    // The thread name is in parentheses and may contain any character, including parentheses.
     const match = /^[0-9]+ \(([\s\S]*)\) (.*)/.exec(readText(`/proc/self/task/${id}/stat`));
     if (match === null) continue;
     const fields = (match[2] ?? "").split(" ");

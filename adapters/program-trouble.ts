@@ -1,9 +1,9 @@
-/** Why the system does not start a program, in words. */
+/** Turns a failure to spawn a program into a human-readable explanation. */
 import { accessSync, constants, statSync } from "node:fs";
 import { delimiter, isAbsolute } from "node:path";
 import { errnoOf } from "./os-error.ts";
 
-/** By the code of the failure. Those that are missing here are told from the files. */
+/** Explanations by error code. For other codes, we find the cause by inspecting the file system. */
 const CAUSES: Readonly<Record<string, string>> = {
   E2BIG: "its arguments are too long",
   EAGAIN: "there are too many processes",
@@ -29,7 +29,7 @@ const FOLDER_TROUBLES: Readonly<Record<string, string>> = {
   ENOTDIR: "it is not a directory",
 };
 
-/** What the system searches when the environment has no PATH. */
+/** The default search path when PATH is not set. */
 const USUAL_PATH = "/bin:/usr/bin";
 
 export function causeOf(code: string, program: string, folder: string, path?: string): string {
@@ -44,9 +44,9 @@ export function causeOf(code: string, program: string, folder: string, path?: st
 }
 
 /**
- * As far as files tell before a start.
+ * Returns the reason why a program could not be executed, as far as the file system shows it in advance, or null.
  *
- * @param folder  the working directory; null: not known yet, so that nothing is said of a program in it
+ * @param folder  the working directory; if null, it is not known yet and relative paths are not checked
  */
 export function programTrouble(
   program: string,
@@ -55,7 +55,8 @@ export function programTrouble(
 ): string | null {
   const placed = (file: string): readonly string[] => {
     if (isAbsolute(file)) return [file];
-    return folder === null ? [] : [`${folder}/${file}`]; // a slash at the end counts
+    // Do not normalise the path, because a trailing slash is significant.
+    return folder === null ? [] : [`${folder}/${file}`];
   };
   if (program.includes("/")) return placed(program).map(fileTrouble)[0] ?? null;
   const folders = path.split(delimiter).map((each) => each || ".");

@@ -1,6 +1,6 @@
 /**
- * Starts other programs. Node reports some failures as an event and throws others, which would end a server; here each is an
- * answer, with its cause in words.
+ * Spawns child processes. Node emits some spawn failures as events and throws others, either of which could crash a
+ * server. This module returns every failure as a result with an explanation.
  */
 import { type ChildProcess, spawn, type SpawnOptions } from "node:child_process";
 import { setTimeout } from "node:timers/promises";
@@ -9,15 +9,20 @@ import { errnoOf } from "./os-error.ts";
 import { causeOf } from "./program-trouble.ts";
 
 export type ProgramOptions = SpawnOptions & { readonly cwd?: string };
-/** The code is that of the system or of Node, the detail follows the name of the program in a sentence. */
+/**
+ * The result of a spawn. On failure, the code is an errno name or Node error code, and the detail is a phrase to follow
+ * the program's name.
+ */
 export type Started = Result<Running, string>;
 export type Running = ChildProcess & { readonly pid: number };
 
 const AGAIN_MS = 100;
-const SHORTAGE_MS = 10_000; // a copy of a large program, a burst of other processes
-const REPLACEMENT_MS = 1_000; // between the removal of a program, or its first byte, and the end of the installation
+/** Retry period for transient conditions, such as a large executable being copied or a burst of other processes. */
+const SHORTAGE_MS = 10_000;
+/** Retry period for a missing or non-executable program, which may be in the middle of being reinstalled. */
+const REPLACEMENT_MS = 1_000;
 
-/** How long a failure may still pass by itself. */
+/** How long to keep retrying a spawn, by error code. */
 const PATIENCE_MS: ReadonlyMap<string, number> = new Map([
   ...["ETXTBSY", "EAGAIN", "EMFILE", "ENFILE", "ENOMEM"].map((code) => [code, SHORTAGE_MS] as const),
   ...["ENOENT", "EACCES"].map((code) => [code, REPLACEMENT_MS] as const),
@@ -28,7 +33,8 @@ export async function startProgram(words: readonly string[], options: ProgramOpt
   let error: unknown;
   try {
     const child = spawn(program, others, options);
-    const failure = new Promise((done) => child.on("error", done)); // a signal that is refused later is one, too
+    // This listener also absorbs later errors from failed `kill` calls.
+    const failure = new Promise((done) => child.on("error", done));
     if (isRunning(child)) return accepted(child);
     error = await failure;
   } catch (thrown) {
@@ -43,7 +49,7 @@ function isRunning(child: ChildProcess): child is Running {
   return child.pid !== undefined;
 }
 
-/** Tries again while the failure may pass, until it is stopped. */
+/** Spawns a program, retrying transient failures until the retry period ends or `stop` is aborted. */
 export async function startPatiently(
   words: readonly string[],
   options: ProgramOptions,
@@ -53,14 +59,14 @@ export async function startPatiently(
   for (;;) {
     const started = await startProgram(words, options);
     if (started.ok || performance.now() - began >= (PATIENCE_MS.get(started.code) ?? 0)) return started;
-    await setTimeout(AGAIN_MS, undefined, { signal: stop }).catch(() => {}); // ends early when it is stopped
+    await setTimeout(AGAIN_MS, undefined, { signal: stop }).catch(() => {}); // Aborting `stop` ends the wait early.
     if (stop.aborted) return started;
   }
 }
 
 /**
- * @param pid  below zero: of a process group
- * @returns whether there is still such a process
+ * @param pid  a process ID, or a negated process group ID
+ * @returns whether the process still exists
  */
 export function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {

@@ -1,5 +1,5 @@
 /**
- * What each built program begins with: it runs the file that has its code, with what V8 has compiled of it before. Compiling
+ * The bootstrap code of every built executable: loads its bundle using V8's code cache. Without the cache, compilation
  * takes a third of the time of a small upload.
  */
 import { readFileSync } from "node:fs";
@@ -14,16 +14,16 @@ import { tuneEngine } from "./engine.ts";
 type Module = { exports: unknown };
 type Body = (module: Module, exports: unknown, require: NodeJS.Require, file: string, folder: string) => void;
 
-/** Modules of Node that are named at the beginning of a file and hardly ever used. Each takes milliseconds to load. */
+/** Node modules that the bundles import but rarely use. We load them lazily, because each takes milliseconds. */
 const LATE = /^(node:)?(child_process|crypto|https|tls|dgram|dns\/promises|readline\/promises)$/;
 
-/** The first code of a process. */
+/** Entry point of a process: sets the V8 flags, then loads the bundle. */
 export function start(file: string): unknown {
   tuneEngine();
   return load(file);
 }
 
-/** Code that a program or a thread loads later. */
+/** Loads and runs a bundle, and returns its exports. Threads and lazily loaded code call this directly. */
 export function load(file: string): unknown {
   const module: Module = { exports: {} };
   const body = compile(file).runInThisContext() as Body;
@@ -41,7 +41,10 @@ function requireFor(file: string): NodeJS.Require {
   return Object.assign((name: string) => (LATE.test(name) ? late(name) : require(name)), require);
 }
 
-/** For threads that will load this code. They keep none, because V8 has one set of flags for all threads. */
+/**
+ * Fills the code cache for a bundle that worker threads will load. Workers cannot do so themselves, because that
+ * changes process-wide V8 flags.
+ */
 export function prepare(file: string): void {
   const cache = codeCacheOf(file, readFileSync(file));
   if (cache !== null && cache.read() === null) compile(file);
@@ -49,7 +52,7 @@ export function prepare(file: string): void {
 
 function compile(file: string): Script {
   const bytes = readFileSync(file);
-  // The build writes ASCII.
+  // Latin-1 is safe because the build emits only ASCII.
   const text = `(function (module, exports, require, __filename, __dirname) {${bytes.toString("latin1")}\n})`;
   const cache = codeCacheOf(file, bytes);
   const cachedData = cache?.read() ?? null;
@@ -59,7 +62,7 @@ function compile(file: string): Script {
   }
   const write = isMainThread ? (cache?.writer() ?? null) : null;
   if (write === null) return new Script(text, { filename: file });
-  // All functions at once, not those alone that this run comes to: the next one may do something else.
+  // Compile all functions eagerly, because the next run may need different ones than this run.
   setFlagsFromString("--no-lazy");
   const script = new Script(text, { filename: file });
   setFlagsFromString("--lazy");

@@ -1,7 +1,7 @@
 /**
- * Reads and writes whole UTF-8 files. Use these functions instead of passing a string or `"utf8"` to `node:fs` together with a path:
- * Node then takes a native fast path that aborts the process if close(2) fails, which is how NFS reports a quota. In Node 20 that path
- * also ignores the option `flush`.
+ * Reads and writes whole UTF-8 files. Use these functions instead of passing a string or `"utf8"` to `node:fs` together
+ * with a path: Node then takes a native fast path that aborts the process if close(2) fails, which is how NFS reports
+ * an exceeded quota. In Node 20 that path also ignores the option `flush`.
  */
 import { type PathLike, readFileSync, type WriteFileOptions, writeFileSync } from "node:fs";
 

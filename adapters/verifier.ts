@@ -1,14 +1,14 @@
 /**
- * Ed25519 by OpenSSL, in Node's own thread pool: 10,000 a second and core, and never on the main thread. The same check
- * comes again from every peer that tells of an image, so answers are remembered.
+ * Verifies Ed25519 signatures with OpenSSL on Node's thread pool, never on the main thread, at about 10,000 per second
+ * per core. Results are cached, because every peer that announces an image presents the same signatures.
  */
 import { createHash, createPublicKey, type KeyObject, verify } from "node:crypto";
 import type { SignatureCheck } from "../kernel/signature/payload.ts";
 import { BoundedMap } from "./bounded-map.ts";
 import type { Verifier } from "./port.ts";
 
-const ANSWERS_MAX = 65_536; // 64 characters each: 10 MiB at most
-const KEYS_MAX = 1_024; // keys in use at once: some a directory
+const ANSWERS_MAX = 65_536; // Result cache size. At 64 characters per entry, it uses at most 10 MiB.
+const KEYS_MAX = 1_024; // Key cache size. Each directory uses only a few keys.
 const KEY_BYTES = 32;
 const SIGNATURE_BYTES = 64;
 
@@ -59,7 +59,10 @@ export function createVerifier(): Verifier {
   };
 }
 
-/** Null for bytes that are no point of the curve; keys that are weak were refused when they were read. */
+/**
+ * Imports a public key, or returns null if it is not a point on the curve. Weak keys were already rejected when the key
+ * files were read.
+ */
 function loadKey(x: string): KeyObject | null {
   try {
     return createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });

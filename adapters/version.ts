@@ -1,4 +1,4 @@
-/** The version in `package.json`; the build writes one into `dist/` as well. */
+/** Reads the release version from `package.json`, of which the build also writes a copy to `dist/`. */
 import { readUtf8 } from "./utf8-file.ts";
 
 export function readVersion(): string {

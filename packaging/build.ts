@@ -1,6 +1,6 @@
 /**
- * What is shipped: each program with all that it imports in one file of `dist/code/`, which `adapters/start.ts` runs with the
- * compiled code that V8 keeps of it. Users install no package but the native one.
+ * Builds `dist/`. Each executable is bundled with all its imports into one file in `dist/code/`, which
+ * `adapters/start.ts` runs with V8's code cache. The only dependency that users install is the native one.
  */
 import { createHash } from "node:crypto";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
@@ -10,7 +10,7 @@ import { billOf, licencesOf, packageAt, packagesIn } from "./contents.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const DIST = join(ROOT, "dist");
-/** Files in `dist/` that are run or loaded by their names, and the code behind each. */
+/** Maps each entry point that is run or loaded by its path in `dist/` to the name of its bundle. */
 const ENTRIES = {
   "adapters/cli/main": "client",
   "adapters/daemon/main": "server",
@@ -19,11 +19,11 @@ const ENTRIES = {
 } as const;
 const NATIVE = ["koffi"];
 
-/** Where a source finds others. */
+/** Banner of each bundle. It defines the base URL that replaces `import.meta.url`. */
 const HEAD = `"use strict";
 const DIST = require("node:url").pathToFileURL(require("node:path").dirname(__dirname)).href + "/";`;
 
-/** Each source believes that it stands in `dist/` as it does beside it. */
+/** Rewrites `import.meta.url`, so that each module behaves as if `dist/` mirrored the source tree. */
 const places: Plugin = {
   name: "places",
   setup(plan) {
@@ -36,8 +36,8 @@ const places: Plugin = {
 };
 
 /**
- * cbor-x calls what is no function, to find out that it may not make code. For the message of that error V8 reads all of the
- * program again, which takes each thread that starts 10 ms.
+ * Patches cbor-x, which calls a non-function to detect that code generation is disabled. To build that error's message,
+ * V8 reparses the whole bundle, which costs 10 ms in every thread that starts.
  */
 const noEval: Plugin = {
   name: "no-eval",
@@ -50,7 +50,10 @@ const noEval: Plugin = {
   },
 };
 
-/** The page for people: one file, whose program and style are named by their hashes. It may ask its own server alone. */
+/**
+ * Builds the dashboard as one HTML file. Its CSP allows only the hashed inline script and style, and requests to its
+ * own server.
+ */
 async function peoplePage(): Promise<string> {
   const folder = join(ROOT, "adapters/page/browser");
   const { outputFiles } = await build({
@@ -60,7 +63,7 @@ async function peoplePage(): Promise<string> {
     outdir: folder,
     format: "iife",
     platform: "browser",
-    target: ["chrome123", "firefox120", "safari17.5"], // those that know light-dark()
+    target: ["chrome123", "firefox120", "safari17.5"], // The first versions that support light-dark().
     minify: true,
     logLevel: "warning",
     tsconfigRaw: "{}",
@@ -74,7 +77,7 @@ async function peoplePage(): Promise<string> {
     `script-src ${hashOf(script)}`,
     `style-src ${hashOf(style)}`,
     "connect-src 'self'",
-    "img-src data:", // the empty icon, so that no browser asks for one
+    "img-src data:", // Allows the empty icon, which stops browsers from requesting a favicon.
     "base-uri 'none'",
     "form-action 'none'",
   ].join("; ");
@@ -101,9 +104,9 @@ const shared = {
   format: "cjs",
   platform: "node",
   target: "node20.19",
-  supported: { "dynamic-import": false }, // by `require`
+  supported: { "dynamic-import": false }, // Compiles `import()` to `require`.
   logLevel: "warning",
-  tsconfigRaw: "{}", // every room has its own
+  tsconfigRaw: "{}", // Ignores the separate tsconfig of each source directory.
 } as const;
 const { metafile } = await build({
   ...shared,

@@ -1,4 +1,7 @@
-/** The packages whose code is in the programs: their licences for people, and a list for scanners, which `npm audit` does not see. */
+/**
+ * Lists the third-party packages that are bundled into the executables: their licence texts, and an SBOM for
+ * vulnerability scanners, since `npm audit` cannot see bundled code.
+ */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 
@@ -16,13 +19,13 @@ export async function packageAt(folder: string): Promise<Package> {
   return { folder, name, version, license };
 }
 
-/** @param sources  files below `root` */
+/** Returns the packages that contain the given source files, whose paths are relative to `root`. */
 export function packagesIn(root: string, sources: readonly string[]): Promise<readonly Package[]> {
   const folders = sources.flatMap((source) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(source) ?? []);
   return Promise.all([...new Set(folders)].toSorted().map((folder) => packageAt(join(root, folder))));
 }
 
-/** Each licence asks to be named with the code. */
+/** Concatenates the packages' licence texts, which must be distributed with their code. */
 export async function licencesOf(packages: readonly Package[]): Promise<string> {
   const texts = packages.map(async ({ folder, name, version, license }) => {
     const names = (await readdir(folder)).filter((each) => /^licen[cs]e/i.test(each));
@@ -32,7 +35,7 @@ export async function licencesOf(packages: readonly Package[]): Promise<string> 
   return `${(await Promise.all(texts)).join(`\n\n${"-".repeat(80)}\n\n`)}\n`;
 }
 
-/** A bill of materials in CycloneDX 1.5. It has no date, so that two builds of one commit are equal. */
+/** Returns a CycloneDX 1.5 bill of materials. It has no timestamp, so that builds are reproducible. */
 export function billOf(program: Package, packages: readonly Package[]): string {
   const components = new Map(packages.map((each) => [purlOf(each), componentOf(each, "library")]));
   const bill = {
@@ -45,7 +48,7 @@ export function billOf(program: Package, packages: readonly Package[]): string {
   return `${JSON.stringify(bill, null, 2)}\n`;
 }
 
-/** The same for a package or an image that carries a Node of its own. */
+/** Adds Node.js to a bill of materials, for a package or image that bundles it. */
 export function withNode(bill: string, version: string): string {
   const before = JSON.parse(bill) as { readonly components: readonly object[] };
   const cpe = `cpe:2.3:a:nodejs:node.js:${version}:*:*:*:*:*:*:*`;

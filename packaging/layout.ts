@@ -1,9 +1,10 @@
 /**
- * The programs with a Node of their own, as they stand in the Debian package and in the container image:
+ * Installs the executables with a private copy of Node.js, in the layout that the Debian package and the container
+ * image share:
  *
- *   usr/bin/ciruela, ciruela-server -> usr/lib/ciruela/dist/...   start with usr/lib/ciruela/node
+ *   usr/bin/ciruela, ciruela-server -> usr/lib/ciruela/dist/...   run by usr/lib/ciruela/node
  *
- * `npm run build` has to be run before.
+ * Run `npm run build` first.
  */
 import { execFileSync } from "node:child_process";
 import { chmodSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -12,10 +13,13 @@ import { withNode } from "./contents.ts";
 
 export const HOME = "/usr/lib/ciruela";
 const PROGRAMS = { ciruela: "dist/adapters/cli/main.js", "ciruela-server": "dist/adapters/daemon/main.js" };
-/** Of the native package: what runs, and not the sources of all systems. */
+/** The files of the native package that are needed at run time, as opposed to its sources for all platforms. */
 const NEEDED = new Set(["", ".js", ".cjs", ".json", ".txt", ".node"]);
 const NOT_NEEDED = /\/(doc|vendor|lib|musl_\w+)$|\/(cnoke\.cjs|CMakeLists\.txt)$/;
-/** Libraries that a Node of its own may need. Others mean that it is only a part of an installation. */
+/**
+ * The shared libraries that a standalone Node.js may need. Any other dependency means that the binary is not
+ * self-contained.
+ */
 const SYSTEM_LIBRARIES: Readonly<Record<string, string>> = {
   "libstdc++.so.6": "libstdc++6",
   "libgcc_s.so.1": "libgcc-s1",
@@ -26,7 +30,7 @@ const SYSTEM_LIBRARIES: Readonly<Record<string, string>> = {
   "libpthread.so.0": "libc6",
 };
 
-/** Debian's packages of the libraries that a program needs. */
+/** Returns the Debian packages that provide an executable's shared libraries. */
 export function librariesOf(program: string): readonly string[] {
   const listed = execFileSync("ldd", [program], { encoding: "utf8" });
   const names = Array.from(listed.matchAll(/^\s+(\S+) => /gm), ([, name = ""]) => name);
@@ -41,7 +45,9 @@ export function librariesOf(program: string): readonly string[] {
   return [...new Set(packages)].toSorted((a, b) => (a < b ? -1 : 1));
 }
 
-/** @param node  of the version that the programs are to run with, for the same processor as this one */
+/**
+ * Installs everything under `root`. `node` is the binary to bundle, and must be for this machine's CPU architecture.
+ */
 export function layOut(root: string, node: string): void {
   const home = join(root, HOME);
   const bin = join(root, "usr/bin");
@@ -67,7 +73,7 @@ export function layOut(root: string, node: string): void {
   }
 }
 
-/** The licences of all that `layOut` copies. */
+/** Returns the licence texts of everything that `layOut` copies. */
 export function licences(node: string): string {
   const files = [
     ["Ciruela", "LICENSE"],
@@ -80,7 +86,7 @@ export function licences(node: string): string {
     .join(`\n${"-".repeat(80)}\n\n`);
 }
 
-/** Beside an unpacked Node, or where Debian's packages have it. */
+/** Finds the licence of Node.js, either in an unpacked release or where Debian's package installs it. */
 function licenceOf(node: string): string {
   const places = [
     join(dirname(node), "../LICENSE"),
@@ -91,7 +97,7 @@ function licenceOf(node: string): string {
     try {
       if (/Node\.js/.test(readFileSync(place, "utf8"))) return place;
     } catch {
-      // The next one may have it.
+      // Try the next candidate path.
     }
   }
   throw new Error(`cannot find Node's licence at ${places.join(" or ")}`);

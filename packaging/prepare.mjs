@@ -1,7 +1,7 @@
 /**
- * Builds the programs before a package is made: for `npm ci`, `npm pack`, `npm install --global .` and an installation from
- * a git URL. In a fresh clone the packages that build them are there for that time alone, without those that check and test,
- * and without their scripts: nothing is compiled. What this prints goes to stderr, because stdout may be that of
+ * The npm `prepare` script: builds the executables for `npm ci`, `npm pack`, `npm install --global .` and installation
+ * from a git URL. In a fresh clone it installs the build tools temporarily, without the linters and test tools, and
+ * without running install scripts, so nothing is compiled. All output goes to stderr, because stdout may belong to
  * `npm pack --json`.
  */
 import { spawnSync } from "node:child_process";
@@ -21,12 +21,12 @@ import { basename, dirname, join, resolve } from "node:path";
 
 const { env } = process;
 const INSTALL = ["install", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"];
-/** What checks and tests: most of all packages, by number and by size. */
+/** Linters and test tools, which make up most of the dependencies by both count and size. */
 const NOT_FOR_BUILDING = /^(@biomejs|@types|cborg|fast-check|oxlint|playwright|typescript|vitest)/;
-/** Options of the `npm` that has started this one come by the environment. */
+/** Overrides the options that the parent `npm` passes to its children through the environment. */
 const HERE = { npm_config_global: "false", npm_config_location: "project", npm_config_dry_run: "false" };
 
-/** Whether it has ended well. */
+/** Runs npm, and returns true if it succeeded. */
 function npm(words, cwd = ".") {
   const { status } = spawnSync("npm", words, { cwd, stdio: ["ignore", 2, 2], env: { ...env, ...HERE } });
   return status === 0;
@@ -34,7 +34,7 @@ function npm(words, cwd = ".") {
 
 const build = () => npm(["run", "--silent", "build"]);
 
-/** In the versions of the lock file. */
+/** Builds with temporarily installed tools, at the versions in the lock file. */
 function buildInClone() {
   const folder = mkdtempSync(".build-");
   try {
@@ -44,7 +44,7 @@ function buildInClone() {
     writeFileSync(join(folder, "package.json"), JSON.stringify(own));
     copyFileSync("package-lock.json", join(folder, "package-lock.json"));
     if (!npm(INSTALL, folder)) return false;
-    const aside = join(folder, "aside"); // of an installation without development packages
+    const aside = join(folder, "aside"); // Holds an existing production-only `node_modules` meanwhile.
     const hasSome = existsSync("node_modules");
     if (hasSome) renameSync("node_modules", aside);
     renameSync(join(folder, "node_modules"), "node_modules");
@@ -58,9 +58,10 @@ function buildInClone() {
 }
 
 /**
- * `npm install --global git+URL` runs a second npm in its clone, to have there what builds the package. That one is
- * global too, by mistake (npm/cli#8440, #6984): it sets aside the folder that the first has begun to fill, and puts a link
- * to the clone there, which is soon gone. This puts the folder back.
+ * Works around an npm bug (npm/cli#8440, #6984). `npm install --global git+URL` runs a second npm in its clone to
+ * install the build tools, and that one mistakenly runs in global mode too. It moves aside the directory that the first
+ * npm is filling, and replaces it with a link to the clone, which is soon deleted. This function restores the
+ * directory.
  */
 function undoLink() {
   const place = join(env.npm_config_global_prefix ?? "", "lib/node_modules", env.npm_package_name ?? "");
@@ -73,7 +74,7 @@ function undoLink() {
 }
 
 if ("_PACOTE_NO_PREPARE_" in env) {
-  // The second npm; the first prepares the package itself when this has ended.
+  // This is the nested npm. The outer one prepares the package itself afterwards.
   if (env.npm_config_global === "true") undoLink();
 } else {
   const isBuilt = existsSync("node_modules/esbuild") ? build() : buildInClone();

@@ -1,13 +1,13 @@
-/** A version that stays open while it is read. */
+/** One version of a deployed directory, which is held open while you read it. */
 export type Version = {
-  /** Path of the directory, such as `/proc/self/fd/20`, until the function that got it has ended. */
+  /** Path of the directory, such as `/proc/self/fd/20`. It is valid only until your callback has finished. */
   readonly path: string;
-  /** Another one for each version, on this machine alone: for caches. */
+  /** Identifies the version on this machine only. Use it as a cache key. */
   readonly id: string;
 };
 
 export type WatchOptions = {
-  /** Gets the error of a version that could not be loaded. Without it the error goes to stderr. */
+  /** Receives the error if a version cannot be loaded. By default, the error is printed to stderr. */
   readonly onError?: (error: unknown) => void;
 };
 
@@ -15,26 +15,31 @@ export type Watching = {
   close(): void;
 };
 
-/** A file is missing because a newer version came and this one is being deleted. The next call reads the newer one. */
+/**
+ * Thrown when a file is missing because its version was replaced and is being deleted. Retry to read the new version.
+ */
 export declare class VersionGoneError extends Error {
   readonly code: "ERR_VERSION_GONE";
 }
 
 /**
- * Gives `use` the present version, and closes it when `use` has returned or its promise has ended.
+ * Calls `use` with the current version, and closes the version when `use` returns or its promise settles.
+ *
+ * Rethrows any error from `use`. Also throws `VersionGoneError`, or `ENOENT` if no version has been deployed yet.
  *
  * @param path  the local directory, such as `/srv/ciruela/site/current`
- * @returns what `use` returns
- * Throws what `use` throws, `VersionGoneError`, or `ENOENT` while there is no version.
+ * @returns the result of `use`
  */
 export declare function readVersion<T>(path: string, use: (version: Version) => T): T;
 
 /**
- * Gives `tell` the present version before it returns, and then each new one that stays. A version that comes while `tell` works is
- * told when its promise has ended. While there is no version nothing is told. Keeps the process alive until it is closed.
+ * Calls `tell` with the current version before returning, and then with each new version, skipping any that has already
+ * been replaced. A version that arrives while `tell` is running is delivered after its promise settles. `tell` is not
+ * called while there is no version. The watcher keeps the process alive until it is closed.
  *
- * Throws what `tell` throws at the start, when the program has no good value yet. A promise that fails at the start goes to
- * `onError`, and is an unhandled rejection without that. Errors of later calls go to `onError`, and the next version is tried.
+ * If the first call to `tell` throws, so does this function, because the application has no good value yet. If the
+ * first call's promise rejects, the error goes to `onError`, or is an unhandled rejection if that is not set. Errors
+ * from later calls go to `onError`, and the next version is tried.
  */
 export declare function watchVersions(
   path: string,

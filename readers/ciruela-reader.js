@@ -1,8 +1,8 @@
 // @ts-check
 /**
- * Reads a directory that Ciruela replaces as a whole: all files of one request are of one version. It has no dependencies:
- * import `ciruela/reader`, or copy this file as `ciruela-reader.mjs`, and its types as `ciruela-reader.d.mts`: these names work in
- * CommonJS projects, too. How to use it: `docs/applications.md`.
+ * Reads a directory that Ciruela replaces atomically, so that all files of one request come from the same version. It
+ * has no dependencies. Import `ciruela/reader`, or copy this file as `ciruela-reader.mjs` and its types as
+ * `ciruela-reader.d.mts`; those names also work in CommonJS projects. See `docs/applications.md` for usage.
  */
 import { closeSync, constants, existsSync, fstatSync, openSync, statSync, watch } from "node:fs";
 import { constants as osConstants } from "node:os";
@@ -11,11 +11,11 @@ import { basename, dirname, resolve } from "node:path";
 /** @typedef {import("./ciruela-reader.js").Version} Version */
 /** @typedef {{ readonly fd: number, readonly version: Version }} Opened */
 
-/** The system may lose events, and the folder above may be replaced: so the path is also checked at this interval. */
+/** Polling interval. We poll as well as watch, because events can be lost and the parent directory can be replaced. */
 const CHECK_MS = 1_000;
-/** A path below a descriptor stays in its directory when that loses its name. */
+/** A path through an open descriptor keeps referring to the same directory after that directory is renamed. */
 const DESCRIPTORS = "/proc/self/fd";
-/** What a program gets for a file of a version that is being deleted. */
+/** The errors that reading a file can return while its version is being deleted. */
 const MISSING = ["ENOENT", "ENOTDIR", "ESTALE"];
 const NOT_LOADED = "this version was not loaded, and the next one will be tried";
 
@@ -32,7 +32,7 @@ export function readVersion(path, use) {
 
 /** @type {typeof import("./ciruela-reader.js").watchVersions} */
 export function watchVersions(path, tell, { onError } = {}) {
-  const place = resolve(path); // the program may change its working directory
+  const place = resolve(path); // The application may change its working directory later.
   const folder = createFolderWatch(place, () => check(false));
   /** @type {string | null} */
   let told = null;
@@ -45,7 +45,7 @@ export function watchVersions(path, tell, { onError } = {}) {
     /** @type {Opened} */
     let opened;
     try {
-      folder.follow(); // before the version is opened: a later one is an event
+      folder.follow(); // Watch before opening, so that no later version is missed.
       opened = openVersion(place);
     } catch (error) {
       if (isFirst && !isMissing(error)) throw error;
@@ -67,12 +67,12 @@ export function watchVersions(path, tell, { onError } = {}) {
 
   function ended() {
     isTelling = false;
-    check(false); // for a version that came meanwhile
+    check(false); // A new version may have arrived meanwhile.
   }
 
   /** @type {(error: unknown, isThrown: boolean) => void} */
   function failed(error, isThrown) {
-    isTelling = false; // also when this throws
+    isTelling = false; // Reset first, since this function may throw.
     if (error instanceof VersionGoneError) return ended();
     if (isThrown) throw error;
     if (onError === undefined) console.error("%s: %s:", place, NOT_LOADED, error);
@@ -96,8 +96,8 @@ export function watchVersions(path, tell, { onError } = {}) {
 }
 
 /**
- * Events of the folder above a path. A watch stays with the folder that it was made for, so another folder of that name needs
- * another watch.
+ * Watches the parent directory of a path. A watch is tied to an inode, so it must be recreated if the parent is
+ * replaced.
  *
  * @param {string} place
  * @param {() => void} changed
@@ -125,7 +125,7 @@ function createFolderWatch(place, changed) {
           watched = null;
         });
       } catch {
-        // The system allows no further watch: the interval finds new versions.
+        // The inotify limit is reached. Polling still finds new versions.
       }
     },
     close: () => watcher?.close(),
@@ -210,7 +210,7 @@ function closeDirectory(fd) {
   try {
     closeSync(fd);
   } catch {
-    // Linux releases the descriptor in any case, and nothing was written through it.
+    // Safe to ignore: Linux releases the descriptor anyway, and we never wrote through it.
   }
 }
 

@@ -1,4 +1,4 @@
-"""Reads a directory that Ciruela replaces as a whole: all files of one request are of one version.
+"""Reads a directory that Ciruela replaces atomically, so that all files of one request come from the same version.
 
     import ciruela_reader
 
@@ -6,15 +6,15 @@
         with version.open("a.json") as a, version.open("b.json") as b:
             answer = json.load(a), json.load(b)
 
-    prices = ciruela_reader.latest("/srv/ciruela/site/current", load)  # prices() is the last good value of load(version)
+    prices = ciruela_reader.latest("/srv/ciruela/site/current", load)  # prices() returns the last good result of load
 
     for version in ciruela_reader.versions("/srv/ciruela/site/current"):
         try:
-            load(version)  # once for the present version, and once for each new one
+            load(version)  # called for the current version, and then for each new one
         except Exception:
             logging.exception("this version was not loaded")
 
-It needs Linux, Python 3.8 and nothing else: copy this file where no package has it.
+Requires only Linux and Python 3.8. If no package has installed this module, copy it into your project.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ T = TypeVar("T")
 
 
 class VersionGone(OSError):
-    """A file is missing because a newer version came and this one is being deleted. The next request reads the newer one."""
+    """A file is missing because its version was replaced and is being deleted. Retry to read the new version."""
 
 
 class Version:
-    """One version, which stays open until its `with` has ended.
+    """One version of a deployed directory, which is held open until its `with` block ends.
 
-    fd    the directory, for `dir_fd=` and `os.listdir`
-    path  the same as a path, for functions that take no descriptor
-    id    another one for each version, on this machine alone: for caches
+    fd    descriptor of the directory, for `dir_fd=` and `os.listdir`
+    path  path of the same directory, for functions that do not accept a descriptor
+    id    identifies the version on this machine only; use it as a cache key
     """
 
     def __init__(self, place: str) -> None:
@@ -51,7 +51,7 @@ class Version:
         self.id = _id_of(os.fstat(self.fd))
 
     def open(self, name: str, mode: str = "r", **options: Any) -> IO[Any]:
-        """Like the function `open`, with a name such as `images/a.png`."""
+        """Works like the built-in `open`, with a name relative to this version, such as `images/a.png`."""
         try:
             return open(name, mode, opener=lambda file, flags: os.open(file, flags, dir_fd=self.fd), **options)
         except OSError as error:
@@ -82,21 +82,21 @@ class Version:
 
 
 def open_version(path: str | os.PathLike[str]) -> Version:
-    """The present version. Raises FileNotFoundError while there is none."""
+    """Opens the current version. Raises FileNotFoundError if no version has been deployed yet."""
     return Version(os.path.abspath(path))
 
 
 def latest(
     path: str | os.PathLike[str], load: Callable[[Version], T], on_error: Callable[[Exception], object] | None = None
 ) -> Callable[[], T]:
-    """A function that returns what `load` has made of the last good version. Each call looks at the path, and loads a new version.
+    """Returns a function that gives the last good result of `load`. Each call checks for a new version and loads it.
 
-    The present version is loaded at once. Until there is a good value errors are raised, by the function also FileNotFoundError.
-    Later the error of a version goes to `on_error`, else to stderr, and the value stays until the next version.
-    It has no thread and no lock, which a fork would break: threads that meet a new version at the same time each load it.
+    The current version is loaded at once. Until a load succeeds, errors are raised, including FileNotFoundError from the getter.
+    After that, errors go to `on_error` or to stderr, and the previous value is kept until the next version arrives.
+    It uses no thread or lock, so it is safe across a fork. Threads that see a new version at the same time each load it.
     """
     place = os.path.abspath(path)
-    last: tuple[str | None, T] | None = None  # the version that was tried, and the good value: threads change both at once
+    last: tuple[str | None, T] | None = None  # last version tried and last good value, in one tuple for atomic updates
 
     def value() -> T:
         nonlocal last
@@ -123,12 +123,12 @@ def latest(
 
 
 def versions(path: str | os.PathLike[str], interval: float = 0.1) -> Iterator[Version]:
-    """Gives the present version, and then waits for each new one that stays, without an end.
+    """Yields the current version, and then each new version, for ever. A version that is quickly replaced may be skipped.
 
-    A version that comes while the body of the loop runs is given after it. The version is closed when the loop goes on. A body
-    that takes longer than `--keep-replaced` of the server may get `VersionGone`, and can go on with the next version.
-    An error that the body does not catch ends the loop. A thread that runs it does not survive a fork: see `latest`.
-    `interval`: seconds between two looks at the path, which cost some microseconds each.
+    A version that arrives while the loop body runs is yielded afterwards. Each version is closed when the loop continues. A body
+    that takes longer than the server's `--keep-replaced` may get `VersionGone`, and can continue with the next version.
+    An uncaught error in the body ends the loop. A thread that runs this loop does not survive a fork; use `latest` in that case.
+    `interval` is the polling interval in seconds. Each poll takes a few microseconds.
     """
     place = os.path.abspath(path)
     told = None
@@ -149,7 +149,7 @@ def _opened(place: str) -> Version | None:
     except OSError as error:
         if error.errno not in MISSING:
             raise
-        return None  # it was removed meanwhile, or is a file
+        return None  # The path was removed meanwhile, or is a regular file.
 
 
 def _present(place: str) -> str | None:

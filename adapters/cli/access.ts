@@ -1,6 +1,7 @@
 /**
- * How this run of the client reaches servers that speak TLS: which clusters it believes, and with which keys it proves its user. A
- * process runs one command, so that this is set once, before the first connection.
+ * TLS configuration of the client process: which cluster keys it trusts, and which private keys authenticate the user.
+ *
+ * A process runs a single command, so the configuration is a global that is set once, before the first connection.
  */
 import { isIP } from "node:net";
 import { setTimeout } from "node:timers/promises";
@@ -21,46 +22,51 @@ import { noteRefusal, noteTry } from "./output/unreachable.ts";
 
 export type Access = {
   readonly dialler: Dialler;
-  /** The same names, whose addresses are known by them from then on. */
+  /** Wraps a name resolver so that it records which host name led to each address. */
   readonly naming: (names: Names) => Names;
   /**
-   * Whether a question to the user has held up this process since that moment of `performance.now()`: it may have missed answers of
-   * servers. Waits for the user's answer if there is none yet.
+   * Returns true if a prompt may have made this process miss server responses since `since`, a `performance.now()`
+   * time. If a prompt is still open, waits for the user first.
    */
   readonly wasHeldUp: (since: number) => Promise<boolean>;
-  /** Whether a closed cluster knows none of the user's keys. */
+  /** Returns true if a closed cluster has rejected all of the user's keys. */
   readonly isKeyRefused: () => boolean;
-  /** Prints each warning once. */
+  /** Prints an ssh-agent warning, unless the same warning was already printed. */
   readonly warn: (warning: AgentWarning) => void;
-  /** Hears from now on why the command cannot go on: its keys. */
+  /** Registers the callback for fatal errors that occur while loading or using the user's keys. */
   readonly onFailure: (failed: (error: unknown) => void) => void;
 };
 
 export type AccessOptions = KeyChoice & {
-  /** Of `--cluster`. */
+  /** The value of the `--cluster` option: the expected cluster key fingerprints, or a file that contains them. */
   readonly cluster: string | null;
   readonly isOneCluster: boolean;
-  /** Those that are gathered already; null: when a server wants a proof. */
+  /** The user's private keys if they are already loaded, or null to load them when a server requires authentication. */
   readonly keys: readonly SigningKey[] | null;
   readonly tell: (news: TrustNews, file: string | null) => void;
   readonly warn: (warning: AgentWarning) => void;
 };
 
-/** Servers close connections that were kept waiting, within this time: a new one that comes meanwhile may end, too. */
+/**
+ * How long after a prompt connections may still fail, because servers are closing those that the prompt kept waiting.
+ */
 const CLOSED_MS = 5_000;
 const AGAIN_MS = 500;
-/** Without a question keys are found in some milliseconds. */
+/**
+ * Loading keys normally takes a few milliseconds, so if it takes longer than this we assume that the user was prompted.
+ */
 const HELD_UP_MS = 300;
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
 let access: Access | null = null;
 
-/** Null for a program that speaks in plain alone. */
+/** Returns the TLS configuration of this process, or null if none was set up and all connections use plaintext. */
 export function accessOfRun(): Access | null {
   return access;
 }
 
+/** Sets up TLS for all later connections of this process. Fails if `--cluster` or `CIRUELA_CLUSTER` is invalid. */
 export function openAccess(options: AccessOptions, environment: Environment): Result<null, "usage"> {
   const [name, value] =
     options.cluster === null
@@ -76,7 +82,7 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
     if (!mayAsk) return usableKeys(options, environment);
     const startedAt = performance.now();
     const gathering = gatherKeys(options, environment);
-    answered = gathering.catch(() => {}); // the next session meets it
+    answered = gathering.catch(() => {}); // The next TLS session reports the error.
     const { keys, problems } = await gathering;
     if (performance.now() - startedAt > HELD_UP_MS) heldUpTo = performance.now();
     if (problems.length > 0) throw new KeysWrong(problems.join("; "));
@@ -136,7 +142,10 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
   return accepted(null);
 }
 
-/** The name that was written, with the port that it has led to. */
+/**
+ * Returns the host name as the user typed it, with the port of the resolved address. For an IP literal, returns the
+ * address.
+ */
 function hostOf(text: string, address: Address): string {
   const name = isIP(text) === 0 ? text.replace(/:[0-9]+$/, "").toLowerCase() : text;
   if (name.startsWith("[") || isIP(name) !== 0) return address;
@@ -145,7 +154,10 @@ function hostOf(text: string, address: Address): string {
 
 const IN_TEXT = /SHA256:[A-Za-z0-9+/]{43}/g;
 
-/** Fingerprints, or those in a file, such as what `ciruela-server keygen` has printed. */
+/**
+ * Parses `value` as a list of fingerprints, or else as the path of a file that contains some, such as the output of
+ * `ciruela-server keygen`.
+ */
 function fingerprintsOf(name: string, value: string): Result<readonly KeyId[], "usage"> {
   const written = parseFingerprints(value);
   if (written !== null) return accepted(written);

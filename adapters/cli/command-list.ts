@@ -1,4 +1,7 @@
-/** All commands of the client, in the order of `--help`. The file of a command is loaded only when the command is typed. */
+/**
+ * Registry of the client's commands, in the order in which `--help` lists them. Each command's module is loaded only
+ * when that command is invoked.
+ */
 import type { ClientCommand } from "./command.ts";
 
 type Listed = readonly [about: string, load: () => Promise<{ readonly default: unknown }>];
@@ -23,7 +26,7 @@ export const COMMANDS: Readonly<Record<string, Listed>> = {
   upload: ["Deploy one directory (deprecated: use `sync`).", () => import("./commands/upload.ts")],
 };
 
-/** The command that words mean, also where they cannot be read: the first word that names one. */
+/** Returns the first argument that is a command name. This works even if the command line cannot be parsed. */
 export function commandIn(words: readonly string[]): string | undefined {
   return words.find((word) => Object.hasOwn(COMMANDS, word));
 }

@@ -1,4 +1,7 @@
-/** A command of the client is one file of `commands/`, which exports `command({...})`. `command-list.ts` names them all. */
+/**
+ * The interface that every client command implements. Each file in `commands/` exports one command definition as its
+ * default, and `command-list.ts` registers them all.
+ */
 import type { Argument } from "commander";
 import type { Result } from "../../kernel/result.ts";
 import type { Exits, Trouble } from "./exit.ts";
@@ -8,55 +11,64 @@ import type { Table } from "./words/option-table.ts";
 import type { Globals, Options, Values } from "./words/options.ts";
 
 export type ClientCommand<Own extends Options = Options, Parsed = object> = Help & {
-  /** Behind the name in the first line of `--help`. Default: options and entry points. */
+  /** The text after the command name in the usage line of `--help`. The default shows options and hosts. */
   readonly usage?: string;
-  /** Default: entry points. */
+  /** The command's positional argument. The default is a list of hosts. */
   readonly argument?: Argument;
-  /** In the order of `--help`; each value has the name of its key. */
+  /** The command's options, in `--help` order. Each parsed value is stored under the same key as its option. */
   readonly options: Own;
-  /** Default: the statuses of sysexits(3). */
+  /** Maps each class of error to an exit status. The default uses the statuses of sysexits(3). */
   readonly exits?: Exits;
-  /** The last object of `--json` lists the uploads, and a signal tells how far each has come. */
+  /**
+   * Set if the command uploads. The final `--json` object then lists the uploads, and a signal prints their progress.
+   */
   readonly uploads?: true;
   /**
-   * Checks what no single option can check. Reads, opens and connects nothing.
-   * @param words  those that are no options; all from the first `--` on
+   * Validates the positional arguments and combinations of options. Must not perform any I/O.
+   *
+   * @param words the positional arguments, including the first `--` and everything after it
    */
   parse(values: Values<Own>, words: readonly string[]): Result<Parsed, Trouble | "see_help">;
-  /** Returns the exit status. */
+  /** Runs the command and returns its exit status. */
   run(command: Merged<Values<Own>, Parsed>, run: Run): Promise<number>;
 };
 
 type Merged<Given, Parsed> = Omit<Given, keyof Parsed> & Parsed & Globals;
 
-/** The command that `run` gets: the values of the options, with the result of `parse` over them. */
+/** The input of a command's run method: the option values, overlaid with the result of its parse method. */
 export type Decided<Own extends Options, Parse extends (...all: never) => unknown> = Merged<
   Values<Own>,
   Extract<ReturnType<Parse>, { readonly ok: true; readonly value: unknown }>["value"]
 >;
 
+/** The services that the client gives to a running command. */
 export type Run = {
   readonly voice: Voice;
   readonly exits: Exits;
-  /** Aborted by a signal. While nothing listens to it, a signal ends the process at once. */
+  /**
+   * Aborted when the process receives a signal. If no listener is registered, the signal terminates the process
+   * immediately.
+   */
   readonly stop: AbortSignal;
-  /** A command may change these before it begins its work. */
+  /** Flags that control signal handling and final output. A command may change them before it starts its work. */
   readonly manner: {
-    /** A signal tells how far each upload has come. */
+    /** If true, an interrupting signal prints the progress of each upload. */
     tellsUploads: boolean;
-    /** After `stop` the exit status is that of the command, and not that of the signal. */
+    /** If true, an interrupted command exits with its own status instead of the status for the signal. */
     endsWellAtStop: boolean;
-    /** The command would print without end: `stop` is also aborted when stdout is closed. */
+    /** Set by commands that print indefinitely, so that they are also stopped when stdout is closed. */
     isEndless: boolean;
-    /** False where a second process prints the last object of `--json`. */
+    /** False if a child process prints the final `--json` result object instead of this process. */
     hasResult: boolean;
   };
   readonly version: string;
-  /** All commands with their options. */
+  /** Loads the description of all commands and their options, from which shell completions are generated. */
   readonly table: () => Promise<Table>;
 };
 
-/** Infers the types of `parse` and `run` from the options. */
+/**
+ * Defines a command. This identity function exists so that TypeScript infers the method signatures from the options.
+ */
 export function command<Own extends Options, Parsed extends object>(
   described: ClientCommand<Own, Parsed>,
 ): ClientCommand<Own, Parsed> {

@@ -1,33 +1,33 @@
-/** Exit statuses of the client: a script may rely on them. */
+/** Exit statuses of the client. Scripts rely on them, so they must not change. */
 import type { ReadingCode } from "../../kernel/client/reader.ts";
 
-/** Those of 0.6.12. */
+/** Exit statuses that are compatible with ciruela 0.6.12. */
 export const EXIT = {
   ok: 0,
-  /** The source cannot be read, or the destination can be none. */
+  /** The source cannot be read, or the destination is invalid. */
   destination: 1,
-  /** Keys, names of hosts, options. */
+  /** An option, host name or key is invalid. */
   usage: 2,
-  /** Something was refused, given up, or not finished in time; also when other uploads succeeded. */
+  /** An upload was rejected, aborted or timed out, even if other uploads succeeded. */
   upload: 3,
-  /** A bug of ours. */
+  /** An internal error in the client. */
   bug: 101,
   hungUp: 129,
   interrupted: 130,
   terminated: 143,
 } as const;
 
-/** Why nothing was begun, or why it ended in the middle. */
+/** The classes of error that can end a command. Each command maps them to exit statuses. */
 export type Trouble = "source" | "destination" | "usage" | "host" | "keys" | "remote" | "bug";
 
-/** Of the commands that 0.6.12 has not: sysexits(3), and 2 for what differs. */
+/** Exit statuses for commands added after 0.6.12: those of sysexits(3), plus 2 when a comparison finds differences. */
 export const SYSEXIT = {
   ok: 0,
   different: 2,
   usage: 64,
-  /** What was sent is not what it says to be, or not signed. */
+  /** A server sent data that failed verification, or the version has no trusted signature. */
   data: 65,
-  /** There is no such image, file or local directory. */
+  /** The image, file or local directory does not exist. */
   noInput: 66,
   unreachable: 69,
   bug: 70,
@@ -74,11 +74,11 @@ export const EXIT_OF_READING: Readonly<Record<ReadingCode, number>> = {
   gone: SYSEXIT.again,
   incomplete: SYSEXIT.again,
   deadline: SYSEXIT.again,
-  stopped: SYSEXIT.again, // a signal has a status of its own
+  stopped: SYSEXIT.again, // The signal's own exit status normally takes precedence.
   local_disk: SYSEXIT.local,
 };
 
-/** The meaning of each exit status. The status of SIGHUP stands for all signals. */
+/** The help text for each exit status. The entry for SIGHUP covers all signals. */
 export type Statuses = Readonly<Record<number, string>>;
 
 const SIGNALS = [EXIT.hungUp, EXIT.interrupted, EXIT.terminated];
@@ -87,7 +87,7 @@ const OF_ALL: Statuses = {
   [SYSEXIT.local]: "the command succeeded, but stdout could not be written",
   [EXIT.hungUp]: "interrupted by SIGHUP, SIGINT or SIGTERM",
 };
-/** Usual statuses of commands that speak to servers. */
+/** Default exit status descriptions for commands that contact servers. */
 export const STATUSES: Statuses = {
   ...OF_ALL,
   [SYSEXIT.local]: "stdout could not be written, or a local system call failed",
@@ -97,14 +97,14 @@ export const STATUSES: Statuses = {
   [SYSEXIT.refused]: "the cluster is closed and none of your keys has read access",
   [SYSEXIT.config]: "a key or key file is invalid",
 };
-/** The same of commands with the statuses of 0.6.12. */
+/** Default exit status descriptions for commands that use the exit statuses of 0.6.12. */
 export const OLD_STATUSES: Statuses = {
   ...OF_ALL,
   [EXIT.usage]: "an option, host or key is invalid; nothing was uploaded",
   [EXIT.bug]: BUG,
 };
 
-/** In the order of the numbers. */
+/** Returns the rows of the "Exit status" section of `--help`, in numeric order. */
 export function statusRows(statuses: Statuses): readonly (readonly [status: string, means: string])[] {
   return Object.entries(statuses).map(([status, means]) => [
     Number(status) === EXIT.hungUp ? SIGNALS.join(", ") : status,

@@ -1,4 +1,7 @@
-/** The first steps of a command that speaks to servers: its keys, and its access to closed clusters. Their code is loaded late. */
+/**
+ * Common setup for commands that contact servers: loads the user's keys and configures TLS for closed clusters. The
+ * modules that do this are imported lazily.
+ */
 import type { VPath } from "../../kernel/ids.ts";
 import { readPipes } from "../keys/piped.ts";
 import type { SigningKey } from "../keys/private.ts";
@@ -14,7 +17,7 @@ import type { Trust } from "./steps/trust.ts";
 type Keys = readonly SigningKey[];
 type Runner<Command> = (command: Command, run: Run) => Promise<number>;
 
-/** `run` of a command that uploads: it gets the keys that sign. */
+/** Wraps a command that uploads: loads the signing keys, sets up TLS, and passes the keys to `perform`. */
 export function signing<Command extends ClusterOptions>(
   perform: (command: Command, voice: Voice, keys: Keys) => Promise<number>,
 ): Runner<Command> {
@@ -26,7 +29,7 @@ export function signing<Command extends ClusterOptions>(
   };
 }
 
-/** `run` of a command that reads: it gets the keys whose signatures it trusts. */
+/** Wraps a read-only command: sets up TLS, loads the trusted keys, and passes them to `perform`. */
 export function reading<Command extends ReadOptions & { readonly path: VPath | null }>(
   perform: (command: Command, voice: Voice, trust: Trust, stop: AbortSignal) => Promise<number>,
   isOneCluster: (command: Command) => boolean = () => true,
@@ -39,7 +42,10 @@ export function reading<Command extends ReadOptions & { readonly path: VPath | n
     });
 }
 
-/** Where no server has answered because of the user's keys, the exit status says so. */
+/**
+ * Sets up TLS and runs `perform`. If servers were unreachable because they rejected the user's keys, returns the
+ * "refused" exit status.
+ */
 export async function withAccess(
   options: AccessOptions,
   run: Run,
@@ -52,7 +58,7 @@ export async function withAccess(
   return accessOfRun()?.isKeyRefused() === true ? SYSEXIT.refused : status;
 }
 
-/** Tells the user the keys, unless there are problems. */
+/** Loads the signing keys and, if there were no errors, prints their public keys. */
 export async function signingKeys(
   { identityFiles: files, identityVariables: variables }: AccessOptions,
   voice: Voice,
@@ -66,7 +72,10 @@ export async function signingKeys(
   return { keys, problems };
 }
 
-/** As `openToRead`; scripts rely on the slightly different objects of each. */
+/**
+ * Sets up TLS for a command that uploads. This differs from `openToRead` only in its JSON objects, which scripts rely
+ * on.
+ */
 export function openToUpload(options: ClusterOptions, run: Run, keys: Keys | null): Promise<number | null> {
   return open(options, run, keys, options.clusters.length === 1, ({ reason, message, host }) => {
     const line = `warning: ${message}`;
@@ -76,8 +85,9 @@ export function openToUpload(options: ClusterOptions, run: Run, keys: Keys | nul
 }
 
 /**
- * Null when closed clusters can be reached from now on; else the exit status.
- * @param keys  that are gathered already; null: when a server wants a proof
+ * Sets up TLS for a command that reads. Returns null on success, or else an exit status.
+ *
+ * @param keys the user's keys if they are already loaded, or null to load them when a server requires authentication
  */
 export async function openToRead(
   options: AccessOptions,

@@ -1,4 +1,7 @@
-/** One run of the client, from the words of the command line to the exit status. */
+/**
+ * Runs one invocation of the client: parses the command line, chooses the output format, handles signals and crashes,
+ * and returns the exit status.
+ */
 import { getEventListeners } from "node:events";
 import { isatty } from "node:tty";
 import { type Refused, refused } from "../../kernel/result.ts";
@@ -17,10 +20,12 @@ import { unreadableWord } from "./words/raw-words.ts";
 
 const STDOUT = 1;
 const STDERR = 2;
-/** By name: the module is not loaded by commands that sign nothing. */
+/**
+ * Key errors are matched by name rather than by class, so that commands that sign nothing need not load the key module.
+ */
 const AGENT_REFUSED = "AgentRefused";
 const KEYS_WRONG = "KeysWrong";
-const LINE_MS = 30_000; // 0.6.12's
+const LINE_MS = 30_000; // Default interval between progress lines, as in 0.6.12.
 const JSON_MS = 1_000;
 const DRAW_MS = 250;
 
@@ -43,7 +48,10 @@ const stdout = createOutput(STDOUT, (code) => {
   );
 });
 
-/** An incomplete output is no success: a script that reads it has to notice. */
+/**
+ * Runs the client and returns its exit status. A failed write to stdout turns success into an error, so that scripts
+ * notice truncated output.
+ */
 export async function run(words: readonly string[]): Promise<number> {
   const status = await runWords(words);
   return status === EXIT.ok && isCut ? SYSEXIT.local : status;
@@ -58,11 +66,14 @@ async function runWords(words: readonly string[]): Promise<number> {
   return EXIT.ok;
 }
 
-/** The command line is not valid, so its command and `--json` are searched for in its words. */
+/**
+ * Reports an invalid command line. Since parsing failed, the command name and `--json` are looked up in the raw
+ * arguments.
+ */
 async function refuse(words: readonly string[], { code, detail }: Refused<Trouble>): Promise<number> {
   const name = commandIn(words);
   const exits = name === undefined ? EXIT_OF : ((await loadCommand(name)).exits ?? SYSEXIT_OF);
-  // Behind `--` the words are hosts, or those of another program.
+  // Ignore `--json` after `--`, where the arguments are hosts or belong to another program.
   const json = words.find((word) => word === "--json" || word === "--") === "--json";
   const voice = await voiceOf({ json, progressMs: 0 }, exits === EXIT_OF);
   return ended(voice, voice.fail(code, detail, exits[code]));
@@ -89,7 +100,8 @@ async function perform(typed: Typed): Promise<number> {
   };
   const crash = (error: unknown): never => process.exit(ended(voice, crashed(error)));
   process.once("uncaughtException", crash);
-  // Node itself would end with 0, which a script takes for a success.
+  // If the event loop drains before the command finishes, Node would exit with status 0, which a script would take for
+  // success.
   process.once("beforeExit", () => crash("the command is waiting for a response that can no longer arrive"));
   const table: Run["table"] = async () => {
     const describe = await loadClient();
@@ -105,7 +117,9 @@ async function perform(typed: Typed): Promise<number> {
   return manner.hasResult ? ended(voice, interrupted ?? status) : status;
 }
 
-/** Classifies an exception that ended a command. Anything but an error of the keys or of the operating system is a bug. */
+/**
+ * Classifies an exception that ended a command. Anything other than a key error or an operating system error is a bug.
+ */
 function causeOf(error: unknown): readonly [code: "keys" | "local_disk" | "bug", message: string] {
   const failure = describeOsError(error);
   if (failure !== null)
@@ -132,7 +146,7 @@ function elapsedMs(): number {
   return Math.round(performance.now());
 }
 
-/** `--print-progress` requests lines instead of a display that is redrawn. */
+/** Returns true if progress can be redrawn in place. `--print-progress` requests separate lines instead. */
 function canRedraw(progressMs: number | null): boolean {
   return isatty(STDERR) && process.env["TERM"] !== "dumb" && progressMs === null;
 }
@@ -175,7 +189,7 @@ async function conciseVoiceOf({
   });
 }
 
-/** A voice is loaded when it is needed, so that `--help` is fast. */
+/** Creates the JSON or plain-text reporter. Its module is imported lazily so that `--help` stays fast. */
 async function voiceOf(
   { json, progressMs = null }: Pick<Typed, "json" | "progressMs">,
   uploads: boolean,

@@ -1,4 +1,4 @@
-/** Signals that end the client, and with which status. */
+/** Installs handlers for the signals that terminate the client, and maps each signal to an exit status. */
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { isatty } from "node:tty";
@@ -13,7 +13,8 @@ export function onSignal(end: (signal: string, status: number) => void): void {
     if (signal === "SIGHUP" && isUnderNohup()) process.on(signal, () => {});
     else process.once(signal, () => end(signal, status));
   }
-  // An exit of Node sets back the terminals that it began with, and crashes when one has gone and is still open.
+  // On exit, Node restores the settings of its original terminals, and crashes if one has hung up but is still open.
+  // Close those first.
   const terminals = STDIO.filter(isatty);
   process.once("exit", () => {
     for (const fd of terminals) if (!isatty(fd)) closeQuietly(fd);
@@ -21,15 +22,16 @@ export function onSignal(end: (signal: string, status: number) => void): void {
 }
 
 /**
- * Whether SIGHUP was ignored when this process began. Node has set that back before any of this runs, so others tell it:
- * shells put the program that they start into `_`, and a script that nohup has started ignores the signal itself.
+ * Returns true if SIGHUP was ignored when this process started. Node resets the signal before any script runs, so we
+ * use indirect evidence: shells set `$_` to the program that they start, and a parent script started by nohup ignores
+ * SIGHUP itself.
  */
 function isUnderNohup(): boolean {
   if (basename(process.env["_"] ?? "") === "nohup") return true;
   try {
-    // Hexadecimal, and SIGHUP is the lowest bit.
+    // `SigIgn` is a hexadecimal bit mask in which SIGHUP is the lowest bit.
     return /^SigIgn:\s*[0-9a-f]*[13579bdf]$/m.test(readFileSync(`/proc/${process.ppid}/status`, "latin1"));
   } catch {
-    return false; // of another user, or gone
+    return false; // The parent has exited or belongs to another user.
   }
 }

@@ -1,8 +1,9 @@
 /**
- * What a local cantal says of its peers: `{"peers": [{"id", "hostname", "name", "primary_addr", ...}]}`. One counts when
- * its id is a machine id and its address can be read; the port is that of this server, not cantal's.
+ * Parses the peer list of a local cantal monitoring agent:
+ * `{"peers": [{"id", "hostname", "name", "primary_addr", ...}]}`. A peer is accepted if its id is a valid machine ID
+ * and its address is an IP address with a port. We replace that port, which is cantal's, with this server's own.
  *
- * 0.6.12 reads the page by the same rules, so both find the same peers.
+ * Ciruela 0.6.12 parses the response by the same rules, so both implementations discover the same peers.
  */
 import { isIP } from "node:net";
 import type { ListedPeer } from "../../kernel/event.ts";
@@ -11,7 +12,7 @@ import { utf8Decode } from "../../kernel/text.ts";
 import { splitAddress, writtenAddress } from "../net/address.ts";
 import { PEER_ENTRIES_MAX } from "./peers-file.ts";
 
-/** Null when it is no such answer: then what was known stays. */
+/** Returns null if the response is malformed, in which case the caller keeps its previous peer list. */
 export function parseCantalPeers(body: Uint8Array, port: number): readonly ListedPeer[] | null {
   const text = utf8Decode(body);
   let page: unknown = null;
@@ -35,7 +36,7 @@ export function parseCantalPeers(body: Uint8Array, port: number): readonly Liste
   return [...found.values()];
 }
 
-/** What clients are told, and reach it by. */
+/** Returns the host name that we give to clients so that they can connect to this peer. */
 function nameOf(peer: unknown): string | null {
   for (const member of ["name", "hostname"]) {
     const name = memberOf(peer, member);

@@ -1,17 +1,17 @@
 /**
- * The issuers of a certificate, found by name and signature. Files of authorities have others, too: the list of a system, or the old
- * and the new authority while one is replaced.
+ * Builds the chain of a TLS certificate by matching issuer names and verifying signatures. A CA file may also hold
+ * unrelated certificates, such as the system trust store, or both the old and the new CA during a rotation.
  */
 import type { X509Certificate } from "node:crypto";
 
 export type Chain = {
-  /** The certificate itself, then all of its issuers: a client may trust any of them. */
+  /** The certificate followed by all its issuers. We send them all because a client may trust any of them. */
   readonly sent: readonly X509Certificate[];
-  /** The certificate and one issuer of each, up to an authority. Of several such ways the one that is valid longest. */
+  /** One path from the certificate to a root CA. If there are several, this is the path that expires last. */
   readonly way: readonly X509Certificate[];
 };
 
-/** @param others  in any order, also with the certificate itself */
+/** Builds the chain of `own` from `others`, which may be in any order and may include `own`. */
 export function chainOf(own: X509Certificate, others: readonly X509Certificate[]): Chain {
   const rest = new Map(others.map((each) => [each.fingerprint256, each]));
   rest.delete(own.fingerprint256);
@@ -20,7 +20,7 @@ export function chainOf(own: X509Certificate, others: readonly X509Certificate[]
     for (const [name, other] of rest) {
       if (!isIssuer(other, each)) continue;
       rest.delete(name);
-      sent.push(other); // the outer loop comes to it, too
+      sent.push(other); // The outer loop will also visit this issuer.
     }
   }
   return { sent, way: longestWay(own, sent) };
@@ -31,7 +31,7 @@ function longestWay(own: X509Certificate, all: readonly X509Certificate[]): read
   const wayFrom = (each: X509Certificate): readonly X509Certificate[] => {
     const known = ways.get(each);
     if (known !== undefined) return known;
-    ways.set(each, [each]); // two authorities may have signed each other
+    ways.set(each, [each]); // Guards against a cycle of cross-signed CAs.
     const issuers = isIssuer(each, each) ? [] : all.filter((other) => isIssuer(other, each));
     const [longest = []] = issuers.map(wayFrom).toSorted((a, b) => endOf(b) - endOf(a));
     const way = [each, ...longest];
@@ -49,6 +49,6 @@ function isIssuer(issuer: X509Certificate, each: X509Certificate): boolean {
   try {
     return each.checkIssued(issuer) && each.verify(issuer.publicKey);
   } catch {
-    return false; // a key of a kind that this build of Node does not know
+    return false; // This build of Node does not support the key type.
   }
 }

@@ -1,6 +1,7 @@
 /**
- * A certificate of the operator, for browsers and others that know its authority: PEM files that `server.yaml` names. They are
- * checked when they are read, since a client would only say that there is no session.
+ * Loads the operator's TLS certificate from the PEM files named in `server.yaml`. It is presented to browsers and other
+ * clients that trust its CA. We validate the files when we load them, because a client would only report a failed
+ * handshake.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { resolve } from "node:path";
@@ -13,12 +14,12 @@ import { brief, type Problem, wholeFile } from "./problem.ts";
 import type { CertificateFiles } from "./server-file.ts";
 import { readTextFile, wideEncoding } from "./text-file.ts";
 
-/** Also as `openssl x509 -trustout` writes them. */
+/** Matches a PEM certificate, including the form that `openssl x509 -trustout` writes. */
 const BLOCK = /-----BEGIN ((?:X509 |TRUSTED )?CERTIFICATE)-----[^-]*-----END \1-----/g;
-const BYTE_ORDER_MARK = "\xef\xbb\xbf"; // of UTF-8; joined files have several
+const BYTE_ORDER_MARK = "\xef\xbb\xbf"; // UTF-8 BOM. Concatenated files may contain several.
 const DAY_MS = 86_400_000;
-const SOON_MS = 30 * DAY_MS; // time enough to renew it by hand
-const SOON_PART = 1 / 4; // programs renew when a third is left
+const SOON_MS = 30 * DAY_MS; // Leaves enough time to renew a certificate by hand.
+const SOON_PART = 1 / 4; // Automatic renewal starts with a third of the lifetime left.
 
 type Pem = { readonly file: string; readonly text: string; readonly mode: number };
 type Checked =
@@ -27,7 +28,7 @@ type Checked =
 
 const remember = rememberLast<Checked>();
 
-/** @param wall  milliseconds since 1970 */
+/** Loads and validates the certificate files. `wall` is the current time in milliseconds since the Unix epoch. */
 export function readCertificate(
   path: string,
   files: CertificateFiles | null,
@@ -122,7 +123,7 @@ function privateKeyIn({ file, text }: Pem): KeyObject | Problem {
   try {
     return createPrivateKey(text);
   } catch {
-    // The library's words may have a piece of the key.
+    // Do not report the library's error message, which may contain part of the private key.
     const isLocked = text.includes("ENCRYPTED");
     const what = isLocked ? "the private key is protected by a passphrase" : "no private key found";
     const mend = isLocked
@@ -132,7 +133,7 @@ function privateKeyIn({ file, text }: Pem): KeyObject | Problem {
   }
 }
 
-/** The first certificate of the way that is not valid, or will soon end. */
+/** Warns about the first certificate in the path that is not yet valid, has expired or will expire soon. */
 function datesOf(file: string, way: Chain["way"], wall: number): readonly Problem[] {
   const dates = way.map((each, at) => {
     const [from, to] = [Date.parse(each.validFrom), Date.parse(each.validTo)];

@@ -1,4 +1,4 @@
-/** `cluster.key` in the configuration folder, as a server finds it at a start and at each later look. */
+/** Reads `cluster.key` from the configuration directory, at start-up and on every later poll. */
 import { join } from "node:path";
 import { type ClusterKey, type ClusterKeys, parseClusterKeys } from "../trust/cluster-key.ts";
 import { rememberLast } from "./last-result.ts";
@@ -9,15 +9,15 @@ export const CLUSTER_KEY = "cluster.key";
 
 export type Found<Value> = {
   readonly value: Value;
-  /** Why the files cannot be used; then `value` is empty. */
+  /** Errors that make the files unusable. If there are any, `value` is empty. */
   readonly problems: readonly Problem[];
-  /** What is wrong with files that are used all the same. */
+  /** Problems that do not prevent the files from being used. */
   readonly warnings: readonly Problem[];
 };
 
 const remember = rememberLast<ClusterKeys>();
 
-/** Without a file there are neither keys nor problems. */
+/** Reads the cluster keys. A missing file yields no keys and is not an error. */
 export function readClusterKeys(path: string): Found<readonly ClusterKey[]> {
   const file = join(path, CLUSTER_KEY);
   const read = readTextFile(file, path);
@@ -30,9 +30,10 @@ export function readClusterKeys(path: string): Found<readonly ClusterKey[]> {
   return { value: keys, problems, warnings: problems.length > 0 ? [] : readableByOthers(file, read.mode) };
 }
 
-/** Any right of users outside of the file's group. */
+/** Permission bits for users other than the file's owner and group. */
 const OTHERS = 0o007;
 
+/** Returns a warning if the file mode gives other users any access to a secret. */
 export function readableByOthers(file: string, mode: number): readonly Problem[] {
   const mend = `run chmod o= ${file}; if they may have read the key, rotate it`;
   return (mode & OTHERS) === 0

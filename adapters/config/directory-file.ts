@@ -1,4 +1,4 @@
-/** One `configs/NAME.yaml`. */
+/** Parses one `configs/NAME.yaml`, which configures a base directory. */
 import { isAbsolute, resolve } from "node:path";
 import { isScalar } from "yaml";
 import { type DirectoryConfig, directoryConfig } from "../../kernel/config.ts";
@@ -20,7 +20,7 @@ import {
 import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
 import { parseSize } from "./size.ts";
 
-/** The name of a key file, with its place: whether there is such a key is seen by the folder. */
+/** A key name and its position in the YAML file. The caller checks whether the key file exists. */
 export type KeyName = { readonly name: string; readonly line: number; readonly col: number };
 
 export type DirectoryFile =
@@ -28,13 +28,13 @@ export type DirectoryFile =
       readonly ok: true;
       readonly directory: DirectoryConfig;
       readonly keyNames: readonly KeyName[];
-      /** What 0.6.12 takes as well, and is hardly meant. */
+      /** Settings that are probably mistakes, but which we accept because 0.6.12 does. */
       readonly doubts: readonly Problem[];
       readonly locate: Locate;
     }
   | { readonly ok: false; readonly problems: readonly Problem[] };
 
-/** `docs/reference/configuration.md` has them too. */
+/** Keep this list in sync with `docs/reference/configuration.md`. */
 export const DIRECTORY_OPTIONS = [
   "directory",
   "append-only",
@@ -53,12 +53,12 @@ const KNOWN = spellingsOf(DIRECTORY_OPTIONS);
 const REQUIRED = ["directory", "append-only", "num-levels"] as const;
 const EXAMPLES = { directory: "/srv/images", "append-only": "true", "num-levels": "1" } as const;
 const LEVELS_MAX = 16;
-const COUNT_MAX = 2 ** 32 - 1; // more than any directory holds
-const KEEP_MIN = 2; // the defaults of 0.6.12
+const COUNT_MAX = 2 ** 32 - 1; // More images than any directory will hold.
+const KEEP_MIN = 2; // These defaults match ciruela 0.6.12.
 const KEEP_MAX = 100;
 const KEEP_RECENT_MS = 2 * 24 * 3_600_000;
 
-/** @param key  the name of the file without `.yaml` */
+/** Parses the file. `key` is the file name without `.yaml`. */
 export function parseDirectoryFile(file: string, key: string, bytes: Uint8Array): DirectoryFile {
   const read = readOptions(file, bytes, KNOWN, "directory: /srv/images");
   const { problems, doubts } = read;
@@ -153,7 +153,7 @@ function parseCount(text: string): Result<number, "bad_count" | "bad_integer"> {
   return refused("bad_count", `use a number from 1 to ${COUNT_MAX}`);
 }
 
-/** One component of a path, so that it stays inside of `keys/`. */
+/** Returns true if `text` is a single path component, so that it cannot escape from `keys/`. */
 function isFileName(text: string): boolean {
   return text !== "" && text !== "." && text !== ".." && !/[/\0]/.test(text);
 }

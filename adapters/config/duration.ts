@@ -1,6 +1,6 @@
 /**
- * Durations in the grammar of humantime 1.1.1: one or more NUMBER UNIT pairs, spaces optional. Libraries for this
- * read "2 days 10 parsecs" as two days, and a wrong retention time deletes data: here the whole text must match.
+ * Parses durations in the grammar of humantime 1.1.1: one or more NUMBER UNIT pairs, with optional spaces. The whole
+ * text must match. Existing libraries read "2 days 10 parsecs" as two days, and a wrong retention time deletes data.
  */
 import { type Result, accepted, refused } from "../../kernel/result.ts";
 
@@ -21,12 +21,12 @@ const NANOSECONDS: ReadonlyMap<string, bigint> = new Map(
   ).flatMap(([spellings, size]) => spellings.split(" ").map((spelling) => [spelling, size] as const)),
 );
 
-const DIGITS_MAX = 20; // more than any number of nanoseconds that fits 64 bits
+const DIGITS_MAX = 20; // No 64-bit count of nanoseconds has more digits.
 const EXAMPLE = 'use a number and a unit, such as "2 days" or "1h 30min"';
 
 export type DurationRefusal = "bad_duration";
 
-/** Whole milliseconds; what is below one is dropped. The detail of a refusal is advice. */
+/** Returns the duration, rounded down to milliseconds. On failure, `detail` tells the user how to fix the value. */
 export function parseDuration(text: string): Result<number, DurationRefusal> {
   const pair = /\s*([0-9]+)\s*([A-Za-z]+)\s*/y;
   let sum = 0n;

@@ -1,30 +1,32 @@
 /**
- * Files and folders that a running server looks at every few seconds. Each is read again only when its device, inode, size or change
- * time (ctime) is another one: every write, rename and change of mode or owner sets the change time, and no program can set it back.
+ * Detects changes to the files and directories that a running server polls every few seconds. A path is read again only
+ * if its stat fingerprint (device, inode, size and ctime) has changed. Every write, rename, chmod and chown updates the
+ * ctime, and no process can set it back.
  *
- * A second write within one tick of the file system's clock leaves all of these as they were. So a stamp counts only for a reading
- * that came some time after the stamp was seen first. That needs no trust in the clock of the file system.
+ * A second write within one tick of the file system's clock leaves the fingerprint unchanged. We therefore trust a
+ * fingerprint only if the file was read at least one tick after we first saw that fingerprint. This does not depend on
+ * the file system's clock being correct.
  */
 import { ErrnoError } from "../disk/libc.ts";
 import { last, lookThrough } from "../disk/stat.ts";
 import { STAMP_WORDS } from "../../kernel/storage/call.ts";
 
-/** The coarsest clock of a file system. */
+/** The coarsest timestamp resolution of any file system. */
 const TICK_MS = 2_000;
 
 export type Stamps = {
-  /** A reading of this path follows. `failed` has to be called if it fails: it may work the next time. */
+  /** Call before reading `path`. If the read fails, call `failed` so that the next poll retries it. */
   reads(path: string): void;
   failed(path: string): void;
-  /** Whether the last reading of this path still holds. */
+  /** Returns true if `path` has not changed since it was last read. */
   holds(path: string): boolean;
-  /** The same of all paths. */
+  /** Returns true if no tracked path has changed since it was last read. */
   allHold(): boolean;
-  /** Forgets all paths but these. */
+  /** Stops tracking every path that is not in `paths`. */
   keep(paths: ReadonlySet<string>): void;
 };
 
-/** `name`: the path as the system takes it. */
+/** The last fingerprint of a path. `name` is the NUL-terminated path for system calls. */
 type Seen = {
   readonly name: Buffer;
   readonly stamp: Uint32Array;
@@ -55,10 +57,13 @@ function holds(known: Seen | null): boolean {
   return known !== null && known.isSettled && look(known.name) && isNow(known.stamp);
 }
 
-/** The stamp of the last look; zeros for a missing file. Node's own call would cost a server with a thousand files twice as much. */
+/**
+ * Result of the last `stat`, or zeros for a missing file. Node's own `stat` would double the cost of polling a thousand
+ * files.
+ */
 const now = new Uint32Array(STAMP_WORDS);
 
-/** False: the system does not tell. */
+/** Stores the file's fingerprint in `now`. Returns false if `stat` fails for any reason other than a missing file. */
 function look(name: Buffer): boolean {
   try {
     lookThrough(name);

@@ -1,6 +1,7 @@
 /**
- * The configuration folder: `master.key`, `peers.txt`, `server.yaml`, `configs/NAME.yaml`, `keys/NAME.key`, `retired-keys/NAME.key`. All problems of all
- * files come at once. Files may be links to what lies in the folder, which is how secrets are mounted.
+ * Loads the configuration directory: `master.key`, `peers.txt`, `server.yaml`, `configs/NAME.yaml`, `keys/NAME.key` and
+ * `retired-keys/NAME.key`. The problems of all files are collected and reported together. A file may be a symlink to
+ * another file inside the directory, because that is how secrets are mounted into containers.
  */
 import { join } from "node:path";
 import {
@@ -23,25 +24,28 @@ import { foreignEncoding, namesIn, readTextFile } from "./text-file.ts";
 import { unreadFiles, unreadKeys } from "./unread-files.ts";
 
 export type Folder = {
-  /** Sorted by key. */
+  /** Base directories, sorted by key. */
   readonly directories: readonly DirectoryConfig[];
   readonly keys: KeyRing;
   readonly peers: readonly PeerEntry[];
   readonly settings: ServerSettings;
-  /** Doubtful options, read as 0.6.12 and earlier releases read them. */
+  /** Warnings about suspicious options, which we interpret as 0.6.12 and our earlier releases do. */
   readonly odd: readonly Problem[];
-  /** Of `server.yaml` and the files of `configs/`, by their paths. */
+  /** Finds the line and column of an option in `server.yaml` or a file in `configs/`. Keyed by file path. */
   readonly places: ReadonlyMap<string, Locate>;
 };
 export type ReadFolder = {
-  /** Of `server.yaml`, also when other files are wrong. */
+  /** Security options from `server.yaml`, available even if other files are invalid. */
   readonly security: SecurityOptions;
 } & (
   | {
       readonly ok: true;
       readonly folder: Folder;
       readonly warnings: readonly Problem[];
-      /** What a server starts with all the same, as 0.6.12 does: keys that are not there or cannot be read, odd options, unread files. */
+      /**
+       * Errors that do not prevent start-up, as in 0.6.12: missing or unreadable keys, suspicious options and ignored
+       * files.
+       */
       readonly doubts: readonly Problem[];
     }
   | { readonly ok: false; readonly problems: readonly Problem[]; readonly warnings: readonly Problem[] }
@@ -49,7 +53,7 @@ export type ReadFolder = {
 
 type Log = { readonly problems: Problem[]; readonly warnings: Problem[] };
 
-/** The place of the first of some options that a file has. */
+/** Returns the position of the first option in `paths` that `file` sets, or line 1 if it sets none. */
 export function placeIn(
   places: Folder["places"],
   file: string,
@@ -59,7 +63,11 @@ export function placeIn(
   return { file, ...place };
 }
 
-/** @param db  the database directory, which has to lie apart from all that is synchronised, as this folder has to */
+/**
+ * Loads and validates the whole configuration directory.
+ *
+ * @param db  the database directory. Neither it nor the configuration directory may overlap a base directory.
+ */
 export function readFolder(path: string, db: string): ReadFolder {
   const log: Log = { problems: [], warnings: [] };
   const places = new Map<string, Locate>();
@@ -78,10 +86,10 @@ export function readFolder(path: string, db: string): ReadFolder {
     return isThere ? [] : [{ file, line, col, what: `key ${shown(name)} not found`, mend }];
   });
   const { problems, warnings } = log;
-  // No configuration of 0.6.12 has retired keys, so that errors in them may stop the start.
+  // Errors in retired keys can be fatal without breaking compatibility, because 0.6.12 has no retired keys.
   const isRetired = ({ file }: Problem): boolean => file.startsWith(join(path, RETIRED));
   problems.push(...ring.problems.filter(isRetired));
-  // While the file of a directory is wrong, the names of its keys are not known.
+  // If a directory's file is invalid we do not know which keys it uses, so we cannot report unused keys.
   const unread = [
     ...unreadFiles(path, directories),
     ...(wrong.size > 0 ? [] : unreadKeys(path, directories)),
@@ -98,7 +106,10 @@ export function readFolder(path: string, db: string): ReadFolder {
   };
 }
 
-/** The peers alone, while a server runs. A file of nothing but wrong lines is a problem here: the last good list is better. */
+/**
+ * Reloads only `peers.txt`. A file with no valid line is an error here, so that a running server keeps its last good
+ * list.
+ */
 export function readPeers(path: string): Log & FoundPeers {
   const log: Log = { problems: [], warnings: [] };
   return { ...peersIn(path, log, log.problems), ...log };
@@ -106,7 +117,7 @@ export function readPeers(path: string): Log & FoundPeers {
 
 type FoundPeers = {
   readonly peers: readonly PeerEntry[];
-  /** Lines that are no hosts; they are among the warnings, too. */
+  /** Lines that were skipped because they are not valid hosts. They also appear in the warnings. */
   readonly skipped: readonly Problem[];
 };
 
@@ -117,9 +128,11 @@ function keyAdvice(path: string, name: string): string {
 }
 
 /**
- * Of directories that only their readers may read: with a wrong name that may be none. Servers may share this file.
+ * Warns about unknown directory names in `server.yaml`, and about missing download keys of read-restricted directories.
+ * A misspelt name can leave a directory unprotected. These are only warnings because several servers may share one
+ * `server.yaml`.
  *
- * @param wrong  directories whose files have errors, which are reported by themselves
+ * @param wrong  directories whose files are invalid; their errors are reported separately
  */
 function readerGaps(
   path: string,
@@ -182,7 +195,7 @@ function readServerFile(path: string, log: Log): ServerFileContent {
   return nothing;
 }
 
-/** @param rubbish  where it is told that no line of the file is a host */
+/** Reads `peers.txt`. If it contains no valid host at all, that problem is appended to `rubbish`. */
 function peersIn(path: string, log: Log, rubbish: Problem[]): FoundPeers {
   const nothing: FoundPeers = { peers: [], skipped: [] };
   const file = join(path, "peers.txt");
@@ -227,7 +240,7 @@ function readDirectories(
   located: Map<string, Locate>,
 ): {
   readonly directories: readonly DirectoryConfig[];
-  /** Those whose files have errors. */
+  /** Keys of the base directories whose files are invalid. */
   readonly wrong: ReadonlySet<string>;
   readonly keyNames: readonly (KeyName & { file: string })[];
   readonly odd: readonly Problem[];
@@ -254,7 +267,7 @@ function readDirectories(
   }
   for (const name of names ?? []) {
     const file = join(folder, name);
-    // The forms that 0.6.12 skips (*.bak, *~, #*#) do not end in .yaml.
+    // This also skips the editor backups that 0.6.12 skips (*.bak, *~, #*#).
     if (name.startsWith(".") || !name.endsWith(".yaml")) continue;
     const key = name.slice(0, -".yaml".length);
     if (parseVPath(`/${key}`) === null) {
@@ -262,7 +275,7 @@ function readDirectories(
       continue;
     }
     const read = readTextFile(file, path);
-    if (read.kind === "missing") continue; // removed since the folder was listed
+    if (read.kind === "missing") continue; // Deleted since the directory was listed.
     if (read.kind === "wrong") {
       log.problems.push(wholeFile(file, read.what, read.mend));
       wrong.add(key);
@@ -287,9 +300,10 @@ function readDirectories(
   return { directories: directories.sort((a, b) => compareText(a.key, b.key)), wrong, keyNames, odd };
 }
 
-/** A folder of this program, where no upload may write. */
+/** The database or configuration directory, which uploads must never write to. */
 type OwnFolder = { readonly name: string; readonly place: string };
 
+/** Returns an error if a base directory overlaps the database or configuration directory. */
 function clash(file: string, root: string, place: string, own: OwnFolder): readonly Problem[] {
   const overlap = overlapOf(place, own.place);
   if (overlap === null) return [];
@@ -305,6 +319,7 @@ function clash(file: string, root: string, place: string, own: OwnFolder): reado
 
 type Place = { readonly key: string; readonly place: string };
 
+/** Returns a warning if two base directories overlap. */
 function mixture(file: string, place: string, other: Place): readonly Problem[] {
   const overlap = overlapOf(place, other.place);
   if (overlap === null) return [];

@@ -1,4 +1,4 @@
-/** Puts the examples of a `ciruela-server` command near the top of its `--help`, between the description and the options. */
+/** Inserts examples into the `--help` of a `ciruela-server` command, between the description and the options. */
 import { type Command, Help } from "commander";
 
 export function addExamples(command: Command, examples: readonly string[]): void {

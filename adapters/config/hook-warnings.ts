@@ -1,4 +1,7 @@
-/** Commands of `server.yaml` that cannot start now. A server starts all the same: they may be installed later. */
+/**
+ * Warns about hook commands in `server.yaml` that cannot be executed now. The server starts anyway, because they may be
+ * installed later.
+ */
 import { isAbsolute, join } from "node:path";
 import type { Hook } from "../../kernel/config.ts";
 import { HOOK_EVENTS, type HookEvent } from "../../kernel/hook-events.ts";
@@ -6,14 +9,14 @@ import { folderTrouble, programTrouble } from "../program-trouble.ts";
 import { type Folder, placeIn } from "./folder.ts";
 import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
 
-/** @param path  the configuration folder */
+/** Returns a warning for each hook that cannot be started. `path` is the configuration directory. */
 export function hookWarnings(
   path: string,
   { settings, places }: Pick<Folder, "settings" | "places">,
 ): readonly Problem[] {
   const file = join(path, "server.yaml");
-  const found = new Map<string, Problem>(); // directories may share a line
-  /** @param key  of the directory; null: of all */
+  const found = new Map<string, Problem>(); // Deduplicates: directories may inherit the same setting.
+  /** Checks one hook. `key` names its base directory, or is null for a hook that applies to all directories. */
   const look = (key: string | null, event: HookEvent, hook: Hook | null): void => {
     if (hook === null) return;
     const warn = (what: string, mend: string, at: string = event): void => {
@@ -46,7 +49,8 @@ export function hookWarnings(
       warn(what, "use an absolute path");
       return;
     }
-    const trouble = program.includes("{}") ? null : programTrouble(program, directory); // it comes with the version
+    // A path with `{}` is inside the image, so it cannot be checked yet.
+    const trouble = program.includes("{}") ? null : programTrouble(program, directory);
     if (trouble !== null)
       warn(
         `${event} ${shown(program)} cannot be started: ${trouble}`,

@@ -1,4 +1,4 @@
-/** What `server.yaml` says of images: hooks, and how many replaced versions stay. */
+/** Parses the per-image settings of `server.yaml`: hooks, and the number of replaced versions to retain. */
 import { resolve } from "node:path";
 import { isMap, isScalar, type Node } from "yaml";
 import type { DirectorySettings, Hook, ServerSettings } from "../../kernel/config.ts";
@@ -15,13 +15,16 @@ const KNOWN = spellingsOf(IMAGE_OPTIONS);
 const TIMEOUT_MS = 60_000;
 const TIMEOUT_MS_MAX = 24 * 3_600_000;
 const KEPT_MAX = 100;
-/** In a command that is one text these would need a shell. */
+/** Matches shell metacharacters, which we reject in a command given as one string because hooks run without a shell. */
 const SHELL = /["'`$&|;<>()*?\\]/;
 
-/** What counts for all directories, and for each that has settings of its own. */
+/** Server-wide defaults, plus the overrides of individual base directories. */
 export type ImageSettings = Pick<ServerSettings, "everywhere" | "directories">;
 
-/** As it is written: the options of hooks count also for commands that another level names. */
+/**
+ * Settings as written in the file. Timeout and directory are separate from the commands because each is inherited on
+ * its own.
+ */
 type Said = {
   readonly commands: ByEvent<readonly string[] | null>;
   readonly timeoutMs: number;
@@ -35,7 +38,7 @@ const NOTHING: Said = {
   keepVersions: 0,
 };
 
-/** @param folder  where relative paths begin */
+/** Parses the settings. Relative paths are resolved against `folder`. */
 export function readImageSettings<Other extends string>(
   values: Values<Option | "directories" | Other>,
   folder: string,
@@ -65,7 +68,7 @@ function settingsFrom({ commands, timeoutMs, directory, keepVersions }: Said): D
   return { ...byEvent((event) => hookOf(commands[event])), keepVersions };
 }
 
-/** @param others  what counts where an option is missing */
+/** Parses one level of settings, and falls back to `others` for each option that is not set. */
 function readSaid<Other extends string>(
   values: Values<Option | Other>,
   folder: string,
@@ -76,7 +79,7 @@ function readSaid<Other extends string>(
   const { number, textAt } = readersOf(values, report);
   const wordAt = ({ node, offset }: { readonly node: Node | null; readonly offset: number }): string => {
     if (isScalar(node) && typeof node.value === "string") return node.value;
-    if (isMap(node) && node.items.length === 0) return "{}"; // as YAML reads it in a list without quotes
+    if (isMap(node) && node.items.length === 0) return "{}"; // YAML parses an unquoted `{}` as an empty mapping.
     report(offset, "an argument is not a single value", "put it in quotes");
     return "";
   };
@@ -87,7 +90,8 @@ function readSaid<Other extends string>(
     const words = items.length > 0 ? items.map(wordAt) : wordsOf(event, textAt(event), report);
     const [program] = words;
     if (program === undefined || program === "none") return null;
-    // A list names a program, so that `[false]` still refuses every version.
+    // Words such as `off` disable the hook. The list `[false]` is an exception: it runs `false`, which rejects every
+    // version.
     if (words.length === 1 && isOff(program) && (items.length === 0 || program !== "false")) return null;
     if (program === "" || words.some((word) => word.includes("\0")))
       report(value.offset, `${event} does not specify a program`, `write ${event}: [PROGRAM, ARGUMENT]`);

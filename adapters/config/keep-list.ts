@@ -1,6 +1,6 @@
 /**
- * Files of keep lists: images that stay whatever their age. The server resolves their lines with its list of images; a check of
- * the configuration looks for the images on the disk.
+ * Reads keep lists, which name the images that `auto-clean` must never remove. A running server resolves the lines
+ * against its catalog; the configuration check looks for the images on disk instead.
  */
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -19,6 +19,7 @@ import { truePath } from "./overlap.ts";
 import { type Problem, shown, wholeFile } from "./problem.ts";
 import { decodeText, readTextFile } from "./text-file.ts";
 
+/** Returns the context that is needed to resolve the paths in a directory's keep list. */
 export function listPlace({
   key,
   numLevels,
@@ -27,13 +28,13 @@ export function listPlace({
   return { key, numLevels, roots: [...new Set([root, truePath(root)])] };
 }
 
-/** The text of a list, or why there is none. */
+/** Returns the text of a keep list, or the reason why it could not be read. */
 export function readKeepList(file: string): KeepFile {
   const text = textOf(file);
   return typeof text === "string" ? keepText(text) : { kind: "unread", why: `${text.what}: ${text.mend}` };
 }
 
-/** A name that was typed on a Mac has its accents in another form than one that came from Linux. */
+/** Adds the NFC and NFD forms of the text, because macOS and Linux normalise accented file names differently. */
 function keepText(text: string): Extract<KeepFile, { kind: "text" }> {
   const forms = ["NFC", "NFD"].map((form) => text.normalize(form)).filter((form) => form !== text);
   return forms.length === 0 ? { kind: "text", text } : { kind: "text", text, forms };
@@ -46,7 +47,9 @@ function textOf(file: string): string | Problem {
   return wholeFile(file, "no such file", "create it; to keep nothing, leave it empty");
 }
 
-/** Errors in the keep lists of all directories with `auto-clean`: each stops the removal there. */
+/**
+ * Returns the errors in the keep lists of all `auto-clean` directories. Any error suspends clean-up in that directory.
+ */
 export function keepListProblems(directories: readonly DirectoryConfig[]): readonly Problem[] {
   return directories.flatMap((directory) => {
     const { key, numLevels, root, autoClean, keepListFile: file } = directory;

@@ -1,4 +1,7 @@
-/** `master.key`, `keys/NAME.key` and `retired-keys/NAME.key`: each file by itself, and the ring of all of them. */
+/**
+ * Reads the public keys in `master.key`, `keys/NAME.key` and `retired-keys/NAME.key`, and merges them into one key
+ * ring.
+ */
 import { join } from "node:path";
 import type { EndingKey, KeyRing } from "../../kernel/config.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
@@ -9,15 +12,19 @@ import { namesIn, type ReadFile, readTextFile } from "./text-file.ts";
 
 export const MASTER = "master.key";
 export const KEY_END = ".key";
-/** Files of the same names beside the others, where 0.6.12 does not look: it takes no options before a key. */
+/**
+ * Directory for keys with an expiry date. It is separate from `keys/` because 0.6.12 cannot parse options before a key.
+ */
 export const RETIRED = "retired-keys";
 
 export type KeyFile = Pick<PublicKeys, "keys" | "ending" | "comments"> & {
-  /** The name in `upload-keys`; null: the keys count for all directories. */
+  /**
+   * The name by which `upload-keys` refers to this file, or null for master keys, which are valid in every directory.
+   */
   readonly name: string | null;
   readonly isRetired: boolean;
 };
-/** By their paths, which problems have, too. A file that is wrong has the keys of its sound lines. */
+/** Key files by path (the same path that problems report). An invalid file still has the keys from its valid lines. */
 export type KeyFiles = ReadonlyMap<string, KeyFile>;
 
 export type FoundKeyFiles = {
@@ -26,18 +33,20 @@ export type FoundKeyFiles = {
   readonly warnings: readonly Problem[];
 };
 
-/** How the files and folders of keys are read. `keysIn` gives null when there is no such file. */
+/** File access for loading keys, with or without a cache. `keysIn` returns null if the file does not exist. */
 type Reading = {
   readonly namesIn: typeof namesIn;
   readonly keysIn: (file: string) => PublicKeys | null;
 };
 
-/** @param path  the configuration folder */
+/** Reads all key files once. `path` is the configuration directory. */
 export function readKeyFiles(path: string): FoundKeyFiles {
   return gather(path, { namesIn, keysIn: (file) => keysOf(file, readTextFile(file, path)) });
 }
 
-/** For a running server: reads only the files that have changed, and gives the same object as before when none has. */
+/**
+ * Returns a polling function that re-reads only changed key files. It returns the same object if nothing has changed.
+ */
 export function followKeyFiles(path: string, stamps: Stamps = createStamps()): () => FoundKeyFiles {
   const known = new Map<string, PublicKeys | null>();
   let last: FoundKeyFiles | null = null;
@@ -66,7 +75,7 @@ export function followKeyFiles(path: string, stamps: Stamps = createStamps()): (
   return () => {
     if (last !== null && stamps.allHold()) return last;
     met = new Set([path]);
-    stamps.reads(path); // a link that leads nowhere has no stamp, and the folder tells that it has come
+    stamps.reads(path); // A dangling symlink has no fingerprint, so watch its directory to notice it.
     last = gather(path, reading);
     stamps.keep(met);
     for (const file of known.keys()) if (!met.has(file)) known.delete(file);

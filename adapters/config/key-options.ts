@@ -1,13 +1,16 @@
-/** The commands of `ciruela-server` beside the server itself: they make and read the key of a cluster. */
+/**
+ * Defines the `keygen` and `token` subcommands of `ciruela-server`, which manage the cluster key and status page
+ * tokens.
+ */
 import { Argument, type Command, InvalidArgumentError } from "commander";
 import { addExamples } from "./help-examples.ts";
 import { TOKEN_NAME } from "./tokens-file.ts";
 
 export type KeyCommand =
   | { readonly kind: "keygen"; readonly file: string; readonly isAdded: boolean }
-  /** The page token of this configuration folder. */
+  /** Prints the status page token that is derived from the cluster key. */
   | { readonly kind: "token"; readonly configBaseDir: string }
-  /** A new named token. */
+  /** Creates a new named token. */
   | {
       readonly kind: "add_token";
       readonly configBaseDir: string;
@@ -18,8 +21,10 @@ export type KeyCommand =
 type TokenOptions = { readonly configBaseDir?: string; readonly add?: string; readonly metrics: boolean };
 
 /**
- * @param program  whose options may also stand in front of a command
- * @param text     checks a name
+ * Registers the subcommands.
+ *
+ * @param program  the root command, whose options may also precede a subcommand
+ * @param text  creates a validator for a path argument
  */
 export function describeKeyCommands(
   program: Command,

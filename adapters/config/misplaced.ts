@@ -1,4 +1,7 @@
-/** Options in a file of the other kind: `server.yaml` inside of `configs/`, or single lines of the one in the other. */
+/**
+ * Improves the error message when an option is in the wrong file: a server option in `configs/NAME.yaml` or the
+ * reverse, or a whole `server.yaml` inside `configs/`.
+ */
 import { basename } from "node:path";
 import { DIRECTORY_OPTIONS } from "./directory-file.ts";
 import { readOptions, spellingsOf, unknownOption } from "./options-file.ts";
@@ -7,7 +10,10 @@ import { SERVER_OPTIONS } from "./server-file.ts";
 
 const ALL = spellingsOf([...DIRECTORY_OPTIONS, ...SERVER_OPTIONS]);
 
-/** The problems of a file of `configs/`. A directory may be called `server`, too. */
+/**
+ * Adds hints to the problems of a file in `configs/`. The name alone proves nothing: a base directory may be called
+ * `server`.
+ */
 export function placedInConfigs(
   file: string,
   bytes: Uint8Array,
@@ -24,7 +30,7 @@ export function placedInConfigs(
   return [wholeFile(file, "server settings found in configs/", mend)];
 }
 
-/** The problems of `server.yaml`. */
+/** Adds a hint to each unknown option in `server.yaml` that belongs in `configs/NAME.yaml`. */
 export function placedInServerFile(problems: readonly Problem[]): readonly Problem[] {
   return withPlace(problems, DIRECTORY_OPTIONS, "this option belongs in configs/NAME.yaml");
 }

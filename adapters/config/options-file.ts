@@ -1,7 +1,9 @@
 /**
- * A YAML file of options. 0.6.12 reads such files with quire: all scalars are text until an option converts them, so `yes`
- * is no boolean and `"2"` is a number. Values are visited through the document's nodes, which know their places; an
- * alias costs one step and is never expanded.
+ * Parses a YAML file of options compatibly with quire, the library that 0.6.12 uses. Every scalar is a string until an
+ * option converts it, so `yes` is not a boolean and `"2"` is a number.
+ *
+ * We read values from the document's syntax nodes, which carry source positions for error messages. An alias is
+ * followed in one step and is never expanded.
  */
 import {
   type Document,
@@ -20,12 +22,12 @@ import { brief, type Problem, shown, wholeFile } from "./problem.ts";
 import { decodeText, fenceProblem, strangeBlank } from "./text-file.ts";
 
 export type OptionsFile<Option extends string> = {
-  /** Null when the file cannot be understood; `problems` say why. */
+  /** Null if the file could not be parsed, in which case `problems` gives the reasons. */
   readonly values: Values<Option> | null;
-  /** `report` adds to them. */
+  /** Errors found so far. `report` appends to this list. */
   readonly problems: Problem[];
   readonly report: Report;
-  /** What is taken as it is written, and is hardly meant; `doubt` adds to them. */
+  /** Values that are accepted but are probably mistakes. `doubt` appends to this list. */
   readonly doubts: readonly Problem[];
   readonly doubt: Report;
   readonly placeOf: Places;
@@ -33,27 +35,27 @@ export type OptionsFile<Option extends string> = {
 
 export type Report = (offset: number, what: string, mend: string) => void;
 type Places = (offset: number) => { readonly line: number; readonly col: number };
-/** A value as it is used: what an alias stands for, at the place of the alias. */
+/** A YAML value with aliases resolved. For an alias, `offset` is the position of the alias, not of its anchor. */
 type Value = { readonly node: Node | null; readonly offset: number };
 type OptionValue = Value & {
   readonly keyOffset: number;
   readonly itemsOf: () => readonly Value[];
-  /** Of a mapping: its names, each with options of its own. Null: the value is no mapping. */
+  /** Returns the entries of a mapping, each with its own nested options, or null if the value is not a mapping. */
   readonly groupsOf: () => readonly Group[] | null;
 };
 export type Values<Option extends string> = ReadonlyMap<Option, OptionValue>;
 type Group = {
   readonly name: string;
   readonly offset: number;
-  /** Null where the value is no mapping, which is reported. */
+  /** Parses the nested options. Reports an error and returns null if the value is not a mapping. */
   readonly values: <Option extends string>(known: ReadonlyMap<string, Option>) => Values<Option> | null;
 };
 
-/** Some three hundred times a usual one: the YAML library takes up to a second for so much. */
+/** About 300 times the size of a typical file. The YAML library needs up to a second to parse this much. */
 const OPTIONS_FILE_BYTES_MAX = 64 * 1024;
-export const PROBLEMS_MAX = 100; // of one file; a binary file has thousands
-const DISTANCE_MAX = 3; // letters between an unknown option and the one that was meant
-/** The spellings of the core schema of YAML 1.2. */
+export const PROBLEMS_MAX = 100; // Per file. A binary file would produce thousands.
+const DISTANCE_MAX = 3; // Maximum edit distance for a "did you mean" hint.
+/** Matches the booleans of the YAML 1.2 core schema. */
 const BOOLEAN = /^(?:true|True|TRUE|false|False|FALSE)$/;
 const PLAIN_TAG = /^tag:yaml\.org,2002:(str|seq|map)$|^!$/;
 
@@ -63,7 +65,7 @@ const MENDS: ReadonlyMap<string, string> = new Map([
   ["MISSING_CHAR", "add the missing part"],
 ]);
 
-/** Each option with `-` and with `_`. */
+/** Maps both spellings of each option, with `-` and with `_`, to its canonical name. */
 export function spellingsOf<Option extends string>(options: readonly Option[]): ReadonlyMap<string, Option> {
   return new Map(
     options.flatMap((option) => [
@@ -73,7 +75,7 @@ export function spellingsOf<Option extends string>(options: readonly Option[]): 
   );
 }
 
-/** @param example  a correct line, for the message about a file that is no mapping */
+/** Parses an options file. `example` is a valid line, shown in the error if the file is not a mapping. */
 export function readOptions<Option extends string>(
   file: string,
   bytes: Uint8Array,
@@ -97,7 +99,7 @@ export function readOptions<Option extends string>(
     return refused([wholeFile(file, `larger than ${OPTIONS_FILE_BYTES_MAX} bytes`, "reduce its size")]);
   const decoded = decodeText(file, bytes);
   if (typeof decoded !== "string") return refused([decoded]);
-  const text = linesOf(decoded).join("\n"); // to YAML a CR alone is no end of a line
+  const text = linesOf(decoded).join("\n"); // Normalises line endings, since the YAML parser ignores a lone CR.
   const fences = fenceProblems(file, text);
   if (fences.length > 0) return refused(fences);
   const blanks = strangeBlanks(file, text);
@@ -106,7 +108,7 @@ export function readOptions<Option extends string>(
     schema: "failsafe",
     version: "1.2",
     strict: true,
-    uniqueKeys: false, // checked here, where both places can be named
+    uniqueKeys: false, // We check for duplicates ourselves, to report both lines.
     prettyErrors: false,
     logLevel: "silent",
     lineCounter: lines,
@@ -134,12 +136,15 @@ export function unknownOption(name: string): string {
   return `unknown option ${shown(name)}`;
 }
 
-/** An option; a name in its list or mapping; an option below that name. */
+/** Addresses an option, optionally a name in its list or mapping, and optionally an option nested under that name. */
 export type OptionPath = readonly [option: string, name?: string, inner?: string];
-/** Where a sound file says something, for problems that only other files or the disk show. Null: it does not say that. */
+/**
+ * Returns the position of an option in a valid file, or null if it is not set. Used to report errors that are found
+ * after parsing.
+ */
 export type Locate = (...path: OptionPath) => ReturnType<Places> | null;
 
-/** @param known  the options of the file, among which are those below a name */
+/** Creates a `Locate` function for a parsed file. `known` must include the nested options. */
 export function locatorOf(
   values: Values<string>,
   known: ReadonlyMap<string, string>,
@@ -160,15 +165,16 @@ export function locatorOf(
   };
 }
 
-/** Words with which people switch an option off. */
+/** Returns true if `text` is a word that people commonly use to disable an option. */
 export function isOff(text: string): boolean {
   return /^(?:none|false|no|off|null|nil|~|disabled?|never|0)$/i.test(text);
 }
 
 /**
- * Doubts such a word where it is a name like any other, as it has been in earlier releases.
+ * Warns if an option is set to a word such as `off`, which is treated as an ordinary name for compatibility with
+ * earlier releases. Returns true if it warned.
  *
- * @param kind  what the option names
+ * @param kind  the kind of object that the option names, such as "file"
  */
 export function doubtOff<Option extends string>(
   values: Values<Option>,
@@ -183,10 +189,13 @@ export function doubtOff<Option extends string>(
   return true;
 }
 
-/** A name in a list, with its place in the file. */
+/** A name in a YAML list, with its offset in the file. */
 export type ListedName = { readonly text: string; readonly offset: number };
 
-/** Options with one value; null where it is missing or wrong, which is reported. And lists of names. */
+/**
+ * Returns typed accessors for options. The scalar accessors return null if the option is unset or invalid, and report
+ * invalid values.
+ */
 export function readersOf<Option extends string>(values: Values<Option>, report: Report) {
   const textAt = (option: Option): { readonly text: string; readonly offset: number } | null => {
     const value = values.get(option);
@@ -213,7 +222,7 @@ export function readersOf<Option extends string>(values: Values<Option>, report:
     report(value.offset, `${option} is ${shown(value.text)}`, parsed.detail);
     return null;
   };
-  /** An option without a value is an empty list. */
+  /** Reads a list of names. An option without a value is treated as an empty list. */
   const names = (option: Option): readonly ListedName[] => {
     const value = values.get(option);
     if (value === undefined || (isScalar(value.node) && value.node.value === "")) return [];
@@ -231,7 +240,10 @@ export function readersOf<Option extends string>(values: Values<Option>, report:
   return { textAt, bool, number, names };
 }
 
-/** An indented fence after the header of a block scalar (`|` or `>`) may be part of that value. */
+/**
+ * Reports pasted Markdown code fences. An indented fence after a block scalar header (`|` or `>`) may be part of the
+ * value, so it is allowed.
+ */
 function fenceProblems(file: string, text: string): readonly Problem[] {
   const lines = text.split("\n");
   const header = lines.findIndex((line) => /[:-] +[|>][\d+-]{0,2}(?:\s|$)/.test(line));
@@ -240,7 +252,10 @@ function fenceProblems(file: string, text: string): readonly Problem[] {
   );
 }
 
-/** In front of an option, between it and its value, and behind that: there YAML takes them for a part of the one or the other. */
+/**
+ * Reports unusual Unicode whitespace around an option name or value, which YAML would treat as part of that name or
+ * value.
+ */
 function strangeBlanks(file: string, text: string): readonly Problem[] {
   return text.split("\n").flatMap((line, index) => {
     const [, before = "", value = ""] = LINE.exec(line) ?? [];
@@ -256,7 +271,7 @@ const LINE = /^(\s*(?:-\s+)?(?:[\w-]+\s*:\s*)?)(.*)$/;
 
 type Reading = { readonly placeOf: Places; readonly report: Report; readonly example: string };
 
-/** The options of the mapping, or null when there is none. */
+/** Returns the options in the document's top-level mapping, or null if the document is not a mapping. */
 function readValues<Option extends string>(
   document: Document.Parsed | null,
   known: ReadonlyMap<string, Option>,
@@ -292,8 +307,10 @@ function readValues<Option extends string>(
   }
 
   /**
-   * @param depth  0 for the options themselves, more for those that they take from other mappings
-   * @param taken  each is taken in once: a second time it says nothing new
+   * Adds the options of `mapping` to `values`, following YAML merge keys.
+   *
+   * @param depth  0 for the mapping itself, greater for mappings that are merged into it
+   * @param taken  mappings that have already been merged; merging one again would add nothing
    */
   function readMapping<Name extends string>(
     mapping: Mapping,
@@ -316,7 +333,7 @@ function readValues<Option extends string>(
         report(keyOffset, unknownOption(name), adviceFor(name, names.values()));
         continue;
       }
-      // What is written here counts before what is taken in; of two spellings here, the one with `_`.
+      // An explicit option overrides a merged one. If both spellings are explicit, the one with `_` wins.
       if (values.has(option) && (depth > 0 || name.includes("-"))) continue;
       const { node, offset } = follow(value);
       const itemsOf = (): readonly Value[] =>
@@ -342,7 +359,7 @@ function readValues<Option extends string>(
     }));
   }
 
-  /** Each name of a mapping once, without notes. */
+  /** Returns the entries of a mapping. Reports duplicate names, and skips names that start with `_`. */
   function namesOf({ items }: Mapping) {
     const seen = new Map<string, number>();
     return items.flatMap(({ key, value }) => {
@@ -362,13 +379,14 @@ function readValues<Option extends string>(
         return [];
       }
       seen.set(name, keyOffset);
-      return name.startsWith("_") ? [] : [{ name, keyOffset, value }]; // room for notes, as in 0.6.12
+      // Names with a leading `_` are ignored, as in 0.6.12.
+      return name.startsWith("_") ? [] : [{ name, keyOffset, value }];
     });
   }
 }
 
 type Mapping = YAMLMap<Node, Node | null>;
-/** Takes in the options of another mapping, or of several: `<<: *NAME`. */
+/** The YAML merge key, which includes the options of other mappings: `<<: *NAME`. */
 const MERGE = "<<";
 
 function mappingsOf(value: Node | null, follow: (node: Node | null) => Value): readonly Mapping[] | null {
@@ -386,7 +404,7 @@ function adviceFor(name: string, options: Iterable<string>): string {
   return `did you mean ${near.option}?`;
 }
 
-/** Letters to insert, remove or change; names much longer than every option are just far away. */
+/** Returns the Levenshtein distance, or infinity if the lengths alone differ by more than `DISTANCE_MAX`. */
 function distanceOf(a: string, b: string): number {
   if (Math.abs(a.length - b.length) > DISTANCE_MAX) return Number.POSITIVE_INFINITY;
   let row = Array.from({ length: b.length + 1 }, (_, column) => column);

@@ -1,18 +1,21 @@
-/** How folders lie to each other, seen through links: what is written to one may end in another. */
+/**
+ * Determines whether two directories overlap once symlinks are resolved, so that a write to one could end up in the
+ * other.
+ */
 import { realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 
-/** Of the first to the second. */
+/** How the first directory relates to the second. The values are used verbatim in messages. */
 export type Overlap = "is" | "is inside" | "contains";
 
-/** @param one, other  as `truePath` gives them */
+/** Returns how two directories overlap, or null if they do not. Both paths must come from `truePath`. */
 export function overlapOf(one: string, other: string): Overlap | null {
   if (one === other) return "is";
   if (isBelow(one, other)) return "is inside";
   return isBelow(other, one) ? "contains" : null;
 }
 
-/** Without links, as far as there is something: a disk may be mounted later. */
+/** Resolves symlinks in the part of `path` that exists. The rest may be on a disk that is mounted later. */
 export function truePath(path: string): string {
   const whole = resolve(path);
   try {

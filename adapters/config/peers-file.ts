@@ -1,7 +1,9 @@
 /**
- * `peers.txt`: one host a line. 0.6.12 accepts letters, digits, `.`, `_` and `-` only; it reports and skips lines with IPv6,
- * HOST:PORT, services (`_ciruela._tcp.example.org`, by the SRV records of DNS), notes, commas, dashes, quotes or colours, which
- * this program accepts. An invalid line is skipped, and never stops the start.
+ * Parses `peers.txt`, which lists one host per line. An invalid line is skipped and never prevents start-up.
+ *
+ * Ciruela 0.6.12 accepts only letters, digits, `.`, `_` and `-`, and reports and skips other lines. We also accept IPv6
+ * addresses, HOST:PORT, DNS SRV names (`_ciruela._tcp.example.org`), comments, commas, list dashes, quotes and terminal
+ * colour codes.
  */
 import { isIP } from "node:net";
 import { isIPv6, isOddAddress, normalHost } from "../net/address.ts";
@@ -9,15 +11,15 @@ import { type Problem, shown, wholeFile } from "./problem.ts";
 import { fenceProblem } from "./text-file.ts";
 
 export type PeerEntry = {
-  /** The line as it is written: clients of 0.6.12 are told this text. */
+  /** The entry as the operator wrote it. This exact text is sent to 0.6.12 clients. */
   readonly text: string;
-  /** For the resolver: lower case, an IPv6 address without brackets. */
+  /** The host to resolve: in lower case, and without brackets if it is an IPv6 address. */
   readonly host: string;
-  /** Null: the port that this server listens on. */
+  /** Null means the same port that this server listens on. */
   readonly port: number | null;
 };
 
-export const PEER_ENTRIES_MAX = 10_000; // as many peers as the design is for
+export const PEER_ENTRIES_MAX = 10_000; // The largest cluster that the design supports.
 
 const NAME = /^[A-Za-z0-9._-]+$/;
 const NAME_AND_PORT = /^([A-Za-z0-9._-]+):(.*)$/;
@@ -55,7 +57,7 @@ export function parsePeers(
   return { peers, warnings };
 }
 
-/** Mostly one. No host has a comma, a quote or `#` in it. */
+/** Splits a line into hosts, usually just one. This is safe because a host never contains a comma, a quote or `#`. */
 function hostsOf(line: string): readonly string[] {
   const bare = line.replace(COLOURS, "").replace(/#.*/s, "");
   const items = bare.split(/[,;]/).map((item) => item.trim().replace(/^-\s+/, ""));
@@ -64,7 +66,7 @@ function hostsOf(line: string): readonly string[] {
 // eslint-disable-next-line no-control-regex
 const COLOURS = /\u001b\[[0-9;]*m/g;
 
-/** An entry, or what is wrong with the line. */
+/** Returns the parsed entry, or an error message. */
 function parsePeer(text: string): PeerEntry | string {
   if (isIPv6(text)) return { text, host: text.toLowerCase(), port: null };
   const brackets = BRACKETS.exec(text);
@@ -90,8 +92,9 @@ function withPort(text: string, host: string, port: string | null): PeerEntry | 
 }
 
 /**
- * Addresses to which no socket at `host` can send: one of IPv4 knows no IPv6, and one of IPv6 knows IPv4 only when it
- * listens everywhere. What names lead to is not looked at: they may have addresses of both kinds.
+ * Warns about peers that a socket bound to `host` cannot reach. An IPv4 socket cannot reach IPv6 addresses, and an IPv6
+ * socket reaches IPv4 addresses only if it is bound to `::`. Host names are not checked, because they may resolve to
+ * both families.
  */
 export function unreachedPeers(file: string, peers: readonly PeerEntry[], host: string): readonly Problem[] {
   const own = normalHost(host);

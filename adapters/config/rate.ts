@@ -1,8 +1,8 @@
-/** Bytes a second: `10MB`, `10M` and `10_000k` are the same, and `10MiB` is a little more. */
+/** Parses a bandwidth limit in bytes per second. `10MB`, `10M` and `10_000k` are equal, and `10MiB` is 1024-based. */
 import { type Result, accepted, refused } from "../../kernel/result.ts";
 import { parseSize } from "./size.ts";
 
-/** Three blocks a second: with less, servers give up waiting for each other. */
+/** Three blocks per second. At a lower rate, requests between servers would time out. */
 const RATE_MIN = 100_000;
 
 export type RateRefusal = "bad_rate";

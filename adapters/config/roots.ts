@@ -1,11 +1,14 @@
-/** Directories that cannot be used now. A server waits for them, since a disk may be mounted later. */
+/**
+ * Warns about base directories that are missing or inaccessible. The server starts anyway and waits for them, because a
+ * disk may be mounted later.
+ */
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
 import { errnoOf } from "../os-error.ts";
 import { type Folder, placeIn } from "./folder.ts";
 import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
 
-/** @param path  the configuration folder */
+/** Returns a warning for each unusable base directory. `path` is the configuration directory. */
 export function rootWarnings(
   path: string,
   { directories, places }: Pick<Folder, "directories" | "places">,
@@ -18,7 +21,7 @@ export function rootWarnings(
   });
 }
 
-function rootTrouble(root: string): readonly [what: string, mend: string] | null {
+function rootTrouble(root: string): readonly [what: string, remedy: string] | null {
   try {
     if (!statSync(root).isDirectory()) return ["not a directory", "specify a directory"];
     accessSync(root, constants.R_OK | constants.W_OK | constants.X_OK);
@@ -31,8 +34,8 @@ function rootTrouble(root: string): readonly [what: string, mend: string] | null
   }
 }
 
-/** Under systemd all is read-only besides what the unit names. */
-export function closedRoot(code: string): readonly [what: string, mend: string] {
+/** Describes an access error. EROFS is common under systemd, where paths that the unit does not list are read-only. */
+export function closedRoot(code: string): readonly [what: string, remedy: string] {
   if (code === "ENOENT") return ["no such directory", "create it; the server uses it as soon as it exists"];
   if (code === "EROFS")
     return ["read-only", "remount it read-write, or add it to ReadWritePaths= in the systemd unit"];

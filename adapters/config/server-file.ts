@@ -1,4 +1,4 @@
-/** `server.yaml`: settings of the server itself. Older releases and 0.6.12 do not read it. */
+/** Parses `server.yaml`, which holds server-wide settings. Ciruela 0.6.12 and our older releases ignore this file. */
 import { dirname } from "node:path";
 import { domainToASCII } from "node:url";
 import { DEFAULT_SETTINGS, type ServerSettings } from "../../kernel/config.ts";
@@ -19,7 +19,7 @@ import { IMAGE_OPTIONS, readImageSettings } from "./image-settings.ts";
 import { type Problem, shown } from "./problem.ts";
 import { parseRate } from "./rate.ts";
 
-/** `docs/reference/configuration.md` has them too. */
+/** Keep this list in sync with `docs/reference/configuration.md`. */
 export const SERVER_OPTIONS = [
   "zone",
   "upload-rate",
@@ -36,15 +36,15 @@ export const SERVER_OPTIONS = [
 const CERTIFICATE_OPTIONS = ["tls-certificate", "tls-key", "tls-authority"] as const;
 const KNOWN = spellingsOf(SERVER_OPTIONS);
 
-/** What the operator wants of TLS and of pages, besides the key of the cluster. */
+/** The TLS and HTTP settings of `server.yaml`. The cluster key is in a file of its own. */
 export type SecurityOptions = {
-  /** Null: what follows from the key, and from what the server was before. */
+  /** If null, the mode is derived from the cluster key and the server's previous mode. */
   readonly mode: WantedMode | null;
   readonly certificate: CertificateFiles | null;
-  /** Of proxies and aliases, under which pages answer, too. */
+  /** Extra host names, such as proxies and aliases, under which the status pages may be requested. */
   readonly pageNames: readonly string[];
 };
-/** Paths as they are written: relative ones begin at the configuration folder. */
+/** Paths as written in the file. Relative paths are resolved against the configuration directory. */
 export type CertificateFiles = {
   readonly certificate: string;
   readonly key: string;
@@ -111,7 +111,7 @@ function readSecurity(values: Values<Option>, { textAt, names }: Reader, report:
   return { mode: wanted, certificate: files, pageNames };
 }
 
-/** As the header `Host` has it: in lower case, and other letters than those of ASCII as punycode. */
+/** Normalises a name to the form used in the `Host` header: lower case, with non-ASCII letters in Punycode. */
 function pageNameOf(text: string, offset: number, report: Report): string {
   const name = /[/\\?#%]/.test(text) ? "" : domainToASCII(text).replace(/\.$/, "");
   if (name.length > 253 || !/^[\w-]+(\.[\w-]+)*$/.test(name)) {

@@ -1,4 +1,4 @@
-/** The command line of `ciruela-server`: the options of 0.6.12, and further ones. */
+/** Parses the command line of `ciruela-server`, which is a superset of the options of 0.6.12. */
 import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { isIP } from "node:net";
@@ -23,32 +23,34 @@ export type ServerOptions = {
   readonly cantal: boolean;
   readonly machineId: MachineId;
   readonly hostname: string;
-  /** File with a number of milliseconds that is added to the clock; for tests. */
+  /** For tests: a file that holds an offset in milliseconds to add to the wall clock. */
   readonly clockFile: string | null;
   readonly logMachineId: boolean;
   readonly aggressiveIndexGc: boolean;
-  /** Milliseconds from one reading of all images to the next. */
+  /** Interval between scrubs of all images, in milliseconds. */
   readonly scrubEvery: number;
-  /** Milliseconds for which a replaced or removed version stays whole for its readers. */
+  /** How long a replaced or removed version stays intact for its readers, in milliseconds. */
   readonly keepReplaced: number;
-  /** Check the configuration, print how it is understood, and exit. */
+  /** Validate the configuration, print a summary and exit. */
   readonly checkConfig: boolean;
-  /** Speak in plain, although this server has or had a key of the cluster. */
+  /** Disables encryption even though this server has, or once had, a cluster key. */
   readonly mode?: "open";
   readonly acceptUnlisted: boolean;
   readonly disableFeature: Features;
-  /** A file for a recording of the whole run. */
+  /** Path of a file in which to record every event of this process. */
   readonly record?: string;
 };
 
 export type CommandLine =
   | { readonly kind: "run"; readonly options: ServerOptions }
   | KeyCommand
-  /** For stdout; exit 0. */
+  /** Print `text` to stdout and exit with status 0. */
   | { readonly kind: "print"; readonly text: string }
-  /** `--check-config` without a machine id: the rest is checked, and the text for stderr stands for the verdict. */
+  /**
+   * `--check-config` without a machine ID: check everything else, then print `text` to stderr instead of the verdict.
+   */
   | { readonly kind: "check_rest"; readonly options: ServerOptions; readonly text: string }
-  /** For stderr. */
+  /** Print `text` to stderr and exit with the given error status. */
   | { readonly kind: "stop"; readonly text: string; readonly exit: typeof EXIT_USAGE | typeof EXIT_CONFIG };
 
 export const EXIT_USAGE = 64;
@@ -56,15 +58,15 @@ export const EXIT_CONFIG = 78;
 
 const PORT = 24_783;
 const WEEK_MS = 604_800_000;
-const SCRUB_MS_MIN = 1_000; // as often as anything is read at all
-const KEEP_REPLACED_MS = 60_000; // enough to read or copy most images, while a disk holds a version more
+const SCRUB_MS_MIN = 1_000; // Nothing else polls more often than this.
+const KEEP_REPLACED_MS = 60_000; // Long enough to read or copy most images, at the cost of one extra version on disk.
 const KEEP_REPLACED_MS_MIN = 2_000;
 const KEEP_REPLACED_MS_MAX = 86_400_000;
 const CONNECTIONS = 1_000;
-const CONNECTIONS_MAX = 1_000_000; // more than one process can hold open
+const CONNECTIONS_MAX = 1_000_000; // More than one process can keep open.
 const THREADS_MAX = 1_024;
 
-/** Version and machine id file, which tests replace. */
+/** Inputs from the environment that tests replace. */
 export type Surroundings = { readonly version: string; readonly machineIdFile: string };
 
 export function parseServerOptions(args: readonly string[], around: Surroundings): CommandLine {
@@ -95,7 +97,9 @@ export function parseServerOptions(args: readonly string[], around: Surroundings
   return { kind: "check_rest", options: { ...options, machineId: machineId("0".repeat(32)) }, text };
 }
 
-/** All options and commands, which `--help`, the completions and the manual show. */
+/**
+ * Defines all options and subcommands. `--help`, shell completions and the manual page are generated from the result.
+ */
 export function describeServer(
   version: string,
   write: (text: string) => void,
@@ -107,7 +111,7 @@ export function describeServer(
     .exitOverride()
     .configureOutput({
       writeOut: write,
-      writeErr: () => {}, // the error that is thrown says it
+      writeErr: () => {}, // The thrown error carries the same message.
     })
     .option("-c, --config-base-dir <dir>", "configuration directory", text("DIR"), "/etc/ciruela")
     .option("--db-dir <dir>", "database directory, which must exist", text("DIR"), "/var/lib/ciruela")
@@ -182,8 +186,8 @@ export function describeServer(
     .helpOption("-h, --help", "print this help")
     .addHelpText("after", FOLDER)
     .helpCommand(false)
-    .enablePositionalOptions() // those of a command may have the name of one of the server
-    .action(() => {}); // without a command the server runs
+    .enablePositionalOptions() // A subcommand's option may share a name with a server option.
+    .action(() => {}); // With no subcommand, the server itself runs.
   addExamples(program, EXAMPLES);
   describeKeyCommands(program, text, chosen);
   return program;
@@ -232,7 +236,7 @@ type Parsed = Omit<ServerOptions, "machineId" | "hostname"> & {
   readonly overrideClock?: string;
 };
 
-/** 32 hex digits and at most one byte more, as 0.6.12 takes them; null for anything else. */
+/** Reads a machine ID as 0.6.12 does: 32 hex digits and at most one more byte. Returns null for any other content. */
 function readMachineId(file: string): MachineId | { readonly code: string } | null {
   try {
     const found = readFileSync(file, "latin1");
@@ -273,7 +277,7 @@ function onlyOpen(value: string): "open" {
   throw new InvalidArgumentError(`${shown(value)} is not allowed: the only value is open.${mend}`);
 }
 
-/** In milliseconds, from a second on. */
+/** Parses a duration of at least one second, and returns milliseconds. */
 function duration(value: string): number {
   const parsed = parseDuration(value);
   if (!parsed.ok) throw new InvalidArgumentError(`${shown(value)} is not a duration: ${parsed.detail}.`);

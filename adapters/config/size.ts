@@ -1,4 +1,7 @@
-/** Integers as quire reads them: `_` between digits, 0x 0o 0b, and k M G (1000-based) or ki Mi Gi (1024-based). */
+/**
+ * Parses integers as quire, the YAML library of 0.6.12, does: `_` between digits, the prefixes 0x, 0o and 0b, and the
+ * suffixes k, M, G (powers of 1000) or ki, Mi, Gi (powers of 1024).
+ */
 import { type Result, accepted, refused } from "../../kernel/result.ts";
 
 const FACTORS: ReadonlyMap<string, bigint> = new Map([
@@ -11,7 +14,7 @@ const FACTORS: ReadonlyMap<string, bigint> = new Map([
   ["Gi", 1_073_741_824n],
 ]);
 const SIZE = /^\+?(0x[0-9A-Fa-f_]+|0o[0-7_]+|0b[01_]+|[0-9][0-9_]*)(ki|Mi|Gi|k|M|G)?$/;
-const LENGTH_MAX = 80; // 53 binary digits with separators
+const LENGTH_MAX = 80; // Enough for 53 binary digits with separators.
 
 export type SizeRefusal = "bad_integer";
 

@@ -1,4 +1,7 @@
-/** Reads a file that an operator wrote: a plain file of bounded size, without ever waiting for a writer; and its text. */
+/**
+ * Reads and decodes files that an operator has written. Only regular files of limited size are accepted, and opening
+ * one never blocks, even if it turns out to be a FIFO.
+ */
 import { constants, fstatSync, lstatSync, openSync, readdirSync, readSync, realpathSync } from "node:fs";
 import { join, sep } from "node:path";
 import { compareText, isMarkdownFence, linesOf, MARKDOWN_FENCE, utf8Decode } from "../../kernel/text.ts";
@@ -10,11 +13,13 @@ export type ReadFile =
   | { readonly kind: "missing" }
   | { readonly kind: "wrong"; readonly what: string; readonly mend: string };
 
-export const FILE_BYTES_MAX = 1024 * 1024; // a thousand times a usual one
+export const FILE_BYTES_MAX = 1024 * 1024; // About a thousand times the size of a typical file.
 
 /**
- * @param inside  the file may be a link, but only to what lies in this folder: mounted secrets are made of such
- *                links, and no other link can make the program read or show what its folder does not hold
+ * Reads a whole file.
+ *
+ * @param inside if set, the file may be a symlink only to a target inside this directory. Mounted secrets consist of
+ *   such links, and any other link could make us read or disclose an unrelated file.
  */
 export function readTextFile(path: string, inside: string | null = null): ReadFile {
   let fd: number;
@@ -40,7 +45,7 @@ export function readTextFile(path: string, inside: string | null = null): ReadFi
     if (stat.size > FILE_BYTES_MAX) {
       return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, mend: "reduce its size" };
     }
-    // A file that has grown meanwhile, or whose size the system does not tell, needs the second room.
+    // Retry with the largest buffer if the file has grown, or if `stat` does not report its real size.
     let bytes = readUpTo(fd, stat.size + 1);
     if (bytes.length > stat.size) bytes = readUpTo(fd, FILE_BYTES_MAX + 1);
     if (bytes.length > FILE_BYTES_MAX) {
@@ -54,7 +59,7 @@ export function readTextFile(path: string, inside: string | null = null): ReadFi
   }
 }
 
-/** Names in a folder, sorted; null when there is no such folder. */
+/** Returns the sorted names in a directory, or null if the directory does not exist. */
 export function namesIn(folder: string, problems: Problem[]): readonly string[] | null {
   let raw: readonly Buffer[];
   try {
@@ -88,26 +93,26 @@ function readUpTo(fd: number, room: number): Buffer {
   }
 }
 
-/** The text of a file, without a byte-order mark, or what is wrong with its bytes. `linesOf` has its lines. */
+/** Decodes a file as UTF-8 and strips the byte-order mark. Returns a problem if the encoding is invalid. */
 export function decodeText(file: string, bytes: Uint8Array): string | Problem {
   const foreign = foreignEncoding(file, bytes);
   if (foreign !== null) return foreign;
   const text = utf8Decode(bytes);
   if (text !== null) return text.replace(/^\ufeff/, "");
-  // In Latin-1 every byte is a character, and the ends of lines are those of UTF-8.
+  // Find the invalid line by splitting as Latin-1, which keeps every byte and has the same line endings as UTF-8.
   const lines = linesOf(Buffer.from(bytes).toString("latin1"));
   const at = lines.findIndex((line) => utf8Decode(Buffer.from(line, "latin1")) === null);
   return { file, line: at + 1, col: 1, what: "the line is not valid UTF-8", mend: "save the file as UTF-8" };
 }
 
-/** A file whose bytes are no letters at all: what is left for one that may have comments in any encoding. */
+/** Rejects UTF-16 and binary files. This weaker check is for files whose comments may be in any encoding. */
 export function foreignEncoding(file: string, bytes: Uint8Array): Problem | null {
   const wide = wideEncoding(file, bytes);
   if (wide !== null || !bytes.includes(0)) return wide;
   return wholeFile(file, "a binary file (it contains NUL bytes)", "replace it with a text file");
 }
 
-/** The problem of a file that was saved as UTF-16. */
+/** Returns a problem if the file was saved as UTF-16. */
 export function wideEncoding(file: string, bytes: Uint8Array): Problem | null {
   const [first = 1, second = 1] = bytes;
   const mark = first * 256 + second;
@@ -116,7 +121,7 @@ export function wideEncoding(file: string, bytes: Uint8Array): Problem | null {
   return wholeFile(file, "encoded as UTF-16 (which Windows calls Unicode), not UTF-8", mend);
 }
 
-/** UTF-16 without a mark: every letter of Latin languages has a zero beside it, always on the same side. */
+/** Detects UTF-16 without a byte-order mark: Latin text then has zero bytes at only even or only odd offsets. */
 function hasZerosBetween(bytes: Uint8Array): boolean {
   const zeros = [0, 0];
   for (const [at, byte] of bytes.entries()) if (byte === 0) zeros[at % 2] = (zeros[at % 2] ?? 0) + 1;
@@ -124,18 +129,18 @@ function hasZerosBetween(bytes: Uint8Array): boolean {
   return bytes.length % 2 === 0 && Math.min(even, odd) === 0 && Math.max(even, odd) > bytes.length / 4;
 }
 
-/** The problem of a line that is a Markdown code fence; null for any other line. */
+/** Returns a problem if the line is a Markdown code fence, and null otherwise. */
 export function fenceProblem(file: string, line: number, text: string): Problem | null {
   return isMarkdownFence(text) ? { file, line, col: text.search(/\S/) + 1, ...MARKDOWN_FENCE } : null;
 }
 
-/** Blanks that web pages and word processors put in, and that separate nothing: they look like a space, and are letters. */
+/** Characters pasted from web pages and word processors that look like a space but do not separate words. */
 const STRANGE_BLANK = /[\u00a0\u1680\u2000-\u200b\u202f\u205f\u2060\u3000\ufeff]/;
 
 /**
- * The first such blank in a piece of a line, by its name.
+ * Reports the first unusual whitespace character in `piece`, with its code point.
  *
- * @param offset  where in the line the piece begins, from 0
+ * @param offset  the zero-based position of `piece` in its line
  */
 export function strangeBlank(file: string, line: number, offset: number, piece: string): Problem | null {
   const at = piece.search(STRANGE_BLANK);

@@ -1,6 +1,9 @@
 /**
- * `page-tokens.txt` in the configuration folder: a line `NAME KIND DIGEST` for each named page token. It has no secret. A wrong line
- * or an unreadable file opens nothing, so a token ends with its line whatever else is wrong.
+ * Reads `page-tokens.txt` in the configuration directory, which has a line `NAME KIND DIGEST` for each named status
+ * page token. The file contains no secrets.
+ *
+ * It fails closed: an invalid line or an unreadable file grants no access. Removing a line therefore always revokes its
+ * token, whatever else is wrong with the file.
  */
 import { join } from "node:path";
 import { linesOf } from "../../kernel/text.ts";
@@ -14,7 +17,7 @@ const DIGEST = /^SHA256:[A-Za-z0-9+/]{43}$/;
 
 export type Tokens = { readonly tokens: readonly NamedToken[]; readonly problems: readonly Problem[] };
 
-/** Without a file there are neither tokens nor problems. */
+/** Reads the named tokens. A missing file yields no tokens and is not an error. */
 export function readTokens(folder: string): Tokens {
   const file = join(folder, PAGE_TOKENS);
   const read = readTextFile(file, folder);
@@ -28,7 +31,7 @@ export function readTokens(folder: string): Tokens {
     const kind = TOKEN_KINDS.find((each) => each === word);
     if (TOKEN_NAME.test(name) && kind !== undefined && DIGEST.test(digest) && rest.length === 0)
       tokens.push({ name, kind, digest });
-    // The line is not shown: it may have the token itself.
+    // Do not quote the invalid line, because it may contain the token itself.
     else
       problems.push(
         fenceProblem(file, at + 1, line) ?? { ...wholeFile(file, WRONG_LINE, REMEDY), line: at + 1 },

@@ -1,6 +1,7 @@
 /**
- * Files that were meant for the server and have a name or a place that it does not read: `server.yml`, `cluster.key.txt`, `Master.key`.
- * They are named, and never opened. Hidden files and copies such as `*.bak`, `*.old` and `*~` are meant to lie there unread.
+ * Warns about files that were probably meant for the server but are ignored because of their name or location, such as
+ * `server.yml`, `cluster.key.txt` or `Master.key`. We look only at names and never open these files. Hidden files and
+ * backups (`*.bak`, `*.old`, `*~`) are ignored on purpose and get no warning.
  */
 import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -13,8 +14,10 @@ import { PAGE_TOKENS } from "./tokens-file.ts";
 
 const SETTINGS = "ya?ml|conf|cfg|config|ini|json|toml";
 
-/** What the configuration folder may hold, each with the names that mean it, as `plainName` gives them. */
-const FILES: readonly (readonly [name: string, meant: RegExp])[] = [
+/**
+ * Each file that the server reads, with a pattern for likely misspellings of its name (as normalised by `plainName`).
+ */
+const FILES: readonly (readonly [name: string, pattern: RegExp])[] = [
   ["server.yaml", new RegExp(`^(ciruela-)?servers?([.-](${SETTINGS}))+$|^server$`)],
   ["peers.txt", new RegExp(`^peers?([.-](txt|text|list|lst|csv|${SETTINGS}))*$`)],
   [CLUSTER_KEY, /^cluster[.-]?(keys?|secret)(\.key)?$/],
@@ -24,7 +27,7 @@ const FILES: readonly (readonly [name: string, meant: RegExp])[] = [
   ],
   [MASTER, /^masters?([.-]?(keys?|pub))*$|^authorized-keys$/],
 ];
-const FOLDERS: readonly (readonly [name: string, meant: RegExp])[] = [
+const FOLDERS: readonly (readonly [name: string, pattern: RegExp])[] = [
   ["configs", /^conf(igs?)?(\.d)?$/],
   ["keys", /^(upload-)?keys?(\.d)?$/],
   [RETIRED, /^retired([.-]?keys?)?(\.d)?$/],
@@ -33,7 +36,7 @@ const YAML = /\.ya?ml$/;
 const OF_SETTINGS = new RegExp(`(\\.(${SETTINGS}))+$`);
 const OF_KEYS = /(\.(keys?|pub))+$/;
 
-/** In the configuration folder `path`, and in its `configs/`. */
+/** Warns about misnamed files in the configuration directory `path` and in `configs/`. */
 export function unreadFiles(path: string, directories: readonly DirectoryConfig[]): readonly Problem[] {
   const lists = new Set(directories.map(({ keepListFile }) => keepListFile));
   return [
@@ -42,7 +45,7 @@ export function unreadFiles(path: string, directories: readonly DirectoryConfig[
   ].filter(({ file }) => !lists.has(resolve(file)));
 }
 
-/** In its `keys/` and `retired-keys/`. */
+/** Warns about misnamed files in `keys/` and `retired-keys/`. */
 export function unreadKeys(path: string, directories: readonly DirectoryConfig[]): readonly Problem[] {
   const keyNames = keyNamesOf(directories);
   return [
@@ -51,14 +54,14 @@ export function unreadKeys(path: string, directories: readonly DirectoryConfig[]
   ];
 }
 
-/** The names of all key files that a directory refers to. */
+/** Returns the names of all key files that any base directory refers to. */
 export function keyNamesOf(directories: readonly DirectoryConfig[]): ReadonlySet<string> {
   return new Set(
     directories.flatMap(({ uploadKeys, downloadKeys = [] }) => [...uploadKeys, ...downloadKeys]),
   );
 }
 
-/** @param adviceFor  null: nothing is wrong with this name */
+/** Returns a warning for each file in `folder` for which `adviceFor` returns a remedy instead of null. */
 function ignoredIn(folder: string, adviceFor: (name: string) => string | null): readonly Problem[] {
   return (namesIn(folder, []) ?? []).flatMap((name) => {
     const advice = name.startsWith(".") ? null : adviceFor(name);
@@ -70,7 +73,8 @@ function adviceAtTop(path: string, name: string): string | null {
   if ([...FILES, ...FOLDERS].some(([each]) => each === name)) return null;
   const plain = plainName(name);
   const isFolder = isFolderAt(join(path, name));
-  // Beside the key such a file has its fingerprint, or a certificate.
+  // If `cluster.key` exists, `cluster.pem` or `cluster.pub` is probably a certificate or fingerprint, not a misnamed
+  // key.
   const isKey = !isFolder && /^cluster(\.pem|\.pub)?$/.test(plain) && !existsSync(join(path, CLUSTER_KEY));
   const meant = isKey ? CLUSTER_KEY : meantBy(plain, isFolder ? FOLDERS : FILES);
   if (meant !== null)
@@ -88,7 +92,7 @@ function adviceInConfigs(name: string, hasDirectories: boolean): string | null {
   const plain = plainName(name);
   const meant = meantBy(plain, FILES);
   if (meant !== null) return above(meant);
-  // Notes and keep lists may have any name, so one without an ending counts only where nothing else is served.
+  // Notes and keep lists may have any name, so warn about a file without an extension only if nothing is configured.
   const isBare = !hasDirectories && /^(?!readme|notes)[a-z0-9-]+$/.test(plain);
   return OF_SETTINGS.test(plain) || isBare
     ? `only *.yaml files are read: rename it to ${stemOf(name)}.yaml`
@@ -100,7 +104,7 @@ function adviceInKeys(name: string, keyNames: ReadonlySet<string>): string | nul
   if (name.endsWith(KEY_END) && keyNames.has(name.slice(0, -KEY_END.length))) return null;
   const meant = keyNames.has(stem) ? null : meantBy(plainName(name), FILES);
   if (meant !== null) return above(meant);
-  // Servers may share the folder, and serve different directories: a key that none of these names is no mistake.
+  // An unused key is not a mistake, because servers with different base directories may share `keys/`.
   if (name.endsWith(KEY_END)) return nearKey(stem, keyNames);
   return otherEnding(name, keyNames);
 }
@@ -137,7 +141,10 @@ function meantBy(plain: string, names: typeof FILES): string | null {
   return names.find(([, meant]) => meant.test(plain))?.[0] ?? null;
 }
 
-/** In lower case, with `-` between words, and without what editors and browsers add: `.txt`, ` (1)`, blanks and dots at the end. */
+/**
+ * Normalises a file name: lower case, `-` between words, and no `.txt`, ` (1)` or trailing blanks and dots that editors
+ * add.
+ */
 function plainName(name: string): string {
   return name
     .toLowerCase()

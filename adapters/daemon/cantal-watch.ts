@@ -1,6 +1,7 @@
 /**
- * Asks the cantal of this machine for peers, in place of `peers.txt`. One that has just started knows no peers yet, so those
- * that it named before stay for ten minutes; a question without an answer changes nothing.
+ * Polls the local cantal monitoring agent for peers, as an alternative to `peers.txt`. A cantal that has just restarted
+ * knows no peers yet, so we keep the peers that it listed earlier for ten minutes. A failed request leaves the peer
+ * list unchanged.
  */
 import type { NameTrouble } from "../../kernel/event.ts";
 import type { Address, MonoMs } from "../../kernel/ids.ts";
@@ -9,14 +10,14 @@ import { parseCantalPeers } from "../config/cantal.ts";
 import { PEER_ENTRIES_MAX } from "../config/peers-file.ts";
 import type { Pages } from "../port.ts";
 
-const AGAIN_MS = 5_000; // 0.6.12's
-const SILENT_MAX = 3; // answers that may be missing before the operator is told
+const AGAIN_MS = 5_000; // The same interval as in 0.6.12.
+const SILENT_MAX = 3; // Consecutive failed polls before we report a problem.
 const CANTAL = "127.0.0.1:22682" as Address;
 const PATH = "/all_peers.json";
 
 export type CantalWatchOptions = {
   readonly pages: Pages;
-  /** Of this server: peers are at the same. */
+  /** This server's port. Peers are assumed to listen on the same port. */
   readonly port: number;
   readonly resolved: (news: PeerNews) => void;
   readonly mono: () => number;

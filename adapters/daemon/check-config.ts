@@ -1,6 +1,7 @@
 /**
- * `--check-config`: a line for each directory, key and peer as the server understands them, and a last one that says `sound`,
- * or names what will not work although the server starts.
+ * Implements `--check-config`. Prints a line for each directory, key and peer as the server understands them. The last
+ * line says `sound` if the configuration is valid, or lists the things that will not work even though the server
+ * starts.
  */
 import { X509Certificate } from "node:crypto";
 import { accessSync, constants, statSync } from "node:fs";
@@ -21,9 +22,9 @@ import type { Trusted } from "../trust/keyring.ts";
 import { printFingerprint } from "../keys/public.ts";
 
 export type Checked = {
-  /** For standard output. */
+  /** The summary, for stdout. */
   readonly lines: readonly string[];
-  /** For standard error: with the place and how to fix it. */
+  /** Problems with their positions and remedies, for stderr. */
   readonly problems: readonly Problem[];
 };
 
@@ -34,7 +35,7 @@ export type CheckedStart = {
   readonly trusted: Trusted;
 };
 
-/** @param problems  what the files have shown already */
+/** Builds the report. `problems` are the warnings that loading the files has already produced. */
 export function checkConfig(
   path: string,
   { directories, keys, peers, settings }: Folder,
@@ -105,7 +106,7 @@ function shortly({ file, line, what }: Problem): string {
   return `${basename(file)}${line > 1 ? `:${line}` : ""}: ${what}`;
 }
 
-/** A single server needs no list of others. */
+/** Returns true for the warning about a missing `peers.txt`, which a standalone server does not need. */
 function isAlone(path: string, { file, what }: Problem): boolean {
   return file === join(path, "peers.txt") && what === "no such file";
 }
@@ -168,7 +169,7 @@ function printMs(ms: number): string {
   const [size, unit] = UNITS.find(([each]) => ms >= each && ms % each === 0) ?? [1, "ms"];
   const count = ms / size;
   const [larger = size] = UNITS.find(([each]) => ms >= each) ?? [];
-  // "1 month 2 d", not the number of its seconds.
+  // Prefer two units, such as "1 month 2 d", to a large number of seconds.
   if (count >= 1_000 && size < DAY_MS && larger > size)
     return `${printMs(ms - (ms % larger))} ${printMs(ms % larger)}`;
   return `${count} ${unit.replace("(s)", count === 1 ? "" : "s")}`;
@@ -196,7 +197,10 @@ function linesOfKeys(
   ];
 }
 
-/** The keys above are those of a server that starts now. */
+/**
+ * Explains that a running server may have other keys than those listed, because it keeps an invalid file's previous
+ * keys.
+ */
 function linesOfWrongKeys(path: string): readonly string[] {
   return Array.from(
     new Set(readKeyFiles(path).problems.map(({ file }) => relative(path, file))),
@@ -205,7 +209,7 @@ function linesOfWrongKeys(path: string): readonly string[] {
   );
 }
 
-/** Keys that may write now: of `master.key`, or of a name. */
+/** Returns the keys that may upload now from `keys/NAME.key`, or from `master.key` if `name` is null. */
 function uploadersOf(
   { master, named, ending }: KeyRing,
   name: string | null,
@@ -221,7 +225,10 @@ function nobodyUploads(path: string, key: string): Problem {
   return wholeFile(join(path, "configs", `${key}.yaml`), "no key is allowed to deploy here", mend);
 }
 
-/** The server itself refuses to start there; a check may be made before the folder is. */
+/**
+ * Checks the database directory. An error here stops a real start, but is only a warning since the check may precede
+ * its creation.
+ */
 function databaseTrouble(dbDir: string): readonly Problem[] {
   const mend =
     "create it and make the server's user its owner, or specify another directory with --db-dir DIR";

@@ -1,26 +1,26 @@
 /**
- * A wall clock that steps when a file says so: tests of what wrong clocks do to real servers have no other, because a
- * time namespace of Linux has no wall clock of its own.
+ * Implements `--override-clock`: a wall clock whose offset is read from a file. Tests need it to give real servers a
+ * wrong clock, because Linux time namespaces do not virtualise the wall clock.
  */
 import { readFileSync } from "node:fs";
 
 const AGAIN_MS = 200;
 
 /**
- * Milliseconds since 1970, as the file has them until the process ends.
+ * Returns a clock in milliseconds since the Unix epoch. The file is polled until the process exits.
  *
- * @param file  one whole number: so many milliseconds are added to the clock of this machine
+ * @param file  holds one integer, the number of milliseconds to add to the system clock
  */
 export function clockOf(file: string): () => number {
   let offsetMs = readOffset(file) ?? 0;
   const timer = setInterval(() => {
-    offsetMs = readOffset(file) ?? offsetMs; // half written, or gone for a moment
+    offsetMs = readOffset(file) ?? offsetMs; // The file may be half written or briefly missing.
   }, AGAIN_MS);
   timer.unref();
   return () => Date.now() + offsetMs;
 }
 
-/** Null for a file that is not there or is no such number. */
+/** Returns the offset in milliseconds, or null if the file is missing or does not hold an integer. */
 export function readOffset(file: string): number | null {
   try {
     const found = /^(-?\d{1,14})\n?$/.exec(readFileSync(file, "latin1"))?.[1];

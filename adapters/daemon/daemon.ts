@@ -1,4 +1,7 @@
-/** The daemon as a process: a node of this kernel in a server, signals, and exit codes. */
+/**
+ * Runs the server as a process: creates the kernel node, connects it to the I/O adapters (`serve.ts`), handles signals
+ * and crashes, and chooses the exit status.
+ */
 import { randomBytes } from "node:crypto";
 import { availableParallelism, hostname } from "node:os";
 import { join } from "node:path";
@@ -23,15 +26,15 @@ import { guardLock } from "./database-folder.ts";
 import { createServiceManager } from "./service-manager.ts";
 import type { OnHangup } from "./signals.ts";
 
-/** sysexits(3); `docs/reference/cli.md` has the whole table. */
+/** Exit statuses from sysexits(3). `docs/reference/cli.md` has the full table. */
 export const EXIT = { ok: 0, usage: 64, software: 70, io: 74, tryAgain: 75, config: 78 } as const;
 
 const STDERR = 2;
-const UMASK = 0o022; // trees are made for others to read
-const THREADS_MIN = 2; // one for what is short, one for what takes long
+const UMASK = 0o022; // Deployed files must be readable by other users.
+const THREADS_MIN = 2; // One thread for short requests and one for long ones.
 /**
- * V8 counts received bytes as garbage of a small heap, and looks through all of it for each 25 MB. Growing by so much more
- * saves a tenth of the processor and costs 10 MiB of memory; beyond that little is saved.
+ * V8 counts received buffers against its small heap, and would run a full collection for every 25 MB. Letting the heap
+ * grow by this much saves a tenth of the CPU time and costs 10 MiB of memory. Larger values save little more.
  */
 const HEAP_GROWTH = "--heap-growing-percent=250";
 
@@ -39,27 +42,27 @@ export type DaemonSettings = {
   readonly config: Config;
   readonly host: string;
   readonly db: RootName;
-  /** At most; fewer on a machine with few processors. */
+  /** Maximum number of storage threads. A machine with few CPUs uses fewer. */
   readonly diskThreads: number;
   readonly connectionsMax: number;
   readonly cantal: boolean;
-  /** Milliseconds since 1970. */
+  /** Returns the wall-clock time in milliseconds since the Unix epoch. */
   readonly wall: () => number;
   readonly version: string;
   readonly logMachineId: boolean;
-  /** What is odd in the configuration and stops nothing. */
+  /** Non-fatal configuration warnings to log at start-up. */
   readonly warnings: readonly string[];
-  /** Follows the files. */
+  /** The current cluster keys and certificate, updated when their files change. */
   readonly keyring: Keyring;
-  /** Of `server.yaml`, as it was loaded last. */
+  /** Returns `page-names` from the most recently loaded `server.yaml`. */
   readonly pageNames: () => readonly string[];
   readonly files: LiveFolder;
   readonly onHangup: OnHangup;
-  /** A file for a recording of the whole run. */
+  /** Path of a file in which to record every event of this process, or null. */
   readonly recordFile: string | null;
 };
 
-/** Runs until it is told to stop; the exit code. Ends the process by itself at a bug. */
+/** Runs the server until it stops, and returns the exit status. An uncaught exception exits the process directly. */
 export async function runDaemon(settings: DaemonSettings): Promise<number> {
   const { config, version, wall } = settings;
   process.umask(UMASK);
@@ -77,12 +80,12 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
     log.trace("crashed", { error: error.message, at, ...recording?.crashed({ error: error.message, at }) });
     process.exit(EXIT.software);
   });
-  // A signal that comes before the server is there is kept for it.
+  // Remember a stop signal that arrives before the server exists, and apply it afterwards.
   let stopAsked = false;
   let server: Server | null = null;
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
     process.on(signal, () => {
-      if (stopAsked) process.exit(EXIT.ok); // the second one is impatience; recovery is made for that
+      if (stopAsked) process.exit(EXIT.ok); // A second signal exits at once; crash recovery makes that safe.
       stopAsked = true;
       server?.stop();
     });
@@ -174,7 +177,7 @@ function exitCodeOf(ending: Ending): number {
 }
 
 function threadsFor(most: number): number {
-  // More than processors only wait for each other: a block is digested on one.
+  // Block hashing is CPU-bound, so more threads than CPUs would only wait for each other.
   return Math.min(most, Math.max(THREADS_MIN, availableParallelism()));
 }
 
@@ -191,7 +194,7 @@ function adviceOf(errno: string): string {
   }
 }
 
-/** The first place in our own code. */
+/** Returns the topmost stack frame that refers to a source file, without the installation path. */
 function whereOf(error: Error): string {
   const line = error.stack?.split("\n").find((each) => /\((file|\/)|at (file|\/)/.test(each)) ?? "";
   return line

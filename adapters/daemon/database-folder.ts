@@ -1,21 +1,24 @@
-/** The database folder before a start: if the server once ran as root, root owns folders in it; other users must not reach its lock. */
+/**
+ * Checks the permissions of the database directory before start-up. If the server once ran as root, root owns some of
+ * its subdirectories. Other users must also be kept away from the lock file.
+ */
 import { accessSync, constants, fchmodSync, fstatSync, openSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { type Problem, wholeFile } from "../config/problem.ts";
 import { openat } from "../disk/libc.ts";
 import { closeQuietly, errnoOf, osErrorName } from "../os-error.ts";
 
-/** By name, since a file system of its own also has a `lost+found`. */
+/** The subdirectories to check. We list them by name because a dedicated file system also has a `lost+found`. */
 const FOLDERS = ["indexes", "signatures"];
-const LOCK = "lock"; // opened for writing as it is; other files are replaced
+const LOCK = "lock"; // The only file that is opened for writing in place; others are replaced.
 const LOCK_MODE = 0o600;
 const HOLD = constants.O_RDONLY | constants.O_DIRECTORY;
 
 /**
- * The first place in which this program may not write, or none. A read-only or failing disk is not reported here: the start
- * reports it, and is tried again.
+ * Reports the first path in the database that this process has no permission to write. A read-only or failing disk is
+ * not reported here: start-up reports it, and is then retried.
  *
- * @param path  a folder that is there
+ * @param path  an existing directory
  */
 export function databaseProblems(path: string): readonly Problem[] {
   const barred = isBarred(path) ? path : barredBelow(path);
@@ -25,8 +28,9 @@ export function databaseProblems(path: string): readonly Problem[] {
 }
 
 /**
- * Makes the lock, or takes an existing one away from other users: a user who can open it, if only for reading, can hold it and keep
- * the server from starting. What goes wrong here is reported by the start, which opens the lock again.
+ * Creates the lock file, or makes an existing one private. Any user who can open it, even read-only, could hold the
+ * lock and keep the server from starting. Errors are ignored here, because start-up opens the lock again and reports
+ * them.
  */
 export function guardLock(path: string): void {
   const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | constants.O_NONBLOCK;
@@ -40,7 +44,7 @@ export function guardLock(path: string): void {
   );
 }
 
-/** No link in a database is followed: its directories are opened one by one, and a name is looked up in them. */
+/** Finds an unwritable entry in the database. Opens one directory at a time so that it never follows a symlink. */
 function barredBelow(path: string): string | null {
   const own = usingOpened(
     () => openSync(path, HOLD),
@@ -63,7 +67,7 @@ function barredIn(top: number, name: string): string | null {
   );
 }
 
-/** Null when the directory is not there yet, or the disk says no: then the start tells it. */
+/** Calls `use` with an open descriptor. Returns null on any operating system error, which start-up reports later. */
 function usingOpened(open: () => number, use: (directory: number) => string | null): string | null {
   let directory: number | null = null;
   try {

@@ -1,11 +1,12 @@
 /**
- * Calls when files may have changed: every few seconds in any case, because notices get lost (network file systems,
- * mounted secrets that are swapped by a link), and at once where the system gives notice.
+ * Calls back whenever files may have changed: shortly after a file system notification, and every few seconds in any
+ * case. Polling is needed because notifications get lost on network file systems, and for mounted secrets that are
+ * swapped by a symlink.
  */
 import { type FSWatcher, watch } from "node:fs";
 
 const AGAIN_MS = 5_000;
-const SETTLE_MS = 100; // an editor writes, renames and changes the mode
+const SETTLE_MS = 100; // An editor's write, rename and chmod should trigger one callback.
 
 export type FileWatch = { close(): void };
 
@@ -30,7 +31,7 @@ export function createFileWatch(folders: readonly string[], look: () => void): F
       watcher.on("error", () => watcher.close());
       watchers.push(watcher);
     } catch {
-      // Not there, or no more watches to be had: the timer looks anyway.
+      // The directory is missing or the inotify limit is reached. Polling still covers it.
     }
   }
 

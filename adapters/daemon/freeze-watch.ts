@@ -1,22 +1,28 @@
 /**
- * Finds frozen file systems while the server writes nothing. Linux has no question for that, but it lets the removal of a folder
- * wait until the thaw, before it even looks for the name. So `rmdir` is started for a folder that does not exist: that changes nothing,
- * and wakes no disk that sleeps. No signal ends such a wait, so a call in this process would keep the server from stopping.
+ * Detects frozen file systems while the server is not writing. Linux has no call that reports a freeze, but `rmdir`
+ * blocks until the thaw before it even looks up the name. We therefore run `rmdir` on a directory that does not exist,
+ * which changes nothing and does not wake a sleeping disk.
+ *
+ * The probe must run in a child process. No signal interrupts that wait, so a call in this process would keep the
+ * server from stopping.
  */
 import { spawn } from "node:child_process";
 
-/** Stages have a tag behind their name. */
+/** A name that never exists, because a real stage has a tag after its name (`.tmp.NAME.TAG`). */
 const NO_FOLDER = ".tmp.none";
 const AGAIN_MS = 30_000;
-/** A snapshot takes less. */
+/** Longer than the brief freeze that taking a snapshot causes. */
 const FROZEN_MS = 60_000;
 
 export type FreezeWatch = {
-  /** Whether a try on this device has waited for long. Begins the next one in this folder when it is due. */
+  /**
+   * Returns true if a probe of this device has been blocked for `FROZEN_MS`. Starts the next probe in `folder` when it
+   * is due.
+   */
   isFrozen(device: string, folder: string): boolean;
 };
 
-/** @param tryWriting  calls back when the system has answered, whatever it has said */
+/** Creates the detector. `tryWriting` must call back when its system call returns, whether or not it succeeded. */
 export function createFreezeWatch(mono: () => number, tryWriting = removeNothing): FreezeWatch {
   const tries = new Map<string, { readonly at: number; isWaiting: boolean }>();
   return {
@@ -33,7 +39,10 @@ export function createFreezeWatch(mono: () => number, tryWriting = removeNothing
   };
 }
 
-/** Without the program, as in the container image, a frozen disk is noticed at the next write. */
+/**
+ * Runs the `rmdir` probe. If `rmdir` is not installed, as in the container image, a freeze is noticed only at the next
+ * write.
+ */
 export function removeNothing(folder: string, answered: () => void): void {
   try {
     const child = spawn("rmdir", ["--", `${folder}/${NO_FOLDER}`], {
@@ -42,6 +51,6 @@ export function removeNothing(folder: string, answered: () => void): void {
     });
     child.on("error", answered).on("exit", answered).unref();
   } catch {
-    answered(); // no memory for another process
+    answered(); // There is not enough memory to spawn a process.
   }
 }

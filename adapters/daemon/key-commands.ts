@@ -1,4 +1,4 @@
-/** `ciruela-server keygen FILE` and `ciruela-server token`. */
+/** Implements `ciruela-server keygen FILE` and `ciruela-server token`. */
 import {
   chmodSync,
   chownSync,
@@ -25,12 +25,12 @@ import { digestOfToken, newToken, pageToken } from "../trust/page-token.ts";
 export type Printed = {
   readonly out: string;
   readonly err: string;
-  /** 0; 74: a file exists already or cannot be written; 78: there is no key, or a wrong one. */
+  /** 0 on success, 74 if a file already exists or cannot be written, and 78 if the key is missing or invalid. */
   readonly exit: 0 | 74 | 78;
 };
 
 const KEY_MODE = 0o600;
-const TOKENS_MODE = 0o644; // root makes the file, the server reads it, and it has no secret
+const TOKENS_MODE = 0o644; // Root creates the file and the server must read it. It holds no secrets.
 const LINE_END = 0x0a;
 
 export function runKeyCommand(command: KeyCommand): Printed {
@@ -51,7 +51,7 @@ function showToken(folder: string): Printed {
   );
 }
 
-/** Its line is appended by one write, so two commands at once lose neither line. */
+/** Creates a named token. The line is appended in a single write, so concurrent commands cannot lose a line. */
 function addToken({
   configBaseDir,
   name,
@@ -91,7 +91,7 @@ function makeKey(file: string): Printed {
   return { out: `${id}\n`, err: NEXT, exit: 0 };
 }
 
-/** Written aside and renamed: a server may read the file at any moment. */
+/** Adds a second key. Writes a temporary file and renames it, because a server may read the key file at any moment. */
 function addKey(link: string): Printed {
   const read = readTextFile(link);
   if (read.kind !== "read") {

@@ -1,4 +1,7 @@
-/** Files of the operator that are read again while the server runs: a wrong one changes nothing, and is reported. */
+/**
+ * Keeps the last known good value of configuration files that are re-read while the server runs. An invalid file
+ * changes nothing, and its errors are reported in the log and on the status page.
+ */
 import type { Event, OperatorFiles } from "../../kernel/event.ts";
 import type { LogEvent } from "../../kernel/log-events.ts";
 import { type Problem, printProblem } from "../config/problem.ts";
@@ -7,16 +10,20 @@ import type { Log } from "../log.ts";
 
 export type Complaint = {
   /**
-   * @param warnings  are reported if there are no problems; the files are active all the same
-   * @param effects   what follows from the errors of a file, by its path
+   * Records the current problems, and logs them if they have changed.
+   *
+   * @param warnings problems that do not keep the files from taking effect; the status page shows them only if there
+   *   are no errors
+   * @param effects  the consequence of each file's errors, by path
    */
   hear(problems: readonly Problem[], log: Log, warnings?: readonly Problem[], effects?: Effects): void;
-  /** The current problem, if it has changed. */
+  /** Returns an event with the current problem if it has changed since the last call. */
   takeNews(): readonly Event[];
 };
 
 type Effects = ReadonlyMap<string, string>;
 
+/** The log event for each group of files. In these names, "kept" means that the last known good value stays active. */
 const KEPT = {
   configuration: "configuration_kept",
   keys: "keys_kept",
@@ -31,13 +38,13 @@ const STAYS = {
     "the previous configuration stays active, and changes to keys and peers are postponed: fix the file, then send SIGHUP",
   keys: "the previous keys of an invalid file stay active until you fix it",
   peers: "the previous peers stay active",
-  // The first file may be the wrong one.
+  // The very first key file may be invalid, so there may be no previous keys.
   "cluster key": "the server keeps its previous cluster keys, or stays unencrypted if it had none",
   "page tokens": "only the tokens on valid lines are accepted",
   certificate: "browsers get the previous certificate, or one derived from the cluster key",
 } as const satisfies Readonly<Record<OperatorFiles, string>>;
 
-/** Errors in some files: each change goes into the log and to the status page. */
+/** Tracks the errors in one group of files, and reports each change in the log and on the status page. */
 export function createComplaint(files: OperatorFiles): Complaint {
   let heard = "";
   let news: readonly Event[] = [];
@@ -59,12 +66,15 @@ export function createComplaint(files: OperatorFiles): Complaint {
 }
 
 export type LastGood<T> = {
-  /** The value to use from now on; null if it has not changed. */
+  /** Submits a freshly read value. Returns the value to use from now on, or null if it has not changed. */
   take(value: T, problems: readonly Problem[], log: Log, warnings?: readonly Problem[]): T | null;
   readonly complaint: Complaint;
 };
 
-/** An invalid file changes nothing: half a list would part the cluster. The first value is `first`. */
+/**
+ * Ignores values from invalid files, since half a peer list, for example, would partition the cluster. Starts from
+ * `first`.
+ */
 export function createLastGood<T>(files: OperatorFiles, first: T, textOf: (value: T) => string): LastGood<T> {
   const complaint = createComplaint(files);
   let told: string | null = null;
@@ -82,7 +92,7 @@ export function createLastGood<T>(files: OperatorFiles, first: T, textOf: (value
   };
 }
 
-const LISTED_MAX = 10; // warnings, or wrong files, on the status page; the log has all of them
+const LISTED_MAX = 10; // Most warnings or invalid files on the status page. The log has all.
 
 function listed(warnings: readonly Problem[]): string | null {
   if (warnings.length === 0) return null;
@@ -90,7 +100,10 @@ function listed(warnings: readonly Problem[]): string | null {
   return warnings.slice(0, LISTED_MAX).map(printProblem).join("; ") + rest;
 }
 
-/** For the status page: the first error of each file, and first the files whose errors have effects. */
+/**
+ * Summarises errors for the status page: the first error of each file, starting with the files that have an entry in
+ * `effects`.
+ */
 function briefly(files: OperatorFiles, problems: readonly Problem[], effects: Effects): string | null {
   if (problems.length === 0) return null;
   const byFile = new Map<string, { readonly first: Problem; readonly more: number }>();

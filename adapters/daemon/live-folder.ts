@@ -1,12 +1,16 @@
 /**
- * The configuration files while the server runs. Keys, peers and keep lists are read again every few seconds; `configs/` and
- * `server.yaml` only at a reload, because several files may have to change together. A wrong file changes nothing: its previous content
- * stays active, and the error is reported. After a failed reload new keys and peers wait, too, until the folder is valid, since the
- * operator meant all of it. Then they are active, and `configs/` waits for the next reload. The end of a key never waits.
+ * Keeps a running server in step with its configuration directory.
  *
- * A missing file counts as deleted only while the configuration folder exists. A file system that is not mounted leaves an
- * empty folder, so `configs/` has to exist as well while directories are served. `keys/` need not: deleting it removes keys,
- * and that must not wait.
+ * - Keys, peers and keep lists are polled every few seconds. `configs/` and `server.yaml` are read only on an explicit
+ *   reload, because several files may have to change together.
+ * - An invalid file changes nothing: its previous content stays active, and the error is reported.
+ * - After a failed reload, new keys and peers are also held back, since the operator meant them as one change. They
+ *   take effect once the directory is valid again, while `configs/` waits for the next reload. Revoking a key is never
+ *   held back.
+ *
+ * A missing file counts as deleted only while the configuration directory exists. An unmounted file system leaves an
+ * empty directory behind, so `configs/` must exist too while any base directory is served. `keys/` need not exist,
+ * because deleting it revokes keys and must take effect at once.
  */
 import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -29,22 +33,25 @@ import { createLiveKeys } from "./live-keys.ts";
 import type { LiveSecurity } from "./live-security.ts";
 
 export type LiveFolder = {
-  /** Changes since the last look, as events for the machine; at the first look, everything. */
+  /** Returns the changes since the last poll as kernel events. The first poll returns everything. */
   readonly look: (log: Log) => Look;
-  /** The same with `configs/`, also if nothing has changed. If one file is invalid, nothing is reloaded. */
+  /**
+   * Like `look`, but also reloads `configs/` and `server.yaml`, changed or not. If any file is invalid, nothing is
+   * reloaded.
+   */
   readonly reload: (log: Log) => Look;
-  /** Folders to be watched: they change with `reload`. */
+  /** Returns the directories to watch for changes. The list may change after `reload`. */
   readonly watched: () => readonly string[];
-  /** Where images are. */
+  /** Returns the disk paths of the base directories. */
   readonly roots: () => readonly RootName[];
   readonly settle: LiveSecurity["settle"];
-  /** The database belongs to this server from now on. */
+  /** Called once this server holds the database lock. */
   readonly claimed: () => void;
 };
 
 export type Look = {
   readonly events: readonly Event[];
-  /** Null: no change. */
+  /** The new peer list, or null if it has not changed. */
   readonly peers: readonly PeerEntry[] | null;
 };
 
@@ -52,7 +59,7 @@ export type LiveFolderOptions = {
   readonly path: string;
   readonly db: string;
   readonly start: Folder;
-  /** The address to listen on, which is to reach the peers; null when they are not those of the folder. */
+  /** The listen address, used to warn about unreachable peers. Null if peers do not come from `peers.txt`. */
   readonly host: string | null;
   readonly security: LiveSecurity;
 };
@@ -65,22 +72,22 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   let roots = start.directories.map(({ root }) => root);
   let served = loadedTextOf(start, security.options());
   let listed: readonly PeerEntry[] = [];
-  /** A reload has failed, and its changes are not active yet. */
+  /** True if a reload has failed and its changes are not yet active. */
   let isAwaited = false;
   let active = start;
   let keyDoubts = rememberLast<readonly Problem[]>();
-  /** What is hardly meant, and stops nothing. */
+  /** Returns warnings about ignored files and suspicious options. */
   const doubts = (): readonly Problem[] => [
     ...unreadFiles(path, active.directories),
     ...keyDoubts(String(keys.edition()), () => unreadKeys(path, active.directories)),
     ...active.odd,
   ];
 
-  /** Called after reading, so that it notices a folder that disappeared meanwhile. */
+  /** Call this after reading the files, so that it catches a directory that disappeared during the read. */
   const lostFolder = (): readonly Problem[] => folderLoss(roots.length > 0 ? join(path, "configs") : path);
   const keys = createLiveKeys(path, lostFolder);
 
-  /** Stricter than a start, which has no previous configuration to lose. */
+  /** Reloads all files. This is stricter than start-up, which has no previous configuration to lose. */
   function readAgain(): ReadFolder {
     const read = readFolder(path, db);
     const problems = [
@@ -91,7 +98,7 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
     return problems.length > 0 ? { ...read, ok: false, problems } : read;
   }
 
-  /** An invalid line may mean any server: until it is fixed all listed servers stay, and new ones are added. */
+  /** An invalid line could stand for any server, so until it is fixed we add new peers but remove none. */
   function withThoseBefore({ peers: now, skipped }: ReturnType<typeof readPeers>): {
     readonly wanted: readonly PeerEntry[];
     readonly skipped: readonly Problem[];
@@ -106,7 +113,7 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
     };
   }
 
-  /** After a failed reload: whether the folder is valid now. */
+  /** Checks whether the configuration has become valid since the last reload failed, and reports the result. */
   function isSound(log: Log): boolean {
     const read = readAgain();
     isAwaited = !read.ok || loadedTextOf(read.folder, read.security) !== served;
@@ -121,7 +128,7 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
     const isHeldBack = isAwaited && !isSound(log);
     const { ring, problems, warnings, outlasting } = keys.look(!isHeldBack);
     const keyEvents = ring === null ? [] : [{ kind: "keys_changed", keys: ring } as const];
-    // After a failed reload the problem `configuration` has the errors. The keys that outlast them are told all the same.
+    // A failed reload has already reported these errors. Repeat them only if they keep a revoked key active.
     const isTold = isHeldBack && outlasting.size === 0;
     wrongKeys.hear(isTold ? [] : problems, log, warnings, outlasting);
     if (isHeldBack) {
@@ -178,9 +185,10 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   };
 }
 
-/** All that only a reload changes. */
+/** Serialises the settings that only a reload can change, for comparison. */
 function loadedTextOf({ directories, settings }: Folder, security: SecurityOptions): string {
-  return JSON.stringify([directories, settings, [...settings.directories], security]); // a map has no text
+  // JSON.stringify ignores a Map's entries.
+  return JSON.stringify([directories, settings, [...settings.directories], security]);
 }
 
 function folderLoss(folder: string): readonly Problem[] {
@@ -205,7 +213,10 @@ type WatchedList = {
 };
 const UNREAD = "nothing is removed until you fix this";
 
-/** A list that is known is not reported again, as long as its directory stays in its place. */
+/**
+ * Returns the keep lists to poll. Reuses the entries of unchanged directories, so that their lists are not reported
+ * again.
+ */
 function keepListsOf(
   directories: readonly DirectoryConfig[],
   before: readonly WatchedList[],

@@ -1,6 +1,7 @@
 /**
- * SSH keys while the server runs. Each file counts by itself: a wrong one keeps its previous keys, since half a list would lock out
- * users, and a sound one ends the keys that it has no more, whatever is wrong with others.
+ * Reloads the public SSH keys while the server runs. Each file is handled separately. An invalid file keeps its
+ * previous keys, because half a list would lock users out. A key removed from a valid file is revoked, whatever is
+ * wrong with other files.
  */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -16,36 +17,38 @@ import { type Problem, shown } from "../config/problem.ts";
 import { LINE_END_MISSING, printFingerprint } from "../keys/public.ts";
 
 export type LiveKeys = {
-  /** The errors that were not there at the start. */
+  /** Returns the errors that have appeared since start-up. */
   problems(): readonly Problem[];
-  /** @param mayAdd  false: keys only end, and new ones wait */
+  /** Re-reads the key files. If `mayAdd` is false, revocations take effect but new keys are held back. */
   look(mayAdd: boolean): KeysLook;
-  /** Grows with each look that may have found other files. */
+  /** Returns a counter that increases whenever a poll may have found changed files. */
   edition(): number;
 };
 
 export type KeysLook = {
-  /** Null: no change. */
+  /** The new key ring, or null if it has not changed. */
   readonly ring: KeyRing | null;
   readonly problems: readonly Problem[];
-  /** Invalid lines of the start, and joined ones: the other keys of their files are active, also after a change. */
+  /**
+   * Lines that were already invalid at start-up, or are missing a line break. They do not block other keys in the file.
+   */
   readonly warnings: readonly Problem[];
-  /** For each wrong file or folder that has any: the keys that stay only because it is wrong, in words. */
+  /** For each invalid file or directory, a message naming the keys that stay active only because of the error. */
   readonly outlasting: ReadonlyMap<string, string>;
 };
 
-/** @param lostFolder  says that the configuration folder, or its `configs/`, is missing */
+/** Creates the reloader. `lostFolder` returns a problem if the configuration directory or its `configs/` is missing. */
 export function createLiveKeys(path: string, lostFolder: () => readonly Problem[]): LiveKeys {
   const read = followKeyFiles(path);
   const start = read();
   const known = new Set(start.problems.map(wordsOf));
   const isNew = (problem: Problem): boolean => !known.has(wordsOf(problem));
-  /** The last sound content of each file. */
+  /** The last valid content of each key file. */
   let sound = start.files;
-  /** The same when keys could last be added. */
+  /** The last valid content at the most recent poll that was allowed to add keys. */
   let granted = start.files;
   let told: string | null = null;
-  /** The last look, if it could add keys: the same files give the same again. */
+  /** Cached result of the last poll, if it could add keys. It is reused while the files are unchanged. */
   let last: { readonly found: FoundKeyFiles; readonly look: KeysLook } | null = null;
   let edition = 0;
 
@@ -60,7 +63,7 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
       edition += 1;
       const { files, problems: all, warnings: doubts } = found;
       const problems = all.filter(isNew);
-      // A file system that is not mounted leaves a folder without files: then none of them was deleted.
+      // An unmounted file system looks like an empty directory. In that case, do not treat the key files as deleted.
       const isGone = lost.length > 0 && ![join(path, "peers.txt"), ...files.keys()].some(existsSync);
       const wrong = new Set(problems.map(({ file }) => file));
       const stays = (file: string): boolean => isGone || wrong.has(file) || wrong.has(dirname(file));
@@ -92,9 +95,9 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
   };
 }
 
-const NAMED_MAX = 10; // keys of one wrong file
+const NAMED_MAX = 10; // Most keys to name in the message for one invalid file.
 
-/** Active keys that the sound lines of their file lack, or let end earlier. */
+/** Finds the active keys that an invalid file's valid lines no longer list, or list with an earlier expiry. */
 function outlastingIn(
   active: KeyFiles,
   written: KeyFiles,
@@ -125,7 +128,10 @@ function outlastingIn(
   );
 }
 
-/** The keys that a file has both times, each until the earlier date. Retired keys let no client in, so they need not wait. */
+/**
+ * Keeps only keys in both `now` and `before`, with the earlier expiry. Retired keys grant no client access, so they
+ * apply at once.
+ */
 function withoutNew(now: KeyFiles, before: KeyFiles): KeyFiles {
   const files = new Map<string, KeyFile>();
   for (const [path, file] of now) {
@@ -151,7 +157,7 @@ function endsOf({ keys, ending }: KeyFile): ReadonlyMap<KeyFile["keys"][number],
   ]);
 }
 
-/** Without its place, which moves with the lines above it. */
+/** Identifies a problem without its line number, which changes when the lines above it are edited. */
 function wordsOf({ file, what }: Problem): string {
   return `${file}: ${what}`;
 }

@@ -1,6 +1,7 @@
 /**
- * Cluster keys and certificate while the server runs: read again at each look, as keys of uploads are; `mode` and the names of
- * the certificate's files only at a reload. A wrong or missing file changes nothing. Page tokens are always those of their file.
+ * Reloads the cluster keys, TLS certificate and page tokens while the server runs. Their files are re-read on every
+ * poll, but `mode` and the certificate's paths change only on a reload. An invalid or missing key or certificate file
+ * changes nothing. Page tokens, in contrast, always match their file.
  */
 import { dirname, resolve } from "node:path";
 import type { Event } from "../../kernel/event.ts";
@@ -16,17 +17,17 @@ import { problemsOf, readSecurity, type SavedMode, type SecuritySources, securit
 
 export type LiveSecurity = {
   look(log: Log): readonly Event[];
-  /** Those that are active. */
+  /** Returns the active security options. */
   options(): SecurityOptions;
-  /** What would prevent a start with these options. */
+  /** Returns the problems that would prevent start-up with these options. */
   problemsOf(options: SecurityOptions): readonly Problem[];
-  /** `look` makes them active. */
+  /** Sets new options, which take effect at the next `look`. */
   replace(options: SecurityOptions): void;
-  /** A new server has learnt its mode from the others. */
+  /** Adopts the security mode that a new server has learnt from its peers. */
   settle(mode: KeyedMode, log: Log): readonly Event[];
-  /** The database belongs to this server, which may write there. */
+  /** Called once this server holds the database lock and may write to the database. */
   claimed(): void;
-  /** Folders with files that it reads. */
+  /** Returns the directories that hold the certificate files. */
   watched(): readonly string[];
 };
 
@@ -52,7 +53,7 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
     return readSecurity({ path, options: wanted, isOpened, wall: wall() }, before);
   }
 
-  /** A failure is reported by the next look, which tries again. */
+  /** Persists the mode if it has changed. After a failure, the next poll tries again and reports the error. */
   function save(): readonly Problem[] {
     const mode = savedOf(keyring.now());
     const problem = !isClaimed || mode === (saved === "new" ? "open" : saved) ? null : writeMode(db, mode);

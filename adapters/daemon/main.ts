@@ -1,4 +1,7 @@
-/** `ciruela-server`: checks the command line and the configuration folder before it changes anything. */
+/**
+ * Entry point of `ciruela-server`. Validates the command line and the configuration directory before it changes
+ * anything on disk.
+ */
 import { existsSync, statSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
 import { featuresWithout } from "../../kernel/features/feature.ts";
@@ -15,7 +18,7 @@ const EXIT_OK = 0;
 const EXIT_IO = 74;
 const STDOUT = 1;
 const STDERR = 2;
-const SOON_MS = 10_000; // between collections of indexes with --aggressive-index-gc: as often as auto-clean looks for old images
+const SOON_MS = 10_000; // Index GC interval with --aggressive-index-gc; the same as the auto-clean interval.
 const OWN_FILES = "/proc/self/fd";
 const MACHINE_ID_FILE = "/etc/machine-id";
 
@@ -43,10 +46,12 @@ async function main(args: readonly string[]): Promise<number> {
   return exit;
 }
 
-/** @param hasVerdict  whether `--check-config` prints its last line */
+/**
+ * Loads the configuration, then checks it or runs the server. `hasVerdict` controls the last line of `--check-config`.
+ */
 async function start(options: ServerOptions, version: string, hasVerdict = true): Promise<number> {
   const onHangup = keepSignals();
-  // The rest is loaded when it is needed, so that help and the version appear at once.
+  // The other modules are imported lazily, so that `--help` and `--version` respond at once.
   const path = options.configBaseDir;
   const missing = [
     ...folderProblems(path, "-c DIR"),
@@ -148,7 +153,7 @@ function refuse(problems: readonly Problem[]): number {
   return EXIT_CONFIG;
 }
 
-/** The folder must exist: a mistyped name must not look like an empty configuration. */
+/** Requires the directory to exist, so that a mistyped path is not taken for an empty configuration. */
 function folderProblems(path: string, option: string): readonly Problem[] {
   try {
     if (statSync(path).isDirectory()) return [];
@@ -171,11 +176,11 @@ function print(fd: number, text: string): void {
   try {
     writeSync(fd, text);
   } catch {
-    // The reader has gone; the exit code remains.
+    // The reader has closed the pipe. The exit status still reports the result.
   }
 }
 
-/** Reports an operating-system error that prevents the start. Any other exception is a bug. */
+/** Reports an operating system error that prevents start-up. Any other exception is a bug, and is rethrown. */
 function failStart(error: unknown): number {
   const failure = describeOsError(error);
   if (failure === null) throw error;

@@ -1,12 +1,15 @@
-/** A server rests most of its time: what its start and each upload have used goes back to the system. */
+/**
+ * Periodically returns free memory to the operating system. A server is idle most of the time, and should not keep the
+ * memory that start-up or an upload needed.
+ */
 import { LONG_ANSWER_BYTES_MAX } from "../../kernel/wire/limits.ts";
 import { keepFreeMemory, releaseMemory } from "../disk/libc.ts";
 
-const FIRST_MS = 2_000; // when the programs have been read
-const AGAIN_MS = 60_000; // takes 1 to 5 ms
-/** Longer than any message but an index: blocks come and go in memory that is kept for them. */
+const FIRST_MS = 2_000; // By then, all modules have been loaded.
+const AGAIN_MS = 60_000; // Each release takes 1 to 5 ms.
+/** Larger than any message except an index, so that block buffers reuse heap memory that the allocator retains. */
 const BUFFER_BYTES = LONG_ANSWER_BYTES_MAX + 64 * 1024;
-/** Room for the answers of a download: a page that has gone back to the system costs more than its copy. */
+/** Free heap to retain for download responses. Faulting a released page back in costs more than copying it. */
 const END_BYTES = 16 * 1024 * 1024;
 
 export function createMemoryRelease(): { close(): void } {

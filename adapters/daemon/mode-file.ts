@@ -1,7 +1,9 @@
 /**
- * `mode` in the database: that this server has had a key of the cluster, so that a lost key file does not open it. One word,
- * `mixed` or `closed`; there is no file while the server is open. Older releases leave it alone.
- * The empty file `follows` beside it says that a mixed server is new, and has not learnt the mode of the others yet.
+ * Persists the security mode in the database, so that losing the cluster key file cannot silently turn encryption off.
+ *
+ * The file `mode` holds one word, `mixed` or `closed`, and does not exist while the server is open. Older releases
+ * ignore it. An empty file `follows` next to it marks a new server in mixed mode that has not yet learnt the mode of
+ * its peers.
  */
 import { accessSync, constants, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -24,7 +26,10 @@ export function readMode(db: string): ModeBefore {
   }
 }
 
-/** No server starts in such a folder. `--check-config` of another user says so, and goes on with the files. */
+/**
+ * Returns true if we may not enter the database. No server can start then, but `--check-config` reports it and carries
+ * on.
+ */
 function isShut(db: string): boolean {
   try {
     accessSync(db, constants.X_OK);
@@ -34,7 +39,10 @@ function isShut(db: string): boolean {
   }
 }
 
-/** A folder that cannot be read counts as empty: a server that follows opens less. */
+/**
+ * Returns true if the database has no images. An unreadable one counts as empty, which is safer: the server then adopts
+ * its peers' mode.
+ */
 export function hasNoImages(db: string): boolean {
   try {
     return listOwn(db, "indexes").length === 0;
@@ -43,11 +51,11 @@ export function hasNoImages(db: string): boolean {
   }
 }
 
-/** @returns what has prevented it */
+/** Saves the mode. Returns the problem that prevented it, or null on success. */
 export function writeMode(db: string, mode: SavedMode): Problem | null {
   const word = mode === "following" ? "mixed" : mode;
   try {
-    // In this order no power cut leaves `mixed` alone where it was not meant.
+    // Write `follows` first, so that a power failure cannot leave `mixed` without its marker.
     if (mode === "following") storeOwn(db, FOLLOWS, "");
     storeOwn(db, MODE, mode === "open" ? null : `${word}\n`);
     if (mode !== "following") storeOwn(db, FOLLOWS, null);

@@ -1,18 +1,21 @@
-/** How many connections a process may have, so that enough of its descriptors are left for the disk. */
+/** Limits the number of connections so that enough file descriptors remain for disk I/O. */
 import { readUtf8 } from "../utf8-file.ts";
 
-/** The runtime, its threads, listening sockets, and a path of the deepest tree for each thread of the disk. */
+/**
+ * Descriptors for the runtime, its threads and listening sockets, and for each storage thread to hold the deepest path
+ * open.
+ */
 const FILES_RESERVED = 256;
-/** Of a limit that is too small for that, so much is for connections. */
+/** Connections always get at least this fraction of the descriptors, even under a very low limit. */
 const SHARE = 1 / 4;
 
-/** @param files  descriptors that the process may have, or null when that is not known */
+/** Returns the connection limit. `files` is the process's descriptor limit, or null if it is unknown. */
 export function connectionsFor(asked: number, files: number | null): number {
   if (files === null) return asked;
   return Math.min(asked, Math.floor(Math.max(files - FILES_RESERVED, files * SHARE)));
 }
 
-/** Null where there is no /proc, and without a limit. */
+/** Returns the descriptor limit, or null if there is no limit or /proc is not mounted. */
 export function filesMax(): number | null {
   try {
     return limitIn(readUtf8("/proc/self/limits"));
@@ -21,7 +24,7 @@ export function filesMax(): number | null {
   }
 }
 
-/** The soft limit of open files, in the text of Linux. */
+/** Extracts the soft limit on open files from the text of `/proc/self/limits`. */
 export function limitIn(text: string): number | null {
   const digits = /^Max open files +([0-9]+) /m.exec(text)?.[1];
   return digits === undefined ? null : Number(digits);

@@ -1,4 +1,4 @@
-/** Runs the peer list of the kernel with a timer and a resolver, and passes on its changes. */
+/** Drives the kernel's peer list with a timer and a DNS resolver, and reports changes to the resolved addresses. */
 import type { MonoMs } from "../../kernel/ids.ts";
 import {
   askAgain,
@@ -12,18 +12,18 @@ import {
 import type { PeerEntry } from "../config/peers-file.ts";
 import type { SystemNames } from "../net/names.ts";
 
-const TICK_MS = 2_000; // names are resolved again after minutes: shorter ticks would cost a server at rest
-const SOON_MS = 250; // the addresses of several names are passed on together
+const TICK_MS = 2_000; // Names expire only after minutes, so faster ticks would waste CPU.
+const SOON_MS = 250; // Batches the results of several lookups into one update.
 
 export type PeerWatch = {
-  /** The entries of the file as they are now. */
+  /** Replaces the list with the current entries of `peers.txt`. */
   replace(entries: readonly PeerEntry[]): void;
   close(): void;
 };
 
 export type PeerWatchOptions = {
   readonly names: SystemNames;
-  /** Of this server, for entries without one. */
+  /** This server's port, which is the default for entries without a port. */
   readonly port: number;
   readonly resolved: (news: PeerNews) => void;
   readonly mono: () => number;

@@ -1,4 +1,4 @@
-/** Figures of the process for `/metrics`, under the names that client libraries of Prometheus give them. */
+/** Process metrics for `/metrics`, under the standard names of the Prometheus client libraries. */
 import { readdirSync } from "node:fs";
 import { type Metric, printMetrics } from "../../kernel/status.ts";
 import { TextPage } from "../net/page-desk.ts";
@@ -12,7 +12,7 @@ export function metricsPage(metrics: readonly Metric[]): TextPage {
   return new TextPage(TEXT_FORMAT, printMetrics(metrics));
 }
 
-/** What the system does not tell is left out. */
+/** Returns the process metrics. A value that the operating system does not provide has no sample. */
 export function processMetrics(version: string): readonly Metric[] {
   const { user, system } = process.cpuUsage();
   const memory = memoryBytes();

@@ -1,4 +1,4 @@
-/** Figures of TLS for `/metrics`: which scheme links to this server need, and when the certificate of the operator ends. */
+/** TLS metrics for `/metrics`: whether this server accepts only TLS, and when its certificate expires. */
 import { X509Certificate } from "node:crypto";
 import type { Metric } from "../../kernel/status.ts";
 import { chainOf } from "../config/certificate-chain.ts";
@@ -7,7 +7,7 @@ import type { Trusted } from "../trust/keyring.ts";
 
 const remember = rememberLast<number | null>();
 
-/** @param made  PEM of the certificate that the server has made from the cluster key; null without one */
+/** Returns the TLS metrics. `made` is the PEM certificate generated from the cluster key, or null if there is none. */
 export function securityMetrics({ mode, certificate }: Trusted, made: string | null): readonly Metric[] {
   const chain = certificate?.chain ?? (mode === "open" ? null : made);
   const end = chain === null ? null : remember(chain, () => endOf(chain));

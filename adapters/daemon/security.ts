@@ -1,12 +1,12 @@
 /**
- * What a server trusts, from the operator's files and from what it was before:
+ * Determines the server's security mode from the operator's files and from its previous mode:
  *
- *   no key, and never one before    open
- *   a key, and no `mode`            mixed, or closed if it was that; with an empty database it follows the other servers
- *   a key, and `mode`               as it says
- *   no key, and one before          a problem: a lost file must not open a server
+ *   no key, and never had one    open
+ *   a key, `mode` not set        mixed, or closed if it was closed; with an empty database, adopts its peers' mode
+ *   a key, `mode` set            the configured mode
+ *   no key, but had one before   an error, because a lost file must not turn encryption off
  *
- * Only `--mode open` on the command line leads back to open.
+ * Only `--mode open` on the command line returns a server to open mode.
  */
 import { join } from "node:path";
 import type { Security, SecurityMode } from "../../kernel/security.ts";
@@ -19,12 +19,12 @@ import type { ClusterKey } from "../trust/cluster-key.ts";
 import type { Trusted } from "../trust/keyring.ts";
 
 export type SecuritySources = {
-  /** The configuration folder. */
+  /** The configuration directory. */
   readonly path: string;
   readonly options: SecurityOptions;
-  /** `--mode open`: no key and no certificate is looked at. */
+  /** True with `--mode open`, in which case the key and certificate files are not read. */
   readonly isOpened: boolean;
-  /** Milliseconds since 1970. */
+  /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly wall: number;
 };
 
@@ -35,9 +35,12 @@ export type FoundSecurity = {
   readonly certificate: Found<Certificate | null>;
 };
 
-/** `following`: mixed, until it has learnt the mode of the others. */
+/** The persisted mode. `following` means mixed until the server has learnt the mode of its peers. */
 export type SavedMode = SecurityMode | "following";
-/** `new`: open, and without images. `unreadable`: that it was not open is all that the database says. */
+/**
+ * The previous mode. `new` is open with no images. `unreadable` is a damaged mode file, which shows only that it was
+ * not open.
+ */
 export type ModeBefore = SavedMode | "new" | "unreadable";
 
 export function readSecurity(
@@ -66,7 +69,9 @@ export function readSecurity(
   };
 }
 
-/** What prevents a start. A certificate does not: it is for browsers, and the cluster goes on without. */
+/**
+ * Returns the problems that prevent start-up. Certificate errors do not, because only browsers need the certificate.
+ */
 export function problemsOf({ keys }: FoundSecurity): readonly Problem[] {
   return keys.problems;
 }
@@ -75,7 +80,7 @@ export function trustedOf({ keys, certificate, ...mode }: FoundSecurity): Truste
   return { ...mode, keys: keys.value, certificate: certificate.value };
 }
 
-/** As the kernel knows it: names of keys, and not the keys. */
+/** Returns the kernel's view of the security settings, which has the key fingerprints but not the keys. */
 export function securityOf({ mode, keys, follows }: Trusted): Security {
   return { mode, keys: keys.map(({ id }) => id), ...(follows === true ? { follows } : {}) };
 }

@@ -1,11 +1,12 @@
 /**
- * A running server: ports around a machine.
+ * Assembles a running server: connects the kernel's state machine to sockets, storage threads, timers and configuration
+ * watchers.
  *
- *   UDP bound, datagrams dropped -> recovery -> listening -> stop asked -> stopped
+ *   UDP bound, datagrams dropped -> recovery -> listening -> stop requested -> stopped
  *                 `-> failed          `-> failed
  *
- * UDP is bound before anything on the disk is touched, so that a port in use is found first. TCP comes after recovery, so that
- * clients and peers reach only a server that knows its images.
+ * UDP is bound before anything on disk is touched, so that a port conflict is detected first. TCP is opened only after
+ * recovery, so that clients and peers never reach a server that does not yet know its images.
  */
 import type { Event } from "../../kernel/event.ts";
 import type { Features } from "../../kernel/features/feature.ts";
@@ -54,57 +55,59 @@ import { createPeerWatch } from "./peer-watch.ts";
 
 const lowerCase = (name: string): string => name.toLowerCase();
 
-const STOP_MS = 4_000; // then the rest is cut off, as a crash would: recovery is made for that
+const STOP_MS = 4_000; // Shutdown timeout. Remaining work is abandoned and left to crash recovery.
 
 export type ServeOptions = {
   readonly host: string;
   readonly port: number;
-  /** Milliseconds since 1970. */
+  /** Returns the wall-clock time in milliseconds since the Unix epoch. */
   readonly wall: () => number;
-  /** Under which pages are asked for, besides those in the peer list; a reload may change them. */
+  /** Returns the host names that HTTP requests may use, besides those in the peer list. A reload may change them. */
   readonly names: () => readonly string[];
-  /** Peers come from the cantal of this machine instead of the peer list. */
+  /** If true, peers come from the local cantal agent instead of `peers.txt`. */
   readonly cantal: boolean;
-  /** Datagrams of addresses outside of the peer list are believed. */
+  /** If true, datagrams are accepted from addresses that are not in the peer list. */
   readonly acceptUnlisted: boolean;
   readonly connectionsMax: number;
-  /** What the machine speaks beyond the protocol of 0.6.12. */
+  /** The protocol extensions that this server supports beyond 0.6.12. */
   readonly features: Features;
   readonly version: string;
   readonly machine: Machine;
   readonly storage: ThreadStart & { readonly threads: number };
-  /** A status page of the machine, or null. */
+  /** Returns the kernel's status page for a path, or null if there is none. */
   readonly page: (path: string) => unknown;
   readonly metrics: () => readonly Metric[];
-  /** What a probe at a path is told, or null. */
+  /** Returns the response of the health check endpoint at a path, or null if there is none. */
   readonly health: (path: string) => Health | null;
-  /** What the page for people shows of this server. */
+  /** Data sources for the dashboard. */
   readonly people: Pick<PeoplePagesOptions, "overview" | "paths"> & Pick<RelayOptions, "run" | "lastHeard">;
   readonly changeLog: SavedChangeLog;
-  /** Of the service manager. */
+  /** Reports state changes to systemd. */
   readonly tell: TellManager;
   readonly db: RootName;
   readonly files: LiveFolder;
-  /** Absent: the server is open. */
+  /** If absent, the server runs in open mode, without TLS. */
   readonly keyring?: Keyring;
-  /** What programs may do that have proved a key; absent: servers of the cluster everything, and users nothing. */
+  /**
+   * Authorisation rules for authenticated connections. If absent, cluster members may do everything and users nothing.
+   */
   readonly access?: Pick<AccessOptions, "mayOpen" | "pageFor">;
-  /** What other servers have to tell before a user gets a page; null: nothing. */
+  /** Returns the query that peers must answer before a user may see a status page, or null if none is needed. */
   readonly questionFor?: (proof: Proof, target: string) => Parameters<ReadElsewhere>[0] | null;
-  /** Absent: the server relays no status pages for clients. */
+  /** If absent, the server does not relay status pages for clients. */
   readonly statusRelay?: Pick<StatusRelayOptions, "plan"> & { readonly machine: MachineId };
-  /** Whether the server at an address is known to speak TLS. */
+  /** Returns true if the server at an address is known to support TLS. */
   readonly speaksTls?: (address: Address) => boolean;
   readonly log: Log;
-  /** Members of the event `listening`. */
+  /** Fields for the `listening` log event. */
   readonly about: Omit<FieldsOf<"listening">, "address">;
 };
 
 export type Server = {
-  /** Asks for a clean stop; `ended` follows. */
+  /** Requests a clean shutdown. `ended` resolves when it is complete. */
   stop(): void;
   reload(): void;
-  /** How it ended. A failure was logged. */
+  /** Resolves when the server has stopped or failed. A failure has already been logged. */
   readonly ended: Promise<Ending>;
 };
 
@@ -112,7 +115,7 @@ export type Ending =
   | { readonly kind: "stopped" }
   | { readonly kind: "failed"; readonly code: string; readonly detail: string };
 
-/** Rejects with the system's error when the address cannot be bound. */
+/** Starts the server. Rejects with the operating system's error if the address cannot be bound. */
 export async function serve(options: ServeOptions): Promise<Server> {
   const { log, machine, host, keyring = createKeyring() } = options;
   let state: "starting" | "running" | "ending" = "starting";
@@ -143,7 +146,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
   const storage = await openStorageThreads({
     ...options.storage,
     died(error) {
-      throw error; // requests of that thread would never be answered
+      throw error; // Crash, because that thread's requests would never complete.
     },
   });
   const clock = createClock(options.wall);
@@ -184,7 +187,10 @@ export async function serve(options: ServeOptions): Promise<Server> {
     failed: (code, detail) => void close({ kind: "failed", code, detail }),
     stopped: () => void close({ kind: "stopped" }),
   });
-  /** The machine decides it for its own requests. */
+  /**
+   * Wraps an HTTP client to use TLS for peers that support it. The kernel makes this choice itself for its own
+   * requests.
+   */
   const securely = (pages: Pages): Pages => ({
     get: (address, path, done) => pages.get(address, path, done, options.speaksTls?.(address)),
   });
@@ -244,7 +250,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
   const certificate = keepCertificate(options.db, options.wall);
 
   function feed(event: Event): void {
-    if (state !== "ending") driver.feed(event); // afterwards the ports are closed
+    if (state !== "ending") driver.feed(event); // Once shutdown has begun, the adapters are closed.
   }
 
   function look(): void {
@@ -253,7 +259,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
 
   function tell({ events, peers: entries }: Look): void {
     for (const event of events) feed(event);
-    // Uploads to a new directory are not limited by its free space until that is known.
+    // Measure free space now, because uploads to a new directory are not limited until it is known.
     if (events.some(({ kind }) => kind === "config_changed")) space.measure();
     if (entries !== null) {
       peers?.replace(entries);
@@ -269,7 +275,9 @@ export async function serve(options: ServeOptions): Promise<Server> {
     feed({ kind: "peers_resolved", ...news });
   }
 
-  /** A reload that is asked for during the start follows it. */
+  /**
+   * Reloads the configuration. A reload that is requested during start-up is deferred until the server is listening.
+   */
   function reload(): void {
     reloadAsked = state === "starting";
     if (state !== "running") return;
@@ -320,7 +328,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     const forward = createStatusRelay({
       plan,
       anonymous: createPages(limits),
-      // Always TLS: a delegated request must not fall back to plain if the key is removed meanwhile.
+      // Always use TLS: a delegated request must not fall back to plaintext if the key is removed meanwhile.
       authenticated: createPages({ ...limits, dialler: { ...dialler, wantsTls: () => true } }),
       ownAddress: () => http?.address ?? formatAddress(host, options.port),
     });
@@ -373,7 +381,10 @@ export async function serve(options: ServeOptions): Promise<Server> {
     },
   };
 
-  /** All its connections end at once, so none of them may be new. */
+  /**
+   * Stops the kernel, closing all connections. The caller first waits out `youngMs`, because a 0.6.12 client crashes on
+   * an early close.
+   */
   function stopMachine(): void {
     const cut = setTimeout(() => {
       log.trace("stop_cut", { after_ms: STOP_MS });

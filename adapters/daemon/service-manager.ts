@@ -1,11 +1,11 @@
 /**
- * Tells systemd how the server is doing, if systemd has started it: sd_notify(3). In its unit that is `Type=notify`.
+ * Reports the server's state to systemd with sd_notify(3), if systemd started it from a `Type=notify` unit.
  *
  *   starting -> ready <-> reloading
  *                 `-> stopping
  *
- * A watchdog that hears nothing for a while restarts the server. It hears of a timer of the main thread, which rings only
- * while that thread gets on with its events.
+ * The systemd watchdog restarts the server if heartbeats stop. They come from a timer on the main thread, so they stop
+ * if its event loop is blocked.
  */
 import { sendToPath } from "../net/unix-datagram.ts";
 
@@ -13,17 +13,20 @@ export type ServiceState = "ready" | "reloading" | "stopping";
 
 export type TellManager = (state: ServiceState) => void;
 
-/** Between two looks at what the status says, and less where the watchdog wants to hear more often. */
+/** Interval between heartbeats and status updates. It is shortened if the watchdog requires that. */
 const BEAT_MS = 10_000;
-/** A start that reads many images takes longer than systemd waits by itself: each beat asks for so much more. */
+/**
+ * Each heartbeat during start-up extends systemd's timeout by this much, since recovering many images can exceed the
+ * default.
+ */
 const START_MS = 60_000;
 
-/** Lines; of a socket that nothing reads the last ones count. */
+/** Maximum number of unsent lines to queue. If nothing reads the socket, the oldest are dropped. */
 const UNTOLD_MAX = 8;
 
 export type ServiceOptions = {
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** What the server does, in words for `systemctl status`. */
+  /** Returns a one-line summary of the server's activity for `systemctl status`. */
   readonly words: () => string;
 };
 
@@ -32,7 +35,7 @@ export function createServiceManager({ environment, words }: ServiceOptions): Te
   if (socket === "") return () => {};
   let isStarting = true;
   let said = "";
-  /** States that the socket had no room for: the next beat has them, too. */
+  /** State changes that could not be sent because the socket was full. The next heartbeat retries them. */
   let untold: readonly string[] = [];
 
   function send(state: readonly string[], beats: readonly string[]): void {
@@ -60,12 +63,12 @@ export function createServiceManager({ environment, words }: ServiceOptions): Te
 
 const LINES: Readonly<Record<ServiceState, () => readonly string[]>> = {
   ready: () => ["READY=1"],
-  // The time is for units with `Type=notify-reload`.
+  // Units with `Type=notify-reload` require the timestamp.
   reloading: () => ["RELOADING=1", `MONOTONIC_USEC=${process.hrtime.bigint() / 1_000n}`],
   stopping: () => ["STOPPING=1"],
 };
 
-/** How long the watchdog waits; null without one, or when it is for another process. */
+/** Returns the watchdog timeout in milliseconds, or null if there is no watchdog for this process. */
 function watchdogOf(environment: ServiceOptions["environment"]): number | null {
   const { WATCHDOG_USEC: time = "", WATCHDOG_PID: pid = String(process.pid) } = environment;
   return /^[1-9][0-9]{0,14}$/.test(time) && pid === String(process.pid) ? Number(time) / 1_000 : null;

@@ -1,9 +1,9 @@
 /**
- * What signals mean from the first moment of the process on: by themselves SIGHUP and SIGUSR2 would end it, and SIGUSR1
- * would open a debugger to every user of the machine.
+ * Installs signal handlers as soon as the process starts. By default, SIGHUP and SIGUSR2 would kill it, and SIGUSR1
+ * would open Node's debugger to every user of the machine.
  */
 
-/** Calls `reload` at each SIGHUP from then on, and at once when there was one before. */
+/** Registers `reload` as the SIGHUP handler, and calls it at once if a SIGHUP has already arrived. */
 export type OnHangup = (reload: () => void) => void;
 
 export function keepSignals(): OnHangup {

@@ -1,4 +1,7 @@
-/** Looks how much room some folders have, and whether they can be written. One look at a time: a disk may hang. */
+/**
+ * Polls the free space and writability of the database and the base directories. Only one poll runs at a time, because
+ * a disk may hang.
+ */
 import { constants, open, readFile, realpath, stat, statfs } from "node:fs/promises";
 import type { Space } from "../../kernel/event.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -7,7 +10,7 @@ import { type Mount, MOUNT_TABLE, mountPointsBelow, parseMountTable } from "../d
 import { deviceName, refusalBy, refusalOf, refusalOfStopped, stoppedDevices } from "../disk/refusal.ts";
 import { createFreezeWatch, type FreezeWatch } from "./freeze-watch.ts";
 
-const AGAIN_MS = 5_000; // 100 MB/s fill two reserves meanwhile
+const AGAIN_MS = 5_000; // At 100 MB/s, twice the disk reserve is written between two polls.
 
 export type SpaceWatchOptions = {
   readonly db: RootName;
@@ -36,7 +39,8 @@ export function createSpaceWatch({
 
   async function look(): Promise<void> {
     if (looking) {
-      // A disk behind a network that is gone does not tell its room either.
+      // The previous poll is still blocked, for example on a lost network disk. Report any frozen disk from its last
+      // result.
       const places = last.map(withFrozen);
       return places.some(({ isFrozen }) => isFrozen) ? found(places) : undefined;
     }
@@ -86,7 +90,10 @@ async function placeOf(
   }
 }
 
-/** Opens the directory only if something is mounted below it: an open descriptor would make an `umount` of its disk fail. */
+/**
+ * Lists the mount points below `path`. Opens the directory only if there are any, because an open descriptor makes
+ * `umount` fail.
+ */
 async function mountPointsAt(path: string, table: readonly Mount[]): Promise<readonly ByteString[]> {
   const prefix = `${await realpath(path, "latin1")}/`;
   if (!table.some((mount) => mount.path.startsWith(prefix))) return [];

@@ -1,4 +1,6 @@
-/** Which key has signed each version on the page `/history/PATH/`, with its comment in the key files. */
+/**
+ * Adds the signing key of each version, and that key's comment from the key files, to the `/history/PATH/` status page.
+ */
 import { createPublicKey, verify } from "node:crypto";
 import type { KeyRing } from "../../kernel/config.ts";
 import type { VPath } from "../../kernel/ids.ts";
@@ -8,16 +10,16 @@ import { type HistoryPage, type HistoryRow, type Json, signedBytes } from "../..
 import { BoundedMap } from "../bounded-map.ts";
 import { printPublicKey } from "../keys/public.ts";
 
-/** Signatures whose keys are remembered: a page with a hundred versions is asked for again and again. */
+/** Size of the signature-to-key cache. A page with a hundred versions may be requested repeatedly. */
 const ANSWERS_MAX = 10_000;
 
-/** @param page  makes a page without keys */
+/** Wraps `page`, which renders status pages, so that history pages also name each version's signer. */
 export function withVersionKeys(
   page: (path: string) => Json | null,
   keyring: () => KeyRing,
 ): (path: string) => Json | null {
   const answers = new BoundedMap<PublicKey>(ANSWERS_MAX);
-  /** Versions of a path mostly have one signer, so its key is tried first. */
+  /** The previous signer is tried first, because the versions of a path usually share one. */
   let last: PublicKey | null = null;
   return (target) => {
     const made = page(target);

@@ -1,4 +1,7 @@
-/** A throw-away cluster: daemons as processes on loopback addresses, one folder for all of it. */
+/**
+ * A throwaway cluster for the demo: server processes on loopback addresses, with all their files in one temporary
+ * directory.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -18,10 +21,10 @@ export type Cluster = {
   readonly port: number;
   readonly keyFile: string;
   start(number: number): Promise<void>;
-  /** Where a server keeps the images of `/site`. */
+  /** Returns the directory in which a server stores the images of `/site`. */
   siteOf(number: number): string;
   addressOf(number: number): string;
-  /** Runs the client with the terminal's own streams; its exit status. */
+  /** Runs the client and returns its exit status. With "inherit", its output goes to the terminal. */
   client(args: readonly string[], streams: "inherit" | "ignore"): Promise<number>;
   status(number: number): Promise<unknown>;
   close(): Promise<void>;
@@ -43,7 +46,7 @@ export async function createCluster(servers: number): Promise<Cluster> {
     for (const each of [join(config, "configs"), join(own, "db"), siteOf(number)])
       mkdirSync(each, { recursive: true });
     writeFileSync(join(config, "master.key"), `${keys.public}\n`);
-    // The fourth server is in no list but its own: that is enough to catch up.
+    // No server lists the fourth one. It catches up anyway, because it lists the others.
     const peers = Array.from({ length: 3 }, (_, at) => addressOf(at + 1)).join("\n");
     writeFileSync(join(config, "peers.txt"), `${peers}\n`);
     writeFileSync(
@@ -131,7 +134,7 @@ function answers(host: string, port: number): Promise<boolean> {
   });
 }
 
-/** A port that is free on all the addresses. */
+/** Finds a port that is free on every server's loopback address. */
 async function freePort(servers: number): Promise<number> {
   for (let attempt = 0; attempt < 20; attempt++) {
     const port = await listenOnce("127.0.0.1", 0);

@@ -1,6 +1,6 @@
 /**
- * First contact: a real directory travels over real sockets to three real servers and to a fourth that joins late.
- * Everything is made in one temporary folder and leaves nothing behind.
+ * The `npm start` demo: deploys a real directory over real sockets to three servers, and to a fourth that joins late.
+ * All files live in one temporary directory, which is removed on exit.
  */
 import {
   appendFileSync,
@@ -18,7 +18,7 @@ import { type Cluster, createCluster, pause } from "./cluster.ts";
 import { readTree } from "./tree.ts";
 
 const CATCH_UP_MS_MAX = 60_000;
-const DEFAULT_SOURCE = fileURLToPath(new URL("../../../docs", import.meta.url)); // of the package
+const DEFAULT_SOURCE = fileURLToPath(new URL("../../../docs", import.meta.url)); // This package's own documentation.
 const USAGE = `Usage: npm start [-- [--once] [DIRECTORY]]
 
 Starts three servers on 127.0.0.1, 127.0.0.2 and 127.0.0.3, and deploys DIRECTORY
@@ -70,7 +70,7 @@ function say(line: string): void {
   process.stdout.write(`${line}\n`);
 }
 
-/** The whole story; false when something was not as it should be. */
+/** Runs every step of the demo. Returns false if any check fails. */
 async function show(cluster: Cluster, original: string, once: boolean): Promise<boolean> {
   const rows: Row[] = [];
   const timed = async <T>(what: string, note: string, run: () => Promise<T>): Promise<T> => {
@@ -142,7 +142,7 @@ function hasTree(cluster: Cluster, number: number, digest: string): boolean {
   try {
     return existsSync(path) && readTree(path).digest === digest;
   } catch {
-    return false; // replaced under our hands: looked at again
+    return false; // The tree was replaced while we read it; the caller retries.
   }
 }
 
@@ -161,7 +161,9 @@ async function waitFor(holds: () => boolean): Promise<boolean> {
 
 type Reads = { reads: number; torn: number };
 
-/** Reads the directory over and over, each time through one descriptor, as an application would. */
+/**
+ * Reads the directory in a loop, each time through a single descriptor as an application would, and counts torn reads.
+ */
 function startReader(path: string, digests: readonly string[]): { stop(): Promise<Reads> } {
   const counts: Reads = { reads: 0, torn: 0 };
   const stopped = new AbortController();
@@ -182,7 +184,7 @@ function startReader(path: string, digests: readonly string[]): { stop(): Promis
   };
 }
 
-/** Null when the version that was opened has been deleted meanwhile, which takes seconds. */
+/** Returns the tree's digest, or null if the read took so long that the server deleted that version meanwhile. */
 function readOnce(path: string): string | null {
   const fd = openSync(path, "r");
   try {

@@ -1,4 +1,7 @@
-/** A directory as a list of lines that is equal exactly when its content is: kinds, exec bits, targets, digests. */
+/**
+ * Computes a digest of a directory tree that covers names, file types, executable bits, symlink targets and file
+ * contents.
+ */
 import { createHash } from "node:crypto";
 import { lstatSync, readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { join } from "node:path";

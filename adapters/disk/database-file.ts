@@ -1,6 +1,8 @@
 /**
- * Files that lie directly in the database and are no business of the kernel. No call follows a link there: a server that is started as
- * root would otherwise write wherever the owner of the database points.
+ * Reads and writes the files at the top level of the database directory that the kernel does not manage.
+ *
+ * No function here follows a symbolic link. Otherwise the owner of the database directory could make a server that runs
+ * as root write to any path.
  */
 import {
   closeSync,
@@ -17,12 +19,15 @@ import { appendFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 
 const FILE_MODE = 0o600;
-const OWN = constants.O_NOFOLLOW | constants.O_NONBLOCK; // a pipe makes no call wait
+const OWN = constants.O_NOFOLLOW | constants.O_NONBLOCK; // O_NONBLOCK prevents a FIFO from blocking the call.
 const READ = OWN | constants.O_RDONLY;
 const APPEND = OWN | constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND;
 const CREATE = OWN | constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL;
 
-/** Throws the error of the system, as all functions here. */
+/**
+ * Reads a text file in the database directory. Like every function in this module, it throws the operating system's
+ * error on failure.
+ */
 export function readOwn(db: string, name: string): string {
   return opened(join(db, name), READ, (fd) => readFileSync(fd, "utf8"));
 }
@@ -35,7 +40,7 @@ export async function appendOwn(db: string, name: string, text: string): Promise
   await appendFile(join(db, name), text, { flag: APPEND, mode: FILE_MODE });
 }
 
-/** Waits for no disk, and may be lost in a power cut. */
+/** Replaces a file atomically but without syncing, so the change may be lost in a power failure. */
 export async function replaceOwn(db: string, name: string, text: string): Promise<void> {
   const fresh = join(db, `${name}.new`);
   await rm(fresh, { force: true });
@@ -43,13 +48,13 @@ export async function replaceOwn(db: string, name: string, text: string): Promis
   await rename(fresh, join(db, name));
 }
 
-/** Durable when it returns. Null removes the file. */
+/** Durably replaces a file, or removes it if `text` is null. */
 export function storeOwn(db: string, name: string, text: string | null): void {
   const [file, fresh] = [join(db, name), join(db, `${name}.new`)];
   rmSync(text === null ? file : fresh, { force: true });
   if (text !== null) {
     opened(fresh, CREATE, (fd) => {
-      writeFileSync(fd, text); // unlike `writeSync`, it continues after a short write
+      writeFileSync(fd, text); // Unlike `writeSync`, this call continues after a short write.
       fsyncSync(fd);
     });
     renameSync(fresh, file);

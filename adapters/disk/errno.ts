@@ -1,4 +1,7 @@
-/** Error numbers of Linux (the same on every architecture that Node runs on) as the port's codes. */
+/**
+ * Maps Linux errno names, which are the same on every architecture that Node supports, to the error codes of the
+ * file-system port.
+ */
 import type { FsCode } from "../../kernel/storage/call.ts";
 
 const CODES: ReadonlyMap<string, FsCode> = new Map([

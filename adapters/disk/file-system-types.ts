@@ -1,9 +1,12 @@
-/** Types of file systems, by the magic numbers of statfs(2), as far as they decide whether timestamps can be trusted. */
+/** The statfs(2) magic numbers that we need in order to decide whether a file system's timestamps can be trusted. */
 
-/** A directory of an overlay has the timestamps of one layer and the names of all. */
+/** Magic number of overlayfs, where a directory has the timestamps of one layer but the entries of all layers. */
 export const OVERLAY = 0x794c7630;
 
-/** Timestamps and inode numbers are assigned by this machine: ext2 to 4, XFS, Btrfs, F2FS, ZFS, bcachefs, tmpfs, and overlays. */
+/**
+ * File systems whose timestamps and inode numbers are assigned locally: ext2 to ext4, XFS, Btrfs, F2FS, ZFS, bcachefs,
+ * tmpfs and overlayfs.
+ */
 export const LOCAL: ReadonlySet<number> = new Set([
   0xef53,
   0x58465342,

@@ -1,6 +1,8 @@
 /**
- * The file-system port over real descriptors. Every call is relative to an open directory and takes one component;
- * nothing here looks at content. Calls are synchronous: they run on storage threads.
+ * Implements the file-system port with real file descriptors.
+ *
+ * Every call takes an open directory and a single path component, and none interprets file content. The calls are
+ * synchronous because they run on storage threads.
  */
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
@@ -31,7 +33,7 @@ import { createFinder, sumsOf } from "./weak-sums.ts";
 
 const { O_CLOEXEC, O_NOFOLLOW, O_DIRECTORY, O_NONBLOCK, O_RDONLY, O_RDWR, O_CREAT, O_EXCL } = {
   ...fs.constants,
-  O_CLOEXEC: 0o2000000, // absent from Node's list
+  O_CLOEXEC: 0o2000000, // Node's `fs.constants` does not include this flag.
 };
 const FILE_MODE = 0o644;
 const DIRECTORY_MODE = 0o755;
@@ -39,15 +41,18 @@ const DIGEST_BYTES = 32;
 const DIGEST_BUFFER_BYTES = 1024 * 1024;
 
 export type RealFileSystem = FileSystem & {
-  /** No program is under way: what is named no more is let go, and its file system can be unmounted. */
+  /**
+   * Call when no storage routine is running. Closes the handles of replaced root directories, so that their file
+   * systems can be unmounted.
+   */
   atRest(): void;
 };
 
 type Named = { readonly handle: Handle; readonly dev: bigint; readonly ino: bigint };
 
 /**
- * @param watched  memory that the threads of one storage share: `WATCHES_BYTES`, zeros
- * @param onRead   hears of the memory of each `read`
+ * @param watched  `WATCHES_BYTES` of zeroed memory, shared by all threads of one storage pool
+ * @param onRead   called with the buffer that each `read` allocates
  */
 export async function createFileSystem(
   watched: ArrayBuffer | SharedArrayBuffer = new ArrayBuffer(WATCHES_BYTES),
@@ -74,13 +79,13 @@ export async function createFileSystem(
 
   function digestBlocks(handle: number, offset: number, length: number, blockBytes: number): Uint8Array {
     const hashes = new Uint8Array(Math.ceil(length / blockBytes) * DIGEST_BYTES);
-    // Whole blocks at a time, several of them when they are small.
+    // Read a whole number of blocks at a time: as many as fit in the buffer.
     const atOnce = Math.max(1, Math.floor(buffer.length / blockBytes)) * blockBytes;
     const into = atOnce <= buffer.length ? buffer : Buffer.alloc(atOnce);
     for (let at = 0, block = 0; at < length; at += atOnce) {
       const wanted = Math.min(atOnce, length - at);
       const got = readFully(handle, into, wanted, offset + at);
-      if (got < wanted) throw new libc.ErrnoError("EIO"); // shorter than it was: it changed under our hands
+      if (got < wanted) throw new libc.ErrnoError("EIO"); // The file was truncated while we were reading it.
       for (let start = 0; start < wanted; start += blockBytes, block++) {
         const bytes = into.subarray(start, Math.min(start + blockBytes, wanted));
         blake2b(bytes, hashes, block * DIGEST_BYTES);
@@ -123,11 +128,14 @@ export async function createFileSystem(
     if (handle === undefined) return;
     const [pinned, current] = [fs.fstatSync(handle, { bigint: true }), fs.statSync(name, { bigint: true })];
     if (pinned.dev === current.dev && pinned.ino === current.ino) return;
-    unnamed.push(handle); // running programs may still use it
+    unnamed.push(handle); // Running storage routines may still use the old handle.
     roots.delete(name);
   }
 
-  /** While it is open no other directory gets its number. */
+  /**
+   * Returns a handle for the directory that is at `name` now. Comparing inode numbers is safe, because our open handle
+   * prevents their reuse.
+   */
   function rootNow(name: RootName): Handle {
     const before = named.get(name);
     if (before !== undefined) {
@@ -136,7 +144,7 @@ export async function createFileSystem(
     }
     const opened = openNamed(name);
     if (before !== undefined) {
-      unnamed.push(before.handle); // programs that began in it end in it
+      unnamed.push(before.handle); // Routines that started in the old directory also finish in it.
       watches.end();
     }
     named.set(name, opened);
@@ -268,7 +276,7 @@ function openNamed(name: RootName): Named {
   }
 }
 
-/** The mode is set apart, because the process's mask would take bits away. */
+/** Creates a file, and sets its mode in a separate call because the umask would clear some bits. */
 function createAt(dir: number, name: FileName): Handle {
   const fd = libc.openat(dir, name, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, FILE_MODE);
   try {
@@ -280,7 +288,7 @@ function createAt(dir: number, name: FileName): Handle {
   return fd as Handle;
 }
 
-/** As with a file. */
+/** Creates a directory, and sets its mode in a separate call because the umask would clear some bits. */
 function makeDirectoryAt(dir: number, name: FileName): void {
   libc.mkdirat(dir, name, DIRECTORY_MODE);
   const fd = libc.openat(dir, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC, 0);
@@ -292,7 +300,8 @@ function makeDirectoryAt(dir: number, name: FileName): void {
 }
 
 function listOf(dir: number): readonly FileName[] {
-  const names = fs.readdirSync(`/proc/self/fd/${dir}`, { encoding: "latin1" }); // a character a byte
+  // Latin-1 maps each byte to one character.
+  const names = fs.readdirSync(`/proc/self/fd/${dir}`, { encoding: "latin1" });
   return (names as FileName[]).toSorted((a, b) => (a < b ? -1 : 1));
 }
 

@@ -1,7 +1,9 @@
 /**
- * Large indexes in memory that all threads of one storage see. The main thread keeps those that were used last, and any other as
- * long as its node holds that. It lends them to the requests that name them: each thread would parse them again otherwise, and have
- * all of them a second time.
+ * Cache of large parsed indexes, held in memory that all storage threads share.
+ *
+ * The main thread holds strong references to the most recently used indexes, and weak references to any others that its
+ * node still uses. It attaches an index to each request that needs it. Without this cache, every thread would parse the
+ * index again and keep its own copy.
  */
 import type { ImageId } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
@@ -10,13 +12,16 @@ import { rowOf } from "../../kernel/storage/program.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
 import { free } from "../net/own-frame.ts";
 
-/** Of parsed indexes that stay for the next update: 500,000 small files, or two versions of half as many. */
+/**
+ * Memory limit for indexes cached for the next update: enough for 500,000 small files, or two versions of half that
+ * size.
+ */
 const RECENT_INDEX_BYTES_MAX = 32 * 1024 * 1024;
 
 export type LentIndexes = {
-  /** A thread has parsed an index. */
+  /** Adds an index that a storage thread has parsed. */
   keep(from: Parsed): void;
-  /** Those that a request may read. */
+  /** Returns the cached indexes that a request may read. */
   forRequest(request: DiskRequest): readonly Parsed[];
 };
 
@@ -24,7 +29,7 @@ type Kept = Omit<Parsed, "index"> & { readonly index: WeakRef<PackedIndex> };
 
 export function createLentIndexes(recentBytesMax = RECENT_INDEX_BYTES_MAX): LentIndexes {
   const kept = new Map<ImageId, Kept>();
-  /** The one that was used last is the last. */
+  /** Strong references in LRU order, with the most recently used index last. */
   const recent = new Map<ImageId, PackedIndex>();
 
   function remember(index: PackedIndex): void {
@@ -44,7 +49,8 @@ export function createLentIndexes(recentBytesMax = RECENT_INDEX_BYTES_MAX): Lent
     keep(from) {
       for (const [image, each] of kept) if (each.index.deref() === undefined) kept.delete(image);
       kept.set(from.index.image, { ...from, index: new WeakRef(from.index) });
-      // The version before is needed until this one is in place. The one before that is needed no more.
+      // The previous version's index is needed until this version is committed, but the index before that can be
+      // evicted.
       const before = from.since === undefined ? undefined : kept.get(from.since.image)?.since?.image;
       if (before !== undefined) recent.delete(before);
       remember(from.index);
@@ -63,7 +69,7 @@ export function createLentIndexes(recentBytesMax = RECENT_INDEX_BYTES_MAX): Lent
   };
 }
 
-/** An index in shared memory. Its own is gone then, one array after the other, so that there is never much of it twice. */
+/** Moves an index into shared memory. Each array is freed right after it is copied, which keeps peak memory low. */
 export function shareIndex(index: PackedIndex): PackedIndex {
   const members = Object.entries(index).map(([name, member]) => [name, shareArray(member)]);
   return Object.fromEntries(members) as PackedIndex;
@@ -78,13 +84,14 @@ function shareArray(member: unknown): unknown {
 type Numbers = Uint8Array | Uint32Array | Float64Array;
 
 function copyOf(array: Numbers, type: new (buffer: SharedArrayBuffer) => Numbers): Numbers {
-  if (!(array.buffer instanceof ArrayBuffer)) return array; // lent itself
+  if (!(array.buffer instanceof ArrayBuffer)) return array; // The array is already in shared memory.
   const shared = new type(new SharedArrayBuffer(array.byteLength));
   shared.set(array);
   if (array.byteLength === array.buffer.byteLength) free(array.buffer);
   return shared;
 }
 
+/** Returns the total size of an index's typed arrays in bytes. */
 export function bytesOf(index: PackedIndex): number {
   return Object.values(index).reduce<number>(
     (sum, member) => sum + (ArrayBuffer.isView(member) ? member.byteLength : 0),

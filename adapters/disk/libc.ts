@@ -1,6 +1,8 @@
 /**
- * The system calls that Node has no name for, through koffi. Each takes descriptors of open directories and one component,
- * and answers a descriptor, a count or 0; a failure is thrown as `ErrnoError` with the error's name.
+ * Bindings, through the koffi FFI, for the system calls that Node does not expose.
+ *
+ * The file calls take the descriptor of an open directory and a single path component. They return a descriptor, a
+ * count or nothing, and throw an `ErrnoError` with the errno name on failure.
  */
 import { constants } from "node:os";
 import koffi from "koffi";
@@ -21,19 +23,20 @@ const LOCK_EX = 2;
 const LOCK_NB = 4;
 const NAME_BYTES_MAX = 255;
 
-/** A name as C wants it: its bytes and a NUL. */
+/** Encodes a byte string as a NUL-terminated C string. */
 export function cString(bytes: string): Buffer {
   return Buffer.from(`${bytes}\0`, "latin1");
 }
 
 /**
- * One component for a call that takes a single name, in memory that the next call writes over: to make a buffer for each takes
- * longer than most of these calls.
+ * Scratch buffer for one path component, overwritten by each call. Allocating a buffer per call would take longer than
+ * most of these system calls.
  */
 const NAME = Buffer.alloc(NAME_BYTES_MAX + 1);
 function nameOf(bytes: string): Buffer {
-  if (bytes.length > NAME_BYTES_MAX) return cString(bytes); // for the system to refuse
-  for (let at = 0; at < bytes.length; at++) NAME[at] = bytes.charCodeAt(at); // a call of the engine takes longer
+  if (bytes.length > NAME_BYTES_MAX) return cString(bytes); // Let the operating system reject the overlong name.
+  // For short names, a loop is faster than a call into native code.
+  for (let at = 0; at < bytes.length; at++) NAME[at] = bytes.charCodeAt(at);
   NAME[bytes.length] = 0;
   return NAME;
 }
@@ -79,8 +82,8 @@ export function mkdirat(dir: number, name: string, mode: number): void {
   checked(mkdiratC(dir, cString(name), mode));
 }
 /**
- * Links the open file itself. Before Linux 6.10 the direct way needs a privilege and else finds nothing; the other one goes through
- * /proc and takes twice as long.
+ * Creates a hard link to an open file. Before Linux 6.10, AT_EMPTY_PATH needs a capability and fails with ENOENT
+ * without it. The fallback goes through /proc and takes twice as long.
  */
 export function linkDescriptor(fd: number, dir: number, name: string): void {
   if (linkatC(fd, NO_NAME, dir, nameOf(name), AT_EMPTY_PATH) >= 0) return;
@@ -107,39 +110,48 @@ export function renameat2(fromDir: number, from: string, toDir: number, to: stri
 }
 const AT_SYMLINK_NOFOLLOW = 0x100;
 const STATX_BASIC_STATS = 0x7ff;
-/** What an open file is, into a `struct statx`. */
+/** Writes the `struct statx` of an open file to `into`. */
 export function statxOpen(fd: number, into: Buffer): void {
   checked(statxC(fd, NO_NAME, AT_EMPTY_PATH, STATX_BASIC_STATS, into));
 }
-/** The same of a name, or of the link that has it. */
+/** Writes the `struct statx` of a directory entry to `into`, without following a symbolic link. */
 export function statxAt(dir: number, name: string, into: Buffer): void {
   checked(statxC(dir, nameOf(name), AT_SYMLINK_NOFOLLOW, STATX_BASIC_STATS, into));
 }
 const AT_NO_AUTOMOUNT = 0x800;
 const AT_STATX_DONT_SYNC = 0x4000;
-/** As `statxAt`, but from cached attributes: a network or FUSE file system is not contacted. Returns false on any error. */
+/**
+ * Like `statxAt`, but uses cached attributes, so a network or FUSE file system is not contacted. Returns false on any
+ * error.
+ */
 export function statxCached(dir: number, name: string, into: Buffer): boolean {
   return statxC(dir, nameOf(name), AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, into) >= 0;
 }
-/** The same of a path that ends with a zero, and of the target of a link. */
+/** Writes the `struct statx` of a NUL-terminated path to `into`, following symbolic links. */
 export function statxThrough(path: Buffer, into: Buffer): void {
   checked(statxC(AT_FDCWD, path, 0, STATX_BASIC_STATS, into));
 }
-/** Gives memory back that was freed; the allocator keeps much of it otherwise. Takes place on a thread of its own. */
+/**
+ * Returns freed memory to the operating system, which the allocator otherwise largely retains. Runs on a background
+ * thread.
+ */
 export function releaseMemory(done: () => void): void {
   mallocTrimC.async(0, done);
 }
 const M_TRIM_THRESHOLD = -1;
 const M_MMAP_THRESHOLD = -3;
 /**
- * Buffers of so many bytes go back to the system when they are freed, and others when so many bytes are free at the end of their
- * heap. By itself the allocator raises both bounds to the largest buffer so far and to twice that.
+ * Sets glibc's thresholds for returning memory to the operating system. A buffer of at least `bufferBytes` is returned
+ * when it is freed, and a heap is trimmed when `endBytes` are free at its end. By default, glibc raises these
+ * thresholds to the size of the largest buffer so far and to twice that size.
  */
 export function keepFreeMemory(bufferBytes: number, endBytes: number): void {
   malloptC(M_MMAP_THRESHOLD, bufferBytes);
   malloptC(M_TRIM_THRESHOLD, endBytes);
 }
-/** Both times of a file, exactly: Node takes seconds as a float, which has no room for all milliseconds. */
+/**
+ * Sets a file's atime and mtime exactly. Node's API takes seconds as a float, which cannot represent every millisecond.
+ */
 export function setTimes(fd: number, ms: number): void {
   const seconds = Math.floor(ms / 1_000);
   const ns = (ms - seconds * 1_000) * 1_000_000;
@@ -149,30 +161,30 @@ export function syncfs(fd: number): void {
   checked(syncfsC(fd));
 }
 const SYNC_FILE_RANGE_WAIT_BEFORE = 1;
-/** Waits for what is being written of the whole file, starts nothing, and tells its error. */
+/** Waits for the file's write-back in progress without starting any more, and throws if the write-back failed. */
 export function waitWritten(fd: number): void {
   checked(syncFileRangeC(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE));
 }
 export function flockExclusive(fd: number): void {
   checked(flockC(fd, LOCK_EX | LOCK_NB));
 }
-/** The same beside other shared locks; an exclusive lock of this descriptor becomes a shared one. */
+/** Takes a shared lock without blocking. If this descriptor holds an exclusive lock, the lock is downgraded. */
 export function flockShared(fd: number): void {
   checked(flockC(fd, LOCK_SH | LOCK_NB));
 }
 const IPPROTO_TCP = 6;
 const TCP_NOTSENT_LOWAT = 25;
 const INT_BYTES = 4;
-/** The system takes no more for a TCP socket while so many bytes of it have not gone out. */
+/** Makes Linux stop accepting writes to a TCP socket while `bytes` or more are still unsent. */
 export function limitUnsent(fd: number, bytes: number): void {
   checked(setsockoptC(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, [bytes], INT_BYTES));
 }
 const SOL_SOCKET = 1;
 const SO_ATTACH_FILTER = 26;
 const SO_DETACH_FILTER = 27;
-const PROGRAM_BYTES = 16; // a length and a pointer
+const PROGRAM_BYTES = 16; // `struct sock_fprog`: a length and a pointer.
 const INSTRUCTION_BYTES = 8;
-/** From now on the socket gets only what this program of the packet filter lets through. */
+/** Attaches a BPF program to a socket, which then receives only the packets that the program accepts. */
 export function attachFilter(fd: number, instructions: Uint8Array): void {
   const program = { length: instructions.length / INSTRUCTION_BYTES, instructions };
   checked(attachFilterC(fd, SOL_SOCKET, SO_ATTACH_FILTER, program, PROGRAM_BYTES));
@@ -183,9 +195,9 @@ export function detachFilter(fd: number): void {
 const SOCK_NONBLOCK_CLOEXEC = 0o2004000;
 const AF_INET = 2;
 const AF_INET6 = 10;
-const ADDRESS_BYTES = 28; // with its port, of IPv6
-const TEXT_BYTES = 46; // of an address, and a NUL
-/** The next connection that waits at a listening socket, and the IP address of its other end; null when none can be taken. */
+const ADDRESS_BYTES = 28; // Size of `struct sockaddr_in6`.
+const TEXT_BYTES = 46; // Longest IP address as text, including the NUL.
+/** Accepts a pending connection and returns its descriptor and remote IP address, or null if none can be accepted. */
 export function accept(listener: number): { readonly fd: number; readonly host: string } | null {
   const address = new Uint8Array(ADDRESS_BYTES);
   const fd = accept4C(listener, address, new Uint32Array([ADDRESS_BYTES]), SOCK_NONBLOCK_CLOEXEC);
@@ -195,7 +207,7 @@ export function accept(listener: number): { readonly fd: number; readonly host: 
   inetNtopC(family, address.subarray(family === AF_INET ? 4 : 8), text, text.length);
   return { fd, host: text.toString("latin1", 0, text.indexOf(0)) };
 }
-/** The 4 or 16 bytes of an IP address; a zone has none. */
+/** Returns the 4 or 16 bytes of an IP address, ignoring any IPv6 zone. */
 export function addressBytes(host: string): Buffer {
   const isVersion6 = host.includes(":");
   const bytes = Buffer.alloc(isVersion6 ? 16 : 4);

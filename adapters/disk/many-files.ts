@@ -1,6 +1,8 @@
 /**
- * Small files of one directory, many in one call. In a loop over the system's own calls such a file takes a third of what it takes
- * a storage program, which makes a step and an object of each of them.
+ * Batched file-system calls that stat, hash or read many small files of one directory at once.
+ *
+ * A tight loop over system calls handles a small file in a third of the time that a storage routine needs, because a
+ * routine yields and allocates an object for every call.
  */
 import * as fs from "node:fs";
 import { assert, unreachable } from "../../kernel/assert.ts";
@@ -22,13 +24,13 @@ import type { MountGuard } from "./mount-guard.ts";
 import { last, lookAt, lookOpen } from "./stat.ts";
 
 const { O_NOFOLLOW, O_NONBLOCK, O_RDONLY } = fs.constants;
-const O_CLOEXEC = 0o2000000; // absent from Node's list
+const O_CLOEXEC = 0o2000000; // Node's `fs.constants` does not include this flag.
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
 
 const devices = new Map<number, number>();
 
-/** Of the device that a directory is on; the system is asked once for each. */
+/** Returns the file system type of a directory. The result is cached per device. */
 function fileSystemOf(dir: number, device: number): number {
   const type = devices.get(device) ?? fs.statfsSync(`/proc/self/fd/${dir}`).type;
   devices.set(device, type);
@@ -37,7 +39,7 @@ function fileSystemOf(dir: number, device: number): number {
 
 type Asked<Call extends ManyCall["call"]> = Extract<ManyCall, { readonly call: Call }>;
 
-/** @param buffer  for the bytes of a file: of the largest size that is small */
+/** @param buffer  scratch space for file content, at least as large as the largest file in a batch */
 export function createManyFiles(
   blake2b: Blake2b,
   buffer: Buffer,
@@ -64,7 +66,7 @@ export function createManyFiles(
     let place = 0;
     for (let at = 0; at < names.length; at++) {
       const size = sizes[at] ?? 0;
-      assert(size <= buffer.length, "a file that is digested among others is small");
+      assert(size <= buffer.length, "every file in a batch fits in the read buffer");
       const fd = open(dir, names[at]);
       try {
         readFile(fd, call, at);
@@ -81,7 +83,8 @@ export function createManyFiles(
     { dir, names, offsets, lengths, hashes }: Asked<"read_names">,
     isConfined: boolean,
   ): Uint8Array {
-    const room = Buffer.allocUnsafeSlow(lengths.reduce((sum, length) => sum + length, 0)); // all of it is written
+    // Safe, because every byte is overwritten.
+    const room = Buffer.allocUnsafeSlow(lengths.reduce((sum, length) => sum + length, 0));
     const all = new Uint8Array(room.buffer, room.byteOffset, room.length);
     let end = 0;
     let fd = -1;
@@ -93,7 +96,7 @@ export function createManyFiles(
           fd = open(dir, names[at]);
           if (!isConfined) lookOpen(fd);
           else if (guard.hasCrossed(dir, names[at] ?? "", fd, false)) refuse();
-          if (last.kind() !== "file") refuse(); // a device could be read, too
+          if (last.kind() !== "file") refuse(); // Without this check, we could read from a device.
         }
         const start = end;
         end += lengths[at] ?? 0;
@@ -149,9 +152,10 @@ function statNames({ dir, names }: Asked<"stat_names">): NamesFound {
     settled.push(isLocal ? settledAtMs(changedMs) : changedMs + COARSE_TICK_MS);
     cacheable.push(
       isLocal &&
-        last.device() === device && // otherwise a file system of unknown type is mounted there
+        last.device() === device && // A different device means a mount of unknown type.
         !(type === OVERLAY && kind === "directory") &&
-        hasFraction(changedMs) && // reproducible images, such as squashfs layers, give all releases the same whole-second times
+        // Reproducible images, such as squashfs layers, give all releases the same whole-second timestamps.
+        hasFraction(changedMs) &&
         nowMs - changedMs >= COARSE_TICK_MS,
     );
   }
@@ -182,7 +186,9 @@ function compareStamps(dir: number, { starts, bytes, stamps, plain: { set, clear
   return same;
 }
 
-/** A directory or a pipe opens too: a look or the first read tells it. */
+/**
+ * Opens a file for reading. This also succeeds for a directory or FIFO, which the following stat or first read detects.
+ */
 function open(dir: number, name: FileName | undefined): number {
   return openat(dir, name ?? "", O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC, 0);
 }
@@ -190,12 +196,12 @@ function open(dir: number, name: FileName | undefined): number {
 function readExactly(fd: number, into: Uint8Array, start: number, length: number, offset: number): void {
   for (let got = 0; got < length; ) {
     const count = fs.readSync(fd, into, start + got, length - got, offset + got);
-    if (count === 0) refuse(); // shorter than it was
+    if (count === 0) refuse(); // The file is shorter than expected.
     got += count;
   }
 }
 
-/** One of the files is not as it should be; which, and why, is found out when each is looked at alone. */
+/** Fails the whole batch. The caller finds the file and the cause by retrying each file individually. */
 function refuse(): never {
   throw new ErrnoError("EIO");
 }

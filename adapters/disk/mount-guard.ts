@@ -10,10 +10,13 @@ import { mountIdOf, mountPointsBelow, readMountTable } from "./mount-table.ts";
 import { last, lookAtCached, lookOpen } from "./stat.ts";
 
 export type MountGuard = {
-  /** Checks a name before it is opened, without contacting the mounted file system, which may hang. False if unknown. */
+  /**
+   * Checks a name before it is opened, without contacting the mounted file system, which may hang. Returns false if
+   * unknown.
+   */
   isMountPoint(dir: number, name: string): boolean;
   /**
-   * Checks `fd`, which was opened as `name` in `dir`, and leaves its status in `last`.
+   * Returns true if opening `name` in `dir` as `fd` crossed a mount point. Leaves the status of `fd` in `last`.
    * @param isStrict  whether the fallback must also detect a mount that is newer than its cached table
    */
   hasCrossed(dir: number, name: string, fd: number, isStrict: boolean): boolean;
@@ -22,7 +25,7 @@ export type MountGuard = {
 const TABLE_AGE_MS_MAX = 1_000;
 
 /**
- * @param mountRootFlag  STATX_ATTR_MOUNT_ROOT of the last status; null if the kernel does not report it
+ * @param mountRootFlag  returns STATX_ATTR_MOUNT_ROOT of the last stat call, or null if Linux does not report it
  * @param tableAgeMsMax  how long the fallback caches the mount table
  */
 export function createMountGuard(
@@ -32,7 +35,10 @@ export function createMountGuard(
   let mountNames: ReadonlySet<string> = new Set();
   let readAt = -Infinity;
 
-  /** Spares the fallback two reads of /proc for nearly every file. */
+  /**
+   * Returns true if any mount point has this base name. This cheap filter avoids two reads of /proc for nearly every
+   * file.
+   */
   function isNameOfMount(name: string): boolean {
     if (performance.now() - readAt >= tableAgeMsMax) {
       mountNames = new Set(readMountTable().map(({ path }) => basename(path)));

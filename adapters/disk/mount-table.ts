@@ -1,4 +1,7 @@
-/** The mount table of this process, as proc_pid_mountinfo(5) describes it. Paths are byte strings: one character per byte. */
+/**
+ * Reads this process's mount table, in the format of proc_pid_mountinfo(5). Paths are byte strings, with one character
+ * per byte.
+ */
 import { readFileSync, readlinkSync } from "node:fs";
 
 export type Mount = { readonly parentId: number; readonly path: string };
@@ -22,15 +25,15 @@ function unescapeOctal(field: string): string {
   );
 }
 
-/** The ID of the mount that an open file is on. Null where /proc does not report it, as in some sandboxes. */
+/** Returns the ID of the mount that an open file is on, or null if /proc does not report it, as in some sandboxes. */
 export function mountIdOf(fd: number): number | null {
   const id = /^mnt_id:\s*(\d+)/m.exec(readFileSync(`/proc/self/fdinfo/${fd}`, "latin1"))?.[1];
   return id === undefined ? null : Number(id);
 }
 
 /**
- * The mount points below an open directory, relative to it and with a leading slash, sorted. Mounts on top of or inside these are
- * omitted, and so are mounts that a later mount of an ancestor hides.
+ * Returns the sorted mount points below an open directory, as relative paths with a leading slash. Nested and stacked
+ * mounts are omitted, and so are mounts hidden by a later mount on an ancestor.
  */
 export function mountPointsBelow(fd: number, table: readonly Mount[] = readMountTable()): readonly string[] {
   const directory = readlinkSync(`/proc/self/fd/${fd}`, "latin1").replace(/\/$/, "");

@@ -1,6 +1,6 @@
 /**
- * Opens names for the file-system port, and remembers how each descriptor was reached. That gives every failure its path, and
- * implements the port's `MountPolicy`.
+ * Opens files for the file-system port, and records the parent directory and name of each descriptor. These records let
+ * every error report a full path, and are used to enforce the port's `MountPolicy`.
  */
 import { type FileName, type FsCall, type Location, mountPointFailure } from "../../kernel/storage/call.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
@@ -10,7 +10,10 @@ import type { MountGuard } from "./mount-guard.ts";
 
 type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" | "open_for_write" }>;
 
-/** `isConfined`: it is a directory of images, or below one. */
+/**
+ * The location of a descriptor. `isConfined` is true in or below a directory of images, where opens must not cross
+ * mount points.
+ */
 type Origin = Location & { readonly isConfined: boolean };
 
 export type OpenFiles = {
@@ -19,9 +22,9 @@ export type OpenFiles = {
   add(fd: number, dir: number, name: FileName): void;
   forget(fd: number): void;
   isConfined(dir: number): boolean;
-  /** Throws `mountPointFailure` where the call's policy does not allow it to cross. */
+  /** Opens a name. Throws `mountPointFailure` if it is a mount point that the call's policy forbids crossing. */
   open(call: OpenCall, flags: number): number;
-  /** Whether `last` holds the status of this descriptor because the previous call has opened it. Resets that. */
+  /** Returns true if the previous call opened `fd`, so that `last` still holds its status. Clears that flag. */
   takeFreshStatus(fd: number | null): boolean;
   locationOf(call: FsCall): Location | null;
 };
@@ -47,7 +50,7 @@ export function createOpenFiles(guard: MountGuard): OpenFiles {
       if (guard.hasCrossed(dir, name, fd, isStrict)) throw mountPointFailure(call.call, locationOf(call));
     } catch (error) {
       if (fd >= 0) closeQuietly(fd);
-      // A mounted file may be unreadable or read-only.
+      // The open may have failed because the name is an unreadable or read-only file mount.
       else if (!isDirectory && osErrorName(error) !== "ENOENT" && guard.isMountPoint(dir, name))
         throw mountPointFailure(call.call, locationOf(call));
       throw error;

@@ -1,6 +1,6 @@
 /**
- * Whether folders can be written, asked without writing: a try would wake a disk that sleeps, and while a disk is frozen for a
- * snapshot it would keep the process from ending.
+ * Checks whether a directory is writable, without writing to it. A test write would spin up a sleeping disk, and would
+ * block process exit while the file system is frozen for a snapshot.
  */
 import { access, constants, readFile } from "node:fs/promises";
 import type { Space } from "../../kernel/event.ts";
@@ -9,6 +9,7 @@ import { codeOfErrno } from "./errno.ts";
 
 export type Refusal = NonNullable<Space["refusal"]>;
 
+/** Returns the reason why a directory is not writable, or null if it is writable. */
 export async function refusalOf(folder: string): Promise<Refusal | null> {
   try {
     await access(`${folder}/.`, constants.W_OK | constants.X_OK);
@@ -23,16 +24,19 @@ export function refusalBy(error: unknown): Refusal {
   return { code: codeOfErrno(name), detail: name };
 }
 
-/** After an error ext4 refuses every write. With newer kernels its mount still counts as writable, and has this option. */
+/**
+ * Mount option that newer Linux versions show when ext4 rejects all writes after an error. The mount itself still
+ * appears writable.
+ */
 const STOPPED = "emergency_ro";
 
-/** Devices with such a file system, as `major:minor`. */
+/** Returns the devices, as `major:minor`, whose file system has gone read-only after an error. */
 export async function stoppedDevices(): Promise<ReadonlySet<string>> {
   const mounts = await readFile("/proc/self/mountinfo", "latin1").catch(() => "");
   return stoppedIn(mounts);
 }
 
-/** @param mounts  lines as proc_pid_mountinfo(5) describes them; the options of the file system are the last word */
+/** @param mounts  lines in the format of proc_pid_mountinfo(5), whose last field holds the file system's options */
 export function stoppedIn(mounts: string): ReadonlySet<string> {
   const words = mounts.split("\n").map((line) => line.split(" "));
   const stopped = words.filter((each) => each.at(-1)?.split(",").includes(STOPPED));
@@ -43,7 +47,7 @@ export function refusalOfStopped(): Refusal {
   return { code: "read_only", detail: STOPPED };
 }
 
-/** As the C library takes the number of a device apart. */
+/** Formats a device number as `major:minor`, using the same bit layout as glibc. */
 export function deviceName(dev: bigint): string {
   const major = ((dev >> 8n) & 0xfffn) | ((dev >> 32n) & ~0xfffn);
   const minor = (dev & 0xffn) | ((dev >> 12n) & 0xffffff00n);

@@ -1,6 +1,7 @@
 /**
- * `rm -rf` for temporary and state directories that storage programs do not manage. It skips mount points and removes the rest.
- * `rmSync` does not document what it does at a mount point; in Node 20 it fails there and leaves the remaining entries.
+ * `rm -rf` for temporary and state directories that storage routines do not manage. It skips mount points and removes
+ * the rest. `rmSync` does not document what it does at a mount point; in Node 20 it fails there and leaves the
+ * remaining entries.
  */
 import { existsSync, readdirSync, realpathSync, rmSync } from "node:fs";
 import { constants } from "node:os";
@@ -21,7 +22,7 @@ export function removeRecursively(path: string): void {
   throw Object.assign(new Error(message), { code: "EBUSY", errno: -constants.errno.EBUSY, syscall: "rmdir" });
 }
 
-/** Paths are byte strings, as in the mount table. */
+/** Removes everything under `path` except the given mount points. Paths are byte strings, as in the mount table. */
 function removeAround(path: string, mounts: readonly string[]): void {
   if (mounts.includes(path)) return;
   if (!mounts.some((mount) => isAtOrBelow(mount, path)))

@@ -1,13 +1,16 @@
-/** Bytes in memory that all threads of storage see: each request has slots in a row for as long as it runs. */
+/**
+ * A pool of fixed-size slots in memory that all storage threads share. Each request occupies a contiguous range of
+ * slots until it completes.
+ */
 import { assert } from "../../kernel/assert.ts";
 
-/** A block of the index format. */
+/** Each slot holds one block of an image. */
 export const SLOT_BYTES = 32_768;
 
 export type Slot = { readonly at: number; readonly length: number };
 
 export type SharedRoom = {
-  /** Copies them there; null while there is no gap that is long enough. */
+  /** Copies `bytes` into the pool. Returns null if no contiguous free range is large enough. */
   readonly put: (bytes: Uint8Array) => Slot | null;
   readonly free: (slot: Slot) => void;
 };
@@ -38,7 +41,7 @@ export function createSharedRoom(memory: SharedArrayBuffer): SharedRoom {
       const end = at + slotsOf(length);
       assert(
         taken.subarray(at, end).every((each) => each === 1),
-        "slots are freed once",
+        "a slot is freed only once",
       );
       taken.fill(0, at, end);
     },

@@ -1,19 +1,21 @@
 /**
- * What a file is, by statx: Node's own call makes a dozen big integers of each answer, and needs a path of /proc for a name in a
- * directory that is open. A client asks for each file of its source, and a server several times for each file of an image.
+ * Fast `stat` through statx(2).
+ *
+ * Node's own call allocates a dozen BigInts per result, and needs a /proc path to look up a name in an open directory.
+ * That cost matters, because a client stats every source file, and a server stats every file of an image several times.
  */
 import type { FileKind, FileStat } from "../../kernel/storage/call.ts";
 import { statxAt, statxCached, statxOpen, statxThrough } from "./libc.ts";
 
 const STATX_BYTES = 256;
-/** Places of `struct statx` (linux/stat.h), in words of 32 bits; times and sizes have two, the lower one first. */
+/** Field offsets in `struct statx` (linux/stat.h), in 32-bit words. Times and sizes take two words, low word first. */
 const ATTRIBUTES = 2;
 const LINKS = 4;
 const UID = 5;
-const MODE = 7; // in the lower half
+const MODE = 7; // The mode is the low 16 bits.
 const INODE = 8;
 const SIZE = 10;
-const SECTORS = 12; // of 512 bytes
+const SECTORS = 12; // In units of 512 bytes.
 const SUPPORTED_ATTRIBUTES = 14;
 const CHANGED = 24;
 const MODIFIED = 28;
@@ -30,7 +32,7 @@ const TWO_TO_32 = 2 ** 32;
 const SECTOR_BYTES = 512;
 const OWN = process.geteuid?.() ?? -1;
 
-/** Written over by each call. */
+/** Result buffer, overwritten by each call. */
 const bytes = Buffer.alloc(STATX_BYTES);
 const words = new Uint32Array(bytes.buffer, bytes.byteOffset, STATX_BYTES / 4);
 
@@ -39,31 +41,37 @@ export function statOpen(fd: number): FileStat {
   return found();
 }
 
-/** Of a link itself. */
+/** Returns the status of a directory entry, without following a symbolic link. */
 export function statAt(dir: number, name: string): FileStat {
   statxAt(dir, name, bytes);
   return found();
 }
 
-/** The same for many files, without an object and texts for each: `last` has the result until the next call. */
+/**
+ * Like `statOpen`, but allocates nothing, for use in loops over many files. The result is in `last` until the next
+ * call.
+ */
 export function lookOpen(fd: number): void {
   statxOpen(fd, bytes);
 }
 export function lookAt(dir: number, name: string): void {
   statxAt(dir, name, bytes);
 }
-/** Only `last.isMountRoot` is valid afterwards. Returns false if the name cannot be examined. */
+/**
+ * Loads cached attributes, after which only `last.isMountRoot` is valid. Returns false if the name cannot be examined.
+ */
 export function lookAtCached(dir: number, name: string): boolean {
   return statxCached(dir, name, bytes);
 }
-/** Of the target of a link. @param path  ends with a zero */
+/** Loads the status of a NUL-terminated path into `last`, following symbolic links. */
 export function lookThrough(path: Buffer): void {
   statxThrough(path, bytes);
 }
 
+/** Accessors for the result of the most recent stat call on this thread. */
 export const last = {
   status: found,
-  /** Null before Linux 5.8, and where the C library emulates `statx`. */
+  /** Returns null if the attribute is unsupported: before Linux 5.8, or when the C library emulates `statx`. */
   isMountRoot: (): boolean | null =>
     (word(SUPPORTED_ATTRIBUTES) & STATX_ATTR_MOUNT_ROOT) === 0
       ? null
@@ -71,11 +79,11 @@ export const last = {
   kind: (): FileKind => KINDS.get(word(MODE) & S_IFMT) ?? "other",
   mode: (): number => word(MODE) & 0o7777,
   size: (): number => word(SIZE) + word(SIZE + 1) * TWO_TO_32,
-  device: (): number => (word(DEVICE) * 2 ** 20 + word(DEVICE + 1)) >>> 0, // as the kernel has it
+  device: (): number => (word(DEVICE) * 2 ** 20 + word(DEVICE + 1)) >>> 0, // The encoding that Linux uses internally.
   changedMs: (): number => millisecondsAt(CHANGED),
   modifiedMs: (): number => millisecondsAt(MODIFIED),
-  modified: (): number => word(MODIFIED) + (word(MODIFIED + 1) | 0) * TWO_TO_32, // before 1970 it is negative
-  /** `STAMP_WORDS` words. */
+  modified: (): number => word(MODIFIED) + (word(MODIFIED + 1) | 0) * TWO_TO_32, // Negative for times before 1970.
+  /** Writes the file's stat fingerprint (device, inode, size, mtime and ctime) as `STAMP_WORDS` words. */
   putStamp(into: Uint32Array, at: number): void {
     into[at] = last.device();
     into[at + 1] = word(INODE);
@@ -106,7 +114,7 @@ function found(): FileStat {
   };
 }
 
-/** Seconds and nanoseconds, for comparison. */
+/** Encodes a timestamp's seconds and nanoseconds as a string for equality checks. */
 function time(at: number): string {
   return `${word(at + 1)}.${word(at)}.${word(at + 2)}`;
 }

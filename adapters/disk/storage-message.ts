@@ -1,7 +1,9 @@
 /**
- * What travels between the main thread and a storage thread. Blocks to be written lie in slots of shared memory: a
- * buffer that is made, moved and dropped for each costs the collector more than the block. Other bytes are moved, so
- * the sender of a message loses them: an index is copied once before, a result's bytes belong to its receiver alone.
+ * Messages between the main thread and a storage thread.
+ *
+ * Blocks to be written are passed in shared memory, because allocating, transferring and dropping a buffer per block
+ * costs the garbage collector more than writing the block. Other buffers are transferred, so the sender loses access to
+ * them. An index is therefore copied once before it is sent, and the bytes of a result belong to the receiver alone.
  */
 import type { OpId } from "../../kernel/ids.ts";
 import type { StorageProgram } from "../../kernel/storage/call.ts";
@@ -10,20 +12,20 @@ import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { ownBufferOf } from "../net/own-frame.ts";
 import type { Slot } from "./shared-room.ts";
 
-/** What `kernel/storage/program.ts` is: a module that makes one program of one request. */
+/** The interface of `kernel/storage/program.ts`: a module that turns a disk request into a storage routine. */
 export type ProgramModule = {
   programOf(request: DiskRequest, context: unknown): StorageProgram<DiskResult>;
 };
 
-/** Read once, when the thread starts. */
+/** Options that a storage thread reads once, at startup. */
 export type ThreadStart = {
-  /** URL of a `ProgramModule` in JavaScript, in the place of the kernel's. */
+  /** URL of a JavaScript `ProgramModule` to use instead of the kernel's. */
   readonly program?: string;
-  /** Handed to each program; a plain value. */
+  /** Passed to every storage routine. It must be plain data. */
   readonly context: unknown;
 };
 
-/** With the memory that all threads share. */
+/** A storage thread's `workerData`: its startup options and the memory that all threads share. */
 export type ThreadData = ThreadStart & {
   readonly slots: SharedArrayBuffer;
   readonly watched: SharedArrayBuffer;
@@ -32,27 +34,33 @@ export type ThreadData = ThreadStart & {
 export type ToThread = readonly {
   readonly op: OpId;
   readonly request: DiskRequest;
-  /** Where the bytes of the request are, if not in it. */
+  /** Location of the request's bytes in the shared buffer pool, or null if the request carries them itself. */
   readonly slot: Slot | null;
-  /** Indexes that it names, if they are large and in memory already. */
+  /** Large, already parsed indexes that the request refers to. */
   readonly lent: readonly Parsed[];
 }[];
-/** The first, empty one says that the thread is ready. */
+/** A batch of results from a storage thread. The first message is empty and signals that the thread is ready. */
 export type FromThread = readonly {
   readonly op: OpId;
-  /** Null: the request goes on. */
+  /** Null for a progress notification, which means that the request is still running. */
   readonly result: DiskResult | null;
-  /** Large indexes that the request has parsed. */
+  /** Large indexes that were parsed while handling the request. */
   readonly parsed: readonly Parsed[];
 }[];
 
-/** The buffer that came with a request and is of no use after it. An index is kept as it was parsed, without its text. */
+/**
+ * Returns the buffer that only this request uses, which can be freed afterwards. Index text qualifies, because only the
+ * parsed index is cached.
+ */
 export function ownOf(request: DiskRequest): ArrayBuffer | null {
   if (request.kind === "store_index") return ownBufferOf(request.text);
   return request.kind === "write_blocks" ? ownBufferOf(request.bytes) : null;
 }
 
-/** The request with bytes of its own, and the buffers that may now be moved. The tree of an uploader stays with it, and is cloned. */
+/**
+ * Prepares a request for `postMessage`: copies bytes that it does not own, and appends the transferable buffers to
+ * `moved`. An uploader's tree is cloned, not transferred.
+ */
 export function detachRequest(request: DiskRequest, moved: ArrayBuffer[]): DiskRequest {
   const own = ownOf(request);
   if (own !== null) {
@@ -65,12 +73,15 @@ export function detachRequest(request: DiskRequest, moved: ArrayBuffer[]): DiskR
 }
 
 function movedCopy(bytes: Uint8Array, moved: ArrayBuffer[]): Uint8Array {
-  const copy = new Uint8Array(bytes); // copies, also from a Buffer
+  const copy = new Uint8Array(bytes); // This constructor copies, even from a Buffer.
   moved.push(copy.buffer);
   return copy;
 }
 
-/** The buffers of a result that move to its receiver. A small view into something large is cloned by itself instead. */
+/**
+ * Prepares a result for `postMessage`, adding its transferable buffers to `moved`. A small view of a large buffer is
+ * copied instead.
+ */
 export function detachResult(result: DiskResult, moved: Set<ArrayBuffer>): DiskResult {
   if (!result.ok) return result;
   const value = Object.fromEntries(
@@ -83,7 +94,7 @@ function detachMember(member: unknown, moved: Set<ArrayBuffer>): unknown {
   if (ArrayBuffer.isView(member)) return detachView(member, moved);
   if (typeof member !== "object" || member === null || !("kinds" in member)) return member;
   if (ArrayBuffer.isView(member.kinds) && member.kinds.buffer instanceof SharedArrayBuffer) return member;
-  // A packed index or its body: flat arrays one level down.
+  // This is a packed index or its body, whose fields are flat typed arrays.
   return Object.fromEntries(
     Object.entries(member).map(([name, inner]) => [
       name,
@@ -94,13 +105,13 @@ function detachMember(member: unknown, moved: Set<ArrayBuffer>): unknown {
 
 function detachView(view: ArrayBufferView, moved: Set<ArrayBuffer>): ArrayBufferView {
   const whole = view.buffer;
-  // Programs answer "no bytes" with a constant, which would be unusable once it was moved.
+  // Routines return a shared constant for empty results, which a transfer would make unusable.
   if (whole instanceof SharedArrayBuffer || whole.byteLength === 0) return view;
   if (whole instanceof ArrayBuffer && view.byteLength * 2 >= whole.byteLength) {
     moved.add(whole);
     return view;
   }
-  // A view of a pool or of a slab that others use: only its own bytes travel.
+  // The view is part of a pool or slab that others use, so send a copy of only its bytes.
   if (view instanceof Uint8Array) return Uint8Array.from(view);
   return view;
 }

@@ -1,6 +1,8 @@
 /**
- * One storage thread: runs programs with synchronous calls, several in turn, each up to a checkpoint. What
- * arrives waits for the end of the turn; what ended is sent in one message a turn, or sooner when a turn takes long.
+ * Entry point of a storage thread, which runs storage routines with synchronous system calls.
+ *
+ * Routines are scheduled cooperatively: in each round, every routine runs until it yields at a checkpoint. New requests
+ * wait for the end of the round. Results are sent in one message per round, or earlier if the round takes long.
  */
 import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
@@ -26,9 +28,13 @@ import {
   type ToThread,
 } from "./storage-message.ts";
 
-const BATCH_MS = 2; // longer than this no result waits for the turn's end
-const SHARE_MS = 1; // so long a program goes on past its checkpoints: a turn of the event loop costs as much as a small folder
-const MOVES_MS = 1_000; // so often a long request says that it goes on
+const BATCH_MS = 2; // Maximum time that a result waits for the end of the round.
+/**
+ * Time slice of a routine. It runs past checkpoints for this long, because one event-loop iteration costs as much as
+ * processing a small directory.
+ */
+const SHARE_MS = 1;
+const MOVES_MS = 1_000; // Interval between progress notifications for long requests.
 
 const kernelProgram: ProgramModule = {
   programOf: (request, context) => programOf(request, context as StorageContext),
@@ -37,12 +43,12 @@ const kernelProgram: ProgramModule = {
 type Running = {
   readonly op: OpId;
   readonly program: DrivenProgram<DiskResult>;
-  /** What came with the request, and is of no use after it. */
+  /** The request's own buffer, which is freed when the request completes. */
   readonly own: ArrayBuffer | null;
   readonly lent: readonly Parsed[];
-  /** Large indexes that it has parsed. */
+  /** Large indexes that this routine has parsed. */
   readonly parsed: Parsed[];
-  /** Large buffers that it has read into. */
+  /** Large buffers that this routine has allocated for reads. */
   readonly read: Tracked[];
 };
 
@@ -52,7 +58,7 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
   const fs = await createFileSystem(start.watched, (buffer) => current?.read.push(...garbage.track(buffer)));
   let running: readonly Running[] = [];
   let toldAt = 0;
-  /** The program that runs now. */
+  /** The request whose routine is currently executing. */
   let current: Running | null = null;
 
   function turn(): void {
@@ -83,17 +89,17 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
     if (ended.length > 0) send(port, ended);
     running = left;
     current = null;
-    garbage.free(spent); // not before the results are sent: these may be parts of them
+    garbage.free(spent); // Free the buffers only after sending, because results may point into them.
     if (left.length > 0) {
       garbage.paused();
-      setImmediate(turn); // lets messages in
+      setImmediate(turn); // Yield so that new messages can arrive.
     } else {
       fs.atRest();
       garbage.atRest();
     }
   }
 
-  /** A large index goes into shared memory, and the program that has parsed it goes on with that. */
+  /** Move each large, newly parsed index into shared memory, and let the routine continue with the shared copy. */
   shareBy((made) => {
     garbage.shared(made.index.image, bytesOf(made.index));
     const shared = { ...made, index: shareIndex(made.index) };
@@ -153,5 +159,5 @@ function send(port: MessagePort, ended: FromThread): void {
   port.postMessage(message, [...moved]);
 }
 
-assert(parentPort !== null, "a storage thread has a parent");
+assert(parentPort !== null, "a storage thread runs as a worker");
 void main(parentPort, workerData as ThreadData);

@@ -1,14 +1,16 @@
 /**
- * The storage port over threads. The dispatcher of the kernel says what may start; here is only the question where.
+ * Implements the storage port with a pool of worker threads. The kernel's dispatcher decides when a request may start;
+ * this module only chooses the thread.
  *
- *   run -> waits (dispatch) -> started on a thread -> answered
+ *   run -> queued in the dispatcher -> started on a thread -> completed
  *
- * A thread has several requests at once, so that it never waits for a message, and few enough that a read which comes
- * later does not wait long. A request that may sync, scan or verify for long counts as slow: threads share these out,
- * the first thread takes none (when there are several), and reads keep to threads without any.
+ * Each thread is given several requests at once, so that it never idles waiting for a message, but few enough that a
+ * later read is not delayed for long. Requests that may sync, scan or verify for a long time count as slow, and are
+ * spread across the threads. If there are several threads, the first one takes no slow requests, and reads prefer
+ * threads that have none.
  *
- * One thread is there from the beginning. The next one starts when a request meets others in each: a server at rest needs
- * no more, and a thread takes 12 MiB and a tenth of a second of a processor.
+ * The pool starts with one thread and adds another when a request finds all threads busy. An idle server needs only
+ * one, and each thread costs 12 MiB and 0.1 s of CPU time to start.
  */
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -36,32 +38,37 @@ import {
 } from "./storage-message.ts";
 import { WATCHES_BYTES } from "./watches.ts";
 
-const QUICK_PER_THREAD_MAX = 16; // half a millisecond of block writes: a message is hidden behind them
-const SHARED_BYTES = 4 * 1024 * 1024; // what may be on its way for one image, twice; none of it takes memory at rest
-const YOUNG_MIB = 4; // Node's 48 cost 25 MiB a thread resident, and are no faster: blocks are not objects
-const SLOW_WEIGHT = 8; // a thread with a slow program gets its blocks last
-const START_MS_MAX = 5_000; // a stop waits so long for a thread that is starting
-const START_RETRY_MS = 10_000; // after a further thread could not be started
+const QUICK_PER_THREAD_MAX = 16; // About 0.5 ms of block writes, which is enough to hide the latency of a message.
+/** Twice the bytes that one image can have in flight. The pool uses no physical memory on an idle server. */
+const SHARED_BYTES = 4 * 1024 * 1024;
+/**
+ * Size of V8's young generation. Node's default of 48 MiB keeps 25 MiB more resident per thread and is no faster,
+ * because blocks are off-heap.
+ */
+const YOUNG_MIB = 4;
+const SLOW_WEIGHT = 8; // A thread that runs a slow routine is the last choice for block writes.
+const START_MS_MAX = 5_000; // Maximum time that shutdown waits for a thread that is still starting.
+const START_RETRY_MS = 10_000; // Backoff after an additional thread fails to start.
 const NO_BYTES = new Uint8Array();
 
 export type StorageThreads = Storage & {
-  /** Ends the threads; what they have begun is cut off, as a crash would. */
+  /** Terminates the threads. Requests in progress are aborted, as in a crash. */
   close(): Promise<void>;
 };
 
 export type StorageThreadsOptions = ThreadStart & {
-  /** At most. */
+  /** Maximum number of threads. */
   readonly threads: number;
-  /** A thread ended with a bug. Requests it had will never be answered: the process must end. */
+  /** Called when a thread crashes. Its requests will never complete, so the process must exit. */
   readonly died: (error: Error) => void;
 };
 
 type Placed = { readonly thread: Thread; readonly slow: boolean; readonly slot: Slot | null };
 type Thread = { readonly worker: Worker; quick: number; slow: number; outbox: ToThread[number][] };
 
-/** Resolves when the first thread is ready; rejects when it cannot start. */
+/** Starts the pool. Resolves when the first thread is ready, and rejects if that thread cannot start. */
 export async function openStorageThreads(options: StorageThreadsOptions): Promise<StorageThreads> {
-  assert(options.threads >= 1, "storage has at least one thread");
+  assert(options.threads >= 1, "the storage pool has at least one thread");
   const { died, program, context } = options;
   const script = compiledUrl("./storage-thread.ts", import.meta.url);
   prepare(fileURLToPath(compiledUrl("../../code/storage-thread.ts", import.meta.url)));
@@ -94,7 +101,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
         watched,
       } satisfies ThreadData,
       resourceLimits: { maxYoungGenerationSizeMb: YOUNG_MIB },
-      trackUnmanagedFds: false, // descriptors come from openat, which Node has no part in
+      trackUnmanagedFds: false, // Descriptors come from our own `openat`, which Node cannot track.
     });
     workers.push(worker);
     const thread: Thread = { worker, quick: 0, slow: 0, outbox: [] };
@@ -102,7 +109,8 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       let isReady = false;
       let failed = false;
       const fail = (error: Error) => {
-        if (closing || failed) return; // the exit that follows an error does not say why
+        // Report only the first event, because the exit that follows an error carries no cause.
+        if (closing || failed) return;
         failed = true;
         if (isReady) return died(error);
         workers.splice(workers.indexOf(worker), 1);
@@ -119,7 +127,9 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
           }
           for (const each of parsed) {
             indexes.keep(each);
-            garbage.shared(each.index.image, bytesOf(each.index)); // as much has come before it, and an older one may go
+            // Count the index towards the next garbage collection: its text was as large, and an older index may now be
+            // unreachable.
+            garbage.shared(each.index.image, bytesOf(each.index));
           }
           answer(op, result);
         }
@@ -133,7 +143,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
   function answer(op: OpId, result: DiskResult): void {
     const place = placed.get(op);
     const done = waiting.get(op);
-    assert(place !== undefined && done !== undefined, "a thread answers what it was asked");
+    assert(place !== undefined && done !== undefined, "a thread only returns results for requests assigned to it");
     if (place.slow) place.thread.slow -= 1;
     else place.thread.quick -= 1;
     if (place.slot !== null) room.free(place.slot);
@@ -145,7 +155,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
     done(result);
   }
 
-  /** Once a tick, so that a message carries all that the tick brought. */
+  /** Dispatches once per event-loop iteration, so that each thread gets all its new requests in one message. */
   function tickSoon(): void {
     if (ticking) return;
     ticking = true;
@@ -170,7 +180,7 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       if (thread.slow + thread.quick > 0) startOneMore();
       if (slow) thread.slow += 1;
       else thread.quick += 1;
-      // Blocks that share their buffer with other frames are copied into a slot. The others are moved.
+      // Blocks that share a buffer with other frames are copied into the shared pool. Other buffers are transferred.
       const slot = isQuick && "bytes" in whole && ownOf(whole) === null ? room.put(whole.bytes) : null;
       placed.set(op, { thread, slow, slot });
       const request = slot === null ? whole : { ...whole, bytes: NO_BYTES };
@@ -180,11 +190,13 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
   }
 
   function startOneMore(): void {
-    if (workers.length > threads.length || workers.length === options.threads) return; // one is on its way, or all are there
+    // A thread is already starting, or the pool is at its limit.
+    if (workers.length > threads.length || workers.length === options.threads) return;
     if (performance.now() < startAllowedAt) return;
     starting = startThread().then(
       (thread) => threads.push(thread),
-      // The first thread has loaded the same code, so the cause is a shortage or a disk error. The running threads do the work.
+      // The first thread loaded the same code, so the cause is a resource shortage or a disk error. Carry on with the
+      // existing threads.
       () => (startAllowedAt = performance.now() + START_RETRY_MS),
     );
   }
@@ -200,15 +212,15 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       best = thread;
       bestLoad = load;
     }
-    assert(best !== null, "there is a thread for every request");
+    assert(best !== null, "every request can be assigned to a thread");
     return best;
   }
 
   return {
     run(request, done, moves) {
-      if (closing) return; // the caller is ending too
+      if (closing) return; // The caller is shutting down too.
       count += 1;
-      const op = count as OpId; // ours, for the dispatcher; the node's own id comes back with the answer
+      const op = count as OpId; // This ID is only for the dispatcher. The `done` callback carries the node's own ID.
       if (!enqueue(dispatch, op, request)) {
         return done({ ok: false, code: "queue_full", detail: "too many storage requests" });
       }
@@ -218,14 +230,17 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
     },
     async close() {
       closing = true;
-      // A thread that is ended while it loads its native module aborts the whole process.
+      // Terminating a thread while it loads its native module would abort the whole process.
       await Promise.race([starting, setTimeout(START_MS_MAX, null, { ref: false })]);
       await Promise.all(workers.map((worker) => worker.terminate()));
     },
   };
 }
 
-/** Whether the operating system refused a thread or its descriptors. */
+/**
+ * Returns true if a worker failed to start because the operating system refused to create the thread or its
+ * descriptors.
+ */
 export function isThreadRefused(error: unknown): boolean {
   return errnoOf(error) === "ERR_WORKER_INIT_FAILED";
 }

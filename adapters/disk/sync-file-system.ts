@@ -1,12 +1,18 @@
 /**
- * syncfs, where it does what an fsync of every file would. Elsewhere it is refused, and files are synced one by one: over
- * FUSE and the network it ends in the memory of the program or server behind, and before Linux 5.8 it reports no lost data.
+ * Calls syncfs(2), but only where it is equivalent to an fsync of every file. Elsewhere the call fails, and the caller
+ * syncs files one by one.
+ *
+ * On FUSE and network file systems, syncfs only flushes as far as the memory of the daemon or server. Before Linux 5.8,
+ * it does not report write-back errors.
  */
 import { fsyncSync, statfsSync } from "node:fs";
 import { release } from "node:os";
 import { ErrnoError, syncfs, waitWritten } from "./libc.ts";
 
-/** `f_type` as statfs(2) lists it. ZFS is left out because its syncfs can report success on a suspended pool. */
+/**
+ * The `f_type` values from statfs(2) on which syncfs is reliable. ZFS is excluded because its syncfs can report success
+ * on a suspended pool.
+ */
 const REACHES_THE_DISK: ReadonlySet<number> = new Set([
   0xef53, // ext2, ext3, ext4
   0x58465342, // XFS
@@ -22,17 +28,23 @@ export function syncFileSystem(dir: number): void {
   syncfs(dir);
 }
 
-/** Throws `ErrnoError` where write-back of the file has failed and no descriptor of it was told yet. */
+/**
+ * Throws `ErrnoError` if write-back of the file has failed and the error has not yet been reported through any
+ * descriptor.
+ */
 export function checkWritten(fd: number): void {
   try {
     waitWritten(fd);
   } catch (error) {
     if (!(error instanceof ErrnoError) || error.errno !== "ENOSYS") throw error;
-    fsyncSync(fd); // some sandboxes have no other way to ask
+    fsyncSync(fd); // Some sandboxes do not implement `sync_file_range`.
   }
 }
 
-/** @param version  of Linux, as `uname -r` prints it */
+/**
+ * Returns true if syncfs reports write-back errors on this version of Linux.
+ * @param version  the output of `uname -r`
+ */
 export function tellsLosses(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map((part) => Number.parseInt(part, 10));
   return major > 5 || (major === 5 && minor >= 8);

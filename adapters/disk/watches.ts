@@ -1,31 +1,40 @@
 /**
- * Directories that a program leaves open for a later one. Threads share the list, since a descriptor is the process's: the thread
- * that has taken its number out of the list closes it.
+ * Directory descriptors that one storage routine leaves open for a later one. A syncfs on such a descriptor reports
+ * every write-back error since it was opened.
+ *
+ * Descriptors belong to the process, so all threads share one table. The thread that atomically removes a descriptor
+ * from the table owns it and must close it.
  */
 import { constants, fstatSync } from "node:fs";
 import type { Handle } from "../../kernel/storage/call.ts";
 import { closeQuietly } from "../os-error.ts";
 import { openat } from "./libc.ts";
 
-const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000; // O_CLOEXEC, absent from Node's list
-/** More stages than a server fills at once. */
+/** The last flag is O_CLOEXEC, which Node's `fs.constants` does not include. */
+const FLAGS = constants.O_RDONLY | constants.O_DIRECTORY | 0o2000000;
+/** Table size, chosen to exceed the number of stages that a server fills concurrently. */
 const WATCHES_MAX = 64;
 export const WATCHES_BYTES = WATCHES_MAX * Int32Array.BYTES_PER_ELEMENT;
 
 export type Watches = {
-  /** Opens a directory once more. Where the list is full, it is not. */
+  /** Opens a second descriptor for the directory and stores it. Does nothing if the table is full. */
   add(dir: number): void;
-  /** What was opened of this directory, now the caller's; undefined when nothing is. */
+  /**
+   * Removes the stored descriptor for this directory and gives it to the caller. Returns undefined if there is none.
+   */
   take(dir: number): Handle | undefined;
-  /** Closes all. */
+  /** Closes all stored descriptors. */
   end(): void;
 };
 
-/** @param list  zeros, `WATCHES_BYTES` long */
+/** @param list  `WATCHES_BYTES` of zeroed memory */
 export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
   const slots = new Int32Array(list);
 
-  /** The descriptor in a slot, if it is wanted. By then another thread may have taken it. */
+  /**
+   * Atomically takes the descriptor in a slot if it satisfies `isWanted`. Returns null if another thread takes it
+   * first.
+   */
   function takeIf(at: number, isWanted: (fd: number) => boolean): number | null {
     const fd = Atomics.load(slots, at);
     return fd !== 0 && isWanted(fd) && Atomics.compareExchange(slots, at, fd, 0) === fd ? fd : null;
@@ -43,8 +52,9 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
 
   return {
     add(dir) {
-      drop(isRemoved); // of stages that were given up
-      if (slots.some((_, at) => isWatchOf(at, dir))) return; // that one knows of all that was lost since
+      drop(isRemoved); // Close the descriptors of abandoned stages.
+      // Keep the older descriptor, which reports all errors since it was opened.
+      if (slots.some((_, at) => isWatchOf(at, dir))) return;
       const fd = openat(dir, ".", FLAGS, 0);
       for (let at = 0; at < slots.length; at++) if (Atomics.compareExchange(slots, at, 0, fd) === 0) return;
       closeQuietly(fd);
@@ -54,7 +64,7 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
         const fd = takeIf(at, (each) => isSame(each, dir));
         if (fd === null) continue;
         if (isSame(fd, dir)) return fd as Handle;
-        closeQuietly(fd); // between the look and the taking the number became another directory's
+        closeQuietly(fd); // The descriptor number was reused for another directory between the check and the swap.
       }
       return undefined;
     },
@@ -71,7 +81,7 @@ function isRemoved(fd: number): boolean {
   return lookAt(fd)?.nlink === 0n;
 }
 
-/** Null where another thread has closed it meanwhile. */
+/** Returns the descriptor's status, or null if another thread has closed it in the meantime. */
 function lookAt(fd: number): { readonly dev: bigint; readonly ino: bigint; readonly nlink: bigint } | null {
   try {
     return fstatSync(fd, { bigint: true });

@@ -1,25 +1,29 @@
 /**
- * Weak sums of blocks, and the search for them at any offset: `sum_blocks` and `find_block` of `kernel/storage/call.ts`.
+ * Rolling weak checksums, as in rsync, for finding known blocks at any offset of a file. Implements the `sum_blocks`
+ * and `find_block` calls of `kernel/storage/call.ts`.
  *
- * The search costs a few operations a byte. A table of one bit for each value of 19 bits of a sum rules out almost all offsets; only
- * the others are looked up.
+ * The search costs a few operations per byte. A bitmap indexed by 19 bits of the checksum rules out almost all offsets,
+ * and only the remaining ones are looked up in the hash table.
  */
 import { SUM_BYTES } from "../../kernel/index/packed.ts";
 import type { Sighting } from "../../kernel/storage/call.ts";
 import { isStored } from "../../kernel/storage/prepared.ts";
 
-const FILTER_BITS = 19; // 64 KiB, which stay in the processor's cache
+const FILTER_BITS = 19; // The bitmap is 64 KiB, so it stays in the CPU cache.
 const NONE = 0;
 
 type Table = {
   readonly of: Uint8Array;
   readonly filter: Int32Array;
-  /** Blocks by their sums, counted from 1; the place is the hash, or the next one that is free. */
+  /** Hash table with linear probing that maps a checksum to its 1-based block number. */
   readonly places: Uint32Array;
   readonly words: Int32Array;
 };
 
-/** @param bytes  one after the other, blocks of `blockBytes`, the last of which may be shorter */
+/**
+ * Writes the weak checksum of each block to `into`, starting at offset `from`.
+ * @param bytes  consecutive blocks of `blockBytes`; the last block may be shorter
+ */
 export function sumsOf(bytes: Uint8Array, blockBytes: number, into: Uint8Array, from: number): void {
   const [read, written] = [viewOf(bytes), viewOf(into)];
   for (let start = 0, to = from; start < bytes.length; start += blockBytes, to += SUM_BYTES) {
@@ -29,7 +33,10 @@ export function sumsOf(bytes: Uint8Array, blockBytes: number, into: Uint8Array, 
   }
 }
 
-/** The plain and the weighted sum of the last bytes. As a result of a function they would leave the integers that V8 keeps in registers. */
+/**
+ * The most recently computed plain and weighted sums. Returning them would exceed V8's small-integer range and force
+ * heap allocation.
+ */
 const sum = new Int32Array(2);
 const EVEN_BYTES = 0x00ff00ff;
 
@@ -37,7 +44,7 @@ function takeSum(bytes: DataView, start: number, end: number): void {
   let plain = 0;
   let weighted = 0;
   let at = start;
-  // Eight bytes a step. Two stand in the halves of a word, and the upper half of a product has their weighted sum.
+  // Process eight bytes per step. Each word packs two bytes, and the upper half of a product yields their weighted sum.
   for (; at + 8 <= end; at += 8) {
     const first = bytes.getInt32(at, true);
     const second = bytes.getInt32(at + 4, true);
@@ -69,7 +76,9 @@ export type Finder = (
   wanted: Uint8Array,
 ) => Sighting | null;
 
-/** The table of the sums that were searched for last is kept: a file is searched piece by piece. */
+/**
+ * Creates a block finder. It caches the table for the most recent checksums, because a file is searched in many chunks.
+ */
 export function createFinder(): Finder {
   let table: Table | null = null;
   return (bytes, blockBytes, sums, wanted) => {
@@ -79,7 +88,7 @@ export function createFinder(): Finder {
 }
 
 function tableOf(sums: Uint8Array): Table {
-  const words = new Int32Array(sums.slice().buffer); // the machine's order is that of the sums
+  const words = new Int32Array(sums.slice().buffer); // The checksums are stored in the machine's native byte order.
   const count = words.length / 2;
   const places = new Uint32Array(2 ** Math.ceil(Math.log2(2 * count + 1)));
   const filter = new Int32Array(2 ** (FILTER_BITS - 5));
@@ -103,7 +112,7 @@ function hashOf(plain: number, weighted: number): number {
   return (weighted ^ (plain << 12)) | 0;
 }
 
-/** Offsets from 0 on at which `size` bytes follow. */
+/** Returns the first wanted block whose checksum matches a window of `size` bytes at any offset, or null. */
 function find(bytes: Uint8Array, size: number, table: Table, wanted: Uint8Array): Sighting | null {
   const view = viewOf(bytes);
   const last = bytes.length - size;
@@ -120,8 +129,8 @@ function find(bytes: Uint8Array, size: number, table: Table, wanted: Uint8Array)
 }
 
 /**
- * Moves `sum` to the next offset that passes the filter, or to the last one. Nearly all time of a search passes here. The function calls
- * no other and ends often, so V8 compiles it once and early.
+ * Rolls `sum` forward to the next offset that passes the filter, or to the last offset. This is the hot loop of the
+ * search. It calls no other function and returns often, so V8 optimises it early and only once.
  */
 function rollOn(bytes: Uint8Array, size: number, filter: Int32Array, from: number, last: number): number {
   let plain = sum[0] as number;
@@ -139,7 +148,7 @@ function rollOn(bytes: Uint8Array, size: number, filter: Int32Array, from: numbe
   return at;
 }
 
-/** The first block with this sum, counted from 1, or none. */
+/** Returns the 1-based number of the first block with this checksum, or `NONE`. */
 function lookUp({ places, words }: Table, plain: number, weighted: number): number {
   let place = hashOf(plain, weighted) & (places.length - 1);
   for (;;) {

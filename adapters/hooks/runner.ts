@@ -1,6 +1,6 @@
 /**
- * Runs commands of the operator, without a shell, as the user of the server. A command has its own process group, so that all of
- * it ends when its time is over.
+ * Runs the operator's hook commands, without a shell and as the server's user. Each command gets its own process group,
+ * so that a timeout also kills its child processes.
  */
 import { delimiter, isAbsolute, join } from "node:path";
 import type { HookRun } from "../../kernel/effect.ts";
@@ -14,17 +14,17 @@ import { type Running, sendSignal, startPatiently } from "../program.ts";
 
 const PATIENCE_MS = 5_000;
 const GROUP_LOOK_MS = 100;
-/** After the end of the command, for what it has printed. A program that it has left behind may hold its output open. */
+/** How long to wait for remaining output after a hook exits. A background process may keep its pipes open. */
 const OUTPUT_MS = 200;
-/** Where a command names the directory. */
+/** In a hook's arguments, this is replaced with the image's directory. */
 const PLACEHOLDER = "{}";
 
 export type Hooks = HookRunner & {
-  /** The server ends: what runs is ended, and not answered. */
+  /** Kills all running hooks at shutdown, without calling their callbacks. */
   close(): void;
 };
 
-/** @param patienceMs  between the request to end and the end by force */
+/** Creates the runner. `patienceMs` is the grace period between SIGTERM and SIGKILL. */
 export function createHookRunner(patienceMs = PATIENCE_MS): Hooks {
   const running = new Map<OpId, AbortController>();
   let isClosed = false;
@@ -50,7 +50,7 @@ export function createHookRunner(patienceMs = PATIENCE_MS): Hooks {
   };
 }
 
-/** @param stop  ends it before its time; its reason says why */
+/** Runs one hook to completion. Aborting `stop` kills it early, and the abort reason is reported as the cause. */
 async function runHook(run: HookRun, stop: AbortController, patienceMs: number): Promise<HookEnd> {
   const { command, timeoutMs, directory } = run.hook;
   const folder = folderOf(run);
@@ -59,7 +59,7 @@ async function runHook(run: HookRun, stop: AbortController, patienceMs: number):
   const options = {
     cwd: directory ?? folder,
     env: { ...process.env, ...(directory === undefined ? uploadLast() : {}), ...environmentOf(run, folder) },
-    detached: true, // a process group of its own
+    detached: true, // Starts a new process group.
   };
   const started = await startPatiently(words, options, stop.signal);
   const end: HookEnd = started.ok
@@ -79,7 +79,7 @@ function endOf(child: Running, changes: Uint8Array, stop: AbortSignal, patienceM
     });
     stream?.on("error", () => {});
   }
-  stdin?.on("error", () => {}); // a command need not read what has changed
+  stdin?.on("error", () => {}); // Ignores EPIPE: a hook need not read the list of changed files.
   stdin?.end(changes);
   const end = (): void => endGroup(child.pid, patienceMs);
   if (stop.aborted) end();
@@ -99,13 +99,15 @@ function endOf(child: Running, changes: Uint8Array, stop: AbortSignal, patienceM
   });
 }
 
-/** Empty for an end without trouble. */
+/** Describes how a process ended. Returns an empty string for a successful exit. */
 function howEnded(code: number | null, signal: string | null): string {
   if (code === 0) return "";
   return code === null ? `killed by ${signal ?? "a signal"}` : `exit code ${code}`;
 }
 
-/** Also what outlives the first process. Looks at the group until it has gone: its number may soon be that of another one. */
+/**
+ * Sends SIGTERM, then SIGKILL, to a process group. Polls until the group is gone, so that we never signal a reused ID.
+ */
 function endGroup(first: number, patienceMs: number): void {
   sendSignal(-first, "SIGTERM");
   const forceAt = performance.now() + patienceMs;
@@ -116,7 +118,7 @@ function endGroup(first: number, patienceMs: number): void {
   timer.unref();
 }
 
-/** An empty or relative entry of PATH leads into the upload, whose files must not take the place of installed programs. */
+/** Moves empty and relative PATH entries to the end, so that uploaded files cannot shadow installed programs. */
 function uploadLast(): NodeJS.ProcessEnv {
   const folders = process.env["PATH"]?.split(delimiter);
   if (folders === undefined) return {};
@@ -125,7 +127,7 @@ function uploadLast(): NodeJS.ProcessEnv {
   };
 }
 
-/** The directory as the command sees it. */
+/** Returns the directory that the hook works on: the stage if there is one, otherwise the committed image. */
 function folderOf({ place: { root, path }, stage }: HookRun): string {
   const folders = suffixOf(path).slice(0, -1);
   const name =
@@ -140,6 +142,6 @@ function environmentOf({ event, place, image, old }: HookRun, folder: string): N
     CIRUELA_DIR: folder,
     CIRUELA_IMAGE: image,
     CIRUELA_OLD_IMAGE: old ?? "",
-    PYTHONDONTWRITEBYTECODE: "1", // files beside those of the image would make it another one
+    PYTHONDONTWRITEBYTECODE: "1", // Stray `.pyc` files would make the tree differ from its index.
   };
 }

@@ -1,7 +1,8 @@
 /**
- * The Ed25519 keys of an ssh-agent: what they sign is sent there, their private halves stay. An agent may ask its user
- * before it signs (`ssh-add -c`), so signing has no deadline; listing has one. Two questions of the protocol are all
- * that is needed, each on a connection of its own.
+ * An ssh-agent client that lists the agent's Ed25519 keys and signs with them. The private keys never leave the agent.
+ *
+ * The agent may prompt its user before it signs (`ssh-add -c`), so only the list request has a timeout. We need just
+ * these two requests of the protocol, and send each on its own connection.
  *
  * Source: draft-ietf-sshm-ssh-agent, sections 3.5 and 3.6.
  */
@@ -13,7 +14,7 @@ import { AgentRefused, type SigningKey } from "./private.ts";
 import { keyOfBlob, printFingerprint } from "./public.ts";
 
 const LIST_MS = 5_000;
-const ANSWER_BYTES_MAX = 256 * 1024; // OpenSSH's own bound
+const ANSWER_BYTES_MAX = 256 * 1024; // The same limit as in OpenSSH.
 const SIGNATURE_BYTES = 64;
 const LIST = 11;
 const LISTED = 12;
@@ -22,7 +23,7 @@ const SIGNED = 14;
 const FAILED = 5;
 const NO_FLAGS = 0;
 
-/** In the order of the agent, or why there are none. */
+/** Returns the agent's Ed25519 keys in the agent's order, or an error message if they cannot be listed. */
 export async function agentKeys(socket: string, isOptional = false): Promise<readonly SigningKey[] | string> {
   let listed: Buffer;
   try {
@@ -36,7 +37,7 @@ export async function agentKeys(socket: string, isOptional = false): Promise<rea
     const blob = fields.string();
     const comment = fields.string().toString();
     const parsed = keyOfBlob(blob);
-    if (typeof parsed === "string") continue; // of another type, which signs nothing here
+    if (typeof parsed === "string") continue; // Skip keys that are not Ed25519.
     const name = `key ${printFingerprint(parsed.key)}${comment === "" ? "" : ` ${shown(comment)}`}`;
     keys.push({
       publicKey: parsed.key,
@@ -48,14 +49,14 @@ export async function agentKeys(socket: string, isOptional = false): Promise<rea
   return keys;
 }
 
-/** @param name  of the key in messages, as `ssh-add -l` shows it */
+/** @param name  identifies the key in error messages, in the format of `ssh-add -l` */
 async function signedBy(socket: string, blob: Buffer, name: string, bytes: Uint8Array): Promise<Uint8Array> {
   const asked = [stringField(blob), stringField(bytes), uint32Field(NO_FLAGS)];
   const answer = await ask(socket, SIGN, asked, SIGNED).catch((error: unknown) => {
     throw new AgentRefused(`${name}: ${brief(wordsOf(error))}`);
   });
   const fields = fieldsOf(fieldsOf(answer).string());
-  fields.string(); // type
+  fields.string(); // Skip the signature type.
   const signature = fields.string();
   if (signature.length === SIGNATURE_BYTES) return new Uint8Array(signature);
   throw new AgentRefused(`${name}: the agent did not return an Ed25519 signature`);
@@ -66,7 +67,10 @@ function wordsOf(error: unknown): string {
   return error instanceof Error && !("code" in error) ? error.message : errnoOf(error);
 }
 
-/** What follows the expected type of an answer; rejects with the reason why there is none. */
+/**
+ * Sends one request and resolves with the response body. Rejects if there is no response, or if its type is not
+ * `expected`.
+ */
 function ask(
   socket: string,
   type: number,
@@ -79,7 +83,8 @@ function ask(
     let came = Buffer.alloc(0);
     const fail = (why: string): void => void link.destroy(new Error(why));
     link.on("error", failed);
-    link.on("close", () => failed(new Error("the agent closed the connection"))); // after an answer it changes nothing
+    // This has no effect once the promise is resolved.
+    link.on("close", () => failed(new Error("the agent closed the connection")));
     link.on("data", (bytes: Buffer) => {
       came = Buffer.concat([came, bytes]);
       if (came.length < 5) return;

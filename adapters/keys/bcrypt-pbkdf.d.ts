@@ -1,7 +1,7 @@
-/** The package has no types of its own. */
+/** Type declarations for the `bcrypt-pbkdf` package, which ships none. */
 declare module "bcrypt-pbkdf" {
   type Bytes = Uint8Array;
-  /** Fills `key`; 0 when that was possible. */
+  /** Derives a key from a passphrase and writes it to `key`. Returns 0 on success. */
   function pbkdf(
     pass: Bytes,
     passBytes: number,

@@ -1,18 +1,20 @@
 /**
- * Strings and numbers as all formats of SSH have them, one after the other.
+ * Encodes and decodes the length-prefixed strings and 32-bit integers that all SSH formats use.
  *
  * Source: RFC 4251 section 5.
  */
 const EMPTY = Buffer.alloc(0);
 
 export type Fields = {
-  /** A copy is not made. */
+  /** Reads a length-prefixed string. The result is a view of the input, not a copy. */
   string(): Buffer;
   uint32(): number;
-  /** As many bytes as are named, without a length before them. */
+  /** Reads exactly `length` bytes that have no length prefix. */
   bytes(length: number): Buffer;
   rest(): Buffer;
-  /** Whether more was asked for than there is: what came then is empty or 0. */
+  /**
+   * Returns true if a read went past the end of the input. That read and all later ones return an empty buffer or 0.
+   */
   isCut(): boolean;
 };
 

@@ -1,7 +1,9 @@
 /**
- * The keys a client signs with: files and variables as 0.6.12 takes them; where that is not enough, those that an agent
- * holds and those that a passphrase opens. The agent's own keys are taken when nothing was named and nothing is in the
- * usual places.
+ * Finds the keys that a client signs with.
+ *
+ * Key files and environment variables are tried first, as in 0.6.12. If they yield no key or cause an error, we also
+ * use ssh-agent and prompt for passphrases. The agent's other keys are used only if the user named no key and the
+ * default locations hold none.
  */
 import { PROTECTED } from "./advice.ts";
 import { agentKeys } from "./agent.ts";
@@ -35,13 +37,19 @@ export async function gatherKeys(
   return { keys: own, problems: [], warnings: [...found.warnings, ...silent] };
 }
 
-/** What would end a command that signs, as far as it shows without a question for a passphrase. */
+/**
+ * Returns the key errors that would abort a signing command, as far as they can be detected without prompting for a
+ * passphrase.
+ */
 export async function keyProblems(choice: KeyChoice, environment: Environment): Promise<readonly string[]> {
   const { problems } = await gatherKeys(choice, environment, () => null);
   return problems.filter((problem) => !problem.includes(`: ${PROTECTED}: `));
 }
 
-/** Those that sign without a passphrase, which may be none: a problem of the others counts only where they are needed. */
+/**
+ * Returns the keys, possibly none, that can sign without a passphrase. Errors in other keys are ignored until those
+ * keys are needed.
+ */
 export async function usableKeys(
   choice: KeyChoice,
   environment: Environment,

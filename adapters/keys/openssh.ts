@@ -1,8 +1,9 @@
-// oxlint-disable-next-line typescript/triple-slash-reference -- only this names a module for a package without types
+// oxlint-disable-next-line typescript/triple-slash-reference -- the only way to load the declarations for this untyped package
 /// <reference path="./bcrypt-pbkdf.d.ts" />
 /**
- * The private key files of OpenSSH. The public half and the cipher stand in the open, the private half is encrypted
- * with what a passphrase gives. A small reader of ours: the libraries that read all ciphers bring native builds.
+ * Parses and decrypts OpenSSH private key files. The public key and cipher name are in plaintext, and the private key
+ * is encrypted with a key derived from the passphrase. We have our own small parser because the libraries that support
+ * every cipher need native builds.
  *
  * Source: OpenSSH, PROTOCOL.key, PROTOCOL.chacha20poly1305, cipher.c.
  */
@@ -15,11 +16,11 @@ const GCM_TAG_BYTES = 16;
 const ED25519_SEED_BYTES = 32;
 
 type Cipher = {
-  /** Of OpenSSL. */
+  /** The cipher's name in OpenSSL. */
   readonly name: string;
   readonly keyBytes: number;
   readonly ivBytes: number;
-  /** Behind the encrypted part. */
+  /** Length of the authentication tag that follows the ciphertext. */
   readonly tagBytes: number;
 };
 
@@ -41,28 +42,28 @@ const CIPHERS: Readonly<Record<string, Cipher>> = {
   "aes256-ctr": plain("aes-256-ctr", 32, 16),
   "aes128-gcm@openssh.com": { name: "aes-128-gcm", keyBytes: 16, ivBytes: 12, tagBytes: GCM_TAG_BYTES },
   "aes256-gcm@openssh.com": { name: "aes-256-gcm", keyBytes: 32, ivBytes: 12, tagBytes: GCM_TAG_BYTES },
-  // The second half of the key is for lengths of packets.
+  // The second half of the key only encrypts packet lengths, so we do not use it.
   "chacha20-poly1305@openssh.com": { name: "chacha20", keyBytes: 64, ivBytes: 0, tagBytes: 16 },
 };
-/** Its first block has made the key of the tag. */
+/** ChaCha20 IV with the block counter set to 1, because block 0 generates the Poly1305 key. */
 const CHACHA_IV = Buffer.from("01000000000000000000000000000000", "hex");
 
 export type OpenSshKey = {
-  /** `ssh-ed25519`, or another, from the public half. */
+  /** Key type from the public key, such as `ssh-ed25519`. */
   readonly type: string;
   readonly publicBlob: Buffer;
-  /** `none` without a passphrase. */
+  /** Cipher name, or `none` if the key has no passphrase. */
   readonly cipher: string;
   readonly kdf: string;
   readonly salt: Buffer;
-  /** Of the function that makes a key of the passphrase; each takes tens of milliseconds. */
+  /** Number of rounds of the key derivation function. Each takes tens of milliseconds. */
   readonly rounds: number;
-  /** The encrypted part, and what is behind it. */
+  /** The encrypted private section. The authentication tag, if any, is in `tag`. */
   readonly secret: Buffer;
   readonly tag: Buffer;
 };
 
-/** What is in a block between its BEGIN and END lines; null when that is damaged. */
+/** Parses an OpenSSH private key from its PEM block. Returns null if the block is malformed. */
 export function parseOpenSsh(block: string): OpenSshKey | null {
   const fields = fieldsOf(Buffer.from(block.replace(/-----[^\n]*-----/g, ""), "base64"));
   if (fields.bytes(MAGIC.length).toString("latin1") !== MAGIC) return null;
@@ -73,7 +74,7 @@ export function parseOpenSsh(block: string): OpenSshKey | null {
   const publicBlob = fields.string();
   const secret = fields.string();
   const tag = fields.rest();
-  // OpenSSH, too, knows no file with several.
+  // Like OpenSSH, we support only one key per file.
   if (fields.isCut() || keys !== 1) return null;
   const type = fieldsOf(publicBlob).string().toString("latin1");
   const [salt, rounds] = kdf === "bcrypt" ? [options.string(), options.uint32()] : [Buffer.alloc(0), 0];
@@ -81,16 +82,16 @@ export function parseOpenSsh(block: string): OpenSshKey | null {
   return { type, publicBlob, cipher, kdf, salt, rounds, secret, tag };
 }
 
-/** Whether a passphrase can open it here. */
+/** Returns true if we support the key's cipher and key derivation function. */
 export function isReadable({ cipher, kdf }: OpenSshKey): boolean {
   return kdf === "bcrypt" && Object.hasOwn(CIPHERS, cipher);
 }
 
 /**
- * The seed of an Ed25519 key.
+ * Extracts the seed and comment of an Ed25519 key. Returns `locked` if the passphrase is wrong, and `damaged` if the
+ * key is malformed.
  *
- * @param passphrase  null for a key without one
- * Refuses: `locked` when the passphrase does not open it, `damaged` when that is not the reason.
+ * @param passphrase  null for an unencrypted key
  */
 export function seedOf(
   key: OpenSshKey,
@@ -99,16 +100,16 @@ export function seedOf(
   const bytes = passphrase === null ? key.secret : decrypt(key, passphrase);
   if (bytes === null) return "locked";
   const fields = fieldsOf(bytes);
-  // Two equal numbers show that the passphrase was right.
+  // The two check integers are equal if the passphrase was correct.
   if (fields.uint32() !== fields.uint32()) return passphrase === null ? "damaged" : "locked";
-  fields.string(); // type
-  fields.string(); // public half
+  fields.string(); // Skip the key type.
+  fields.string(); // Skip the public key.
   const pair = fields.string();
   if (fields.isCut() || pair.length !== 2 * ED25519_SEED_BYTES) return "damaged";
   return { seed: pair.subarray(0, ED25519_SEED_BYTES), comment: fields.string().toString() };
 }
 
-/** Null when it can be seen that the passphrase is wrong. */
+/** Decrypts the private section. Returns null if decryption fails, which usually means a wrong passphrase. */
 function decrypt({ cipher, salt, rounds, secret, tag }: OpenSshKey, passphrase: string): Buffer | null {
   const how = CIPHERS[cipher];
   if (how === undefined || tag.length !== how.tagBytes) return null;
@@ -123,7 +124,8 @@ function decrypt({ cipher, salt, rounds, secret, tag }: OpenSshKey, passphrase: 
       gcm.setAuthTag(tag);
       return Buffer.concat([gcm.update(secret), gcm.final()]);
     }
-    // The tag of chacha20 is not looked at, as the other ciphers have none: the two halves of a key must fit anyway.
+    // We skip the Poly1305 tag. Most other ciphers have none, and the caller checks anyway that the private key matches
+    // the public key.
     const isChacha = name === "chacha20";
     const stream = createDecipheriv(name, isChacha ? key.subarray(0, 32) : key, isChacha ? CHACHA_IV : iv);
     stream.setAutoPadding(false);

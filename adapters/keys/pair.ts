@@ -1,5 +1,5 @@
 /**
- * New Ed25519 keys as OpenSSH writes them, for clusters that live as long as a demonstration or a test.
+ * Generates Ed25519 key pairs in OpenSSH format, for the short-lived clusters of demos and tests.
  *
  * Source: OpenSSH, PROTOCOL.key.
  */
@@ -9,22 +9,22 @@ import { stringField } from "./fields.ts";
 export type KeyPair = {
   /** Text of a private key file. */
   readonly private: string;
-  /** A line of `authorized_keys`, without its end. */
+  /** An `authorized_keys` line, without the trailing newline. */
   readonly public: string;
 };
 
 const KIND = "ssh-ed25519";
 const SEED_BYTES = 32;
-const CIPHER_BLOCK = 8; // of no cipher
+const CIPHER_BLOCK = 8; // Block size of the cipher `none`.
 const LINE = 70;
-/** PKCS #8 around a seed (RFC 8410 section 7). */
+/** PKCS #8 prefix that precedes an Ed25519 seed (RFC 8410 section 7). */
 const PKCS8_HEAD = Buffer.from("302e020100300506032b657004220420", "hex");
 
 export function newKeyPair(comment = ""): KeyPair {
   return keyPairOf(randomBytes(SEED_BYTES), comment);
 }
 
-/** @param seed  the 32 bytes of RFC 8032 section 5.1.5 */
+/** @param seed  the 32-byte private key of RFC 8032 section 5.1.5 */
 export function keyPairOf(seed: Uint8Array, comment = ""): KeyPair {
   const key = createPrivateKey({ key: pkcs8Of(seed), format: "der", type: "pkcs8" });
   const own = createPublicKey(key).export({ format: "der", type: "spki" }).subarray(-SEED_BYTES);
@@ -58,7 +58,7 @@ export function keyPairOf(seed: Uint8Array, comment = ""): KeyPair {
   return { private: text, public: `${KIND} ${blob.toString("base64")} ${comment}`.trimEnd() };
 }
 
-/** A seed as Node's cryptography takes it. */
+/** Wraps a seed in PKCS #8, the format that Node's crypto module accepts. */
 export function pkcs8Of(seed: Uint8Array): Buffer {
   return Buffer.concat([PKCS8_HEAD, seed]);
 }

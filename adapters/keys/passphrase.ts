@@ -1,7 +1,9 @@
 /**
- * Asks for a passphrase as OpenSSH does: at the terminal without echo, or with the program of SSH_ASKPASS where there
- * is no terminal. SSH_ASKPASS_REQUIRE is obeyed: `force` takes the program, `prefer` too where there is a display,
- * `never` the terminal alone.
+ * Prompts for a passphrase as OpenSSH does: on the terminal without echo, or through the SSH_ASKPASS program if there
+ * is no terminal.
+ *
+ * SSH_ASKPASS_REQUIRE is honoured: `force` always uses the program, `prefer` uses it if there is a display, and `never`
+ * uses only the terminal.
  *
  * Source: ssh(1), ENVIRONMENT.
  */
@@ -10,12 +12,15 @@ import { openSync } from "node:fs";
 import { closeQuietly } from "../os-error.ts";
 import { escaped } from "../printable.ts";
 
-const SLOW_ROUNDS = 48; // a second or two; ssh-keygen makes 16 or 24
+const SLOW_ROUNDS = 48; // This many KDF rounds take a second or two. ssh-keygen uses 16 or 24 by default.
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
 const TERMINAL = "/dev/tty";
-/** A shell reads, so that Ctrl-C ends the question; echo comes back whatever happens, and then the signal ends the shell. */
+/**
+ * We read the passphrase in a shell so that Ctrl-C interrupts the prompt. The script always restores echo, and then
+ * re-raises the signal.
+ */
 const QUESTION = `saved=$(stty -g) || exit 1
 for signal in INT TERM HUP; do
   trap "stty $saved; echo >&2; trap - $signal; kill -$signal $$" $signal
@@ -27,7 +32,7 @@ stty "$saved"; echo >&2
 [ $status = 0 ] || exit 1
 printf %s "$answer"`;
 
-/** Null: the user cannot be asked, or did not answer. */
+/** Prompts for a key's passphrase. Returns null if prompting is impossible or the user cancels. */
 export function askPassphrase(
   where: string,
   again: boolean,
@@ -60,13 +65,16 @@ function answerOf(program: string, prompt: string): string | null {
   return outputOf(asked)?.replace(/\r?\n$/, "") ?? null;
 }
 
-/** A signal that has ended the question is for this process, too, which has heard nothing meanwhile. */
+/**
+ * Returns the prompt's output, or null if it failed. A signal that killed the prompt is re-emitted here, because this
+ * process was blocked and did not handle it.
+ */
 function outputOf({ status, signal, stdout }: SpawnSyncReturns<string>): string | null {
   if (signal !== null) process.emit(signal, signal);
   return status === 0 ? stdout : null;
 }
 
-/** Null where the process has none. */
+/** Opens the controlling terminal. Returns null if the process has none. */
 function openTerminal(): number | null {
   try {
     return openSync(TERMINAL, "r+");

@@ -1,6 +1,6 @@
 /**
- * Private keys that come through a pipe, as in `-i <(vault read key)`. A pipe gives its bytes once, and a command looks
- * for its keys more than once: what came is kept.
+ * Reads private keys from pipes, as in `-i <(vault read key)`. A pipe can be read only once, but a command loads its
+ * keys several times, so the content is cached.
  */
 import { statSync } from "node:fs";
 import { streamOf } from "../byte-stream.ts";
@@ -9,12 +9,12 @@ import { errnoOf } from "../os-error.ts";
 
 const came = new Map<string, ReadFile>();
 
-/** Reads those of the files that are pipes, before any other code opens them. */
+/** Reads and caches each of `files` that is a pipe. Call this before any other code opens them. */
 export async function readPipes(files: readonly string[]): Promise<void> {
   for (const file of files) if (!came.has(file) && isPipe(file)) came.set(file, await readPipe(file));
 }
 
-/** A file of a key, or what came through the pipe of that name. */
+/** Reads a key file, or returns the cached content if the path is a pipe. */
 export function readKeyFile(file: string): ReadFile {
   return came.get(file) ?? readTextFile(file);
 }
@@ -23,7 +23,7 @@ export function isPipe(file: string): boolean {
   try {
     return statSync(file).isFIFO();
   } catch {
-    return false; // the reader reports why
+    return false; // The later attempt to read the file reports the error.
   }
 }
 

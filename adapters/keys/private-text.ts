@@ -1,4 +1,4 @@
-/** What the text of a private key file holds: keys, keys that a passphrase opens, or the reason why neither. */
+/** Parses the text of a private key file into usable keys, passphrase-protected keys, or an error message. */
 import { createPrivateKey, createPublicKey, type KeyObject, sign } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../kernel/signature/public-key.ts";
 import { shown } from "../config/problem.ts";
@@ -11,35 +11,35 @@ import { keyOfBlob } from "./public.ts";
 export type PrivateKey = {
   readonly publicKey: PublicKey;
   readonly comment?: string;
-  /** A raw Ed25519 signature of 64 bytes. */
+  /** Returns a raw 64-byte Ed25519 signature. */
   readonly sign: (bytes: Uint8Array) => Uint8Array;
 };
 
-/** A key behind a passphrase. */
+/** A private key that is encrypted with a passphrase. */
 export type LockedKey = {
-  /** Null where it is encrypted too. */
+  /** Null if the format also encrypts the public key. */
   readonly publicKey: PublicKey | null;
-  /** How slow the passphrase was made; 0 where that is not known. */
+  /** Number of key derivation rounds, or 0 if unknown. */
   readonly rounds: number;
-  /** Why no passphrase can open it here, and what to do. */
+  /** Error message if we cannot decrypt this key with any passphrase, otherwise null. */
   readonly closed: string | null;
-  /** Null for a wrong passphrase; `what is wrong: what to do` for an unusable key. */
+  /** Decrypts the key. Returns null for a wrong passphrase, and an error message with a remedy for an unusable key. */
   readonly open: (passphrase: string) => PrivateKey | string | null;
 };
 
-/** What real files have between BEGIN and the dashes; the rest is quoted. */
+/** Matches ordinary PEM labels. Any other label is quoted in error messages. */
 const PLAIN_LABEL = /^[A-Z0-9 ]{1,40}$/;
 const BLOCKS = /-----BEGIN [^\n]*?-----[\s\S]*?(?:-----END [^\n]*?-----|$(?![\s\S]))/g;
-/** Where text without its first and last line is the body of an OpenSSH key: its first word in base64. */
+/** Base64 of the OpenSSH magic string. It identifies a key whose BEGIN and END lines are missing. */
 const BODY = "b3BlbnNzaC1rZXktdjEA";
-/** Of OpenSSL, for an algorithm that it has not. */
+/** OpenSSL's error code for an unsupported algorithm. */
 const NO_CIPHER = "ERR_OSSL_EVP_UNSUPPORTED";
 
 /**
- * All keys of a text, or `what is wrong: what to do`.
+ * Returns all private keys in `text`, or an error message in the form `problem: remedy`.
  *
- * @param file    for the commands in the advice
- * @param locked  the key of a block with a passphrase, or what is wrong; null when it cannot be opened
+ * @param file    path to use in suggested commands
+ * @param locked  unlocks an encrypted key; returns the key, an error message, or null if no passphrase is available
  */
 export function parsePrivateKeys<Locked = never>(
   text: string,
@@ -56,7 +56,8 @@ export function parsePrivateKeys<Locked = never>(
   const blocks = text.match(BLOCKS);
   if (blocks === null) {
     const inner = Buffer.from(text, "base64").toString("latin1");
-    if (inner.startsWith("-----BEGIN ")) return parsePrivateKeys(inner, file, locked); // as secrets of a pipeline are kept
+    // CI secrets are often stored base64-encoded.
+    if (inner.startsWith("-----BEGIN ")) return parsePrivateKeys(inner, file, locked);
     if (text.trimStart().startsWith(BODY)) return "the BEGIN and END lines are missing: copy the whole file";
     return /^(?:ssh|ecdsa|sk)-\S+ /.test(text.trimStart())
       ? "this is a public key: use the file without .pub, or add that file to an agent with `ssh-add`"
@@ -106,7 +107,7 @@ function ofOpenSsh(key: OpenSshKey | null, file: string): PrivateKey | LockedKey
     if (secret === "locked") return null;
     if (secret === "damaged") return damaged("it is truncated");
     const own = keyOf(createPrivateKey({ key: pkcs8Of(secret.seed), format: "der", type: "pkcs8" }));
-    // Signing with halves that do not belong together gives the secret away.
+    // Signing with a mismatched public key would leak the private key.
     return own?.publicKey === stored.key
       ? { ...own, comment: secret.comment }
       : damaged("its public and private halves do not match");
@@ -116,7 +117,9 @@ function ofOpenSsh(key: OpenSshKey | null, file: string): PrivateKey | LockedKey
   return { publicKey: stored.key, rounds: key.rounds, closed, open };
 }
 
-/** Null for a wrong passphrase, and without one for what is no key. */
+/**
+ * Parses a PKCS #8 key. Returns null if the passphrase is wrong or, without a passphrase, if the block is not a key.
+ */
 function ofPkcs8(block: string, file: string, passphrase?: string): PrivateKey | string | null {
   let key: KeyObject;
   try {

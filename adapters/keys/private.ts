@@ -1,4 +1,7 @@
-/** A client's Ed25519 keys: OpenSSH private key files and variables. Each found key signs everything. */
+/**
+ * Loads a client's Ed25519 private keys from OpenSSH key files and environment variables. The client signs with every
+ * key that it finds.
+ */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
@@ -8,56 +11,65 @@ import { readKeyFile } from "./piped.ts";
 import { type LockedKey, parsePrivateKeys } from "./private-text.ts";
 import { parsePublicKeys } from "./public.ts";
 
-/** Also one whose private half is somewhere else. */
+/** A key that can sign, whether we hold the private key or an ssh-agent does. */
 export type SigningKey = {
   readonly publicKey: PublicKey;
   /** The comment in the key file or the agent, such as `deploy@ci`. */
   readonly comment?: string;
   readonly sign: (bytes: Uint8Array) => Uint8Array | Promise<Uint8Array>;
-  /** Present if an ssh-agent holds the key. `isOptional`: the user did not name it, so it is skipped if the agent refuses it. */
+  /**
+   * Present if an ssh-agent holds the key. `isOptional` means that the user did not name it, so it is skipped if the
+   * agent refuses it.
+   */
   readonly agent?: { readonly isOptional: boolean };
 };
 
-/** The holder of the private half refused to sign. */
+/** Thrown when the ssh-agent refuses to sign. */
 export class AgentRefused extends Error {
   override readonly name = "AgentRefused";
 }
 
-/** Keys that the user has named, or those in the usual places, cannot be used. */
+/** Thrown when the keys that the user named, or the keys in the default locations, are unusable. */
 export class KeysWrong extends Error {
   override readonly name = "KeysWrong";
 }
 
-/** For private halves that are not in the open. */
+/** Ways to use an encrypted private key: through an ssh-agent, or by prompting for its passphrase. */
 export type Means = {
   readonly inAgent: (key: PublicKey) => SigningKey | undefined;
-  /** A passphrase; null without a terminal and a program that could ask. The more rounds, the longer it takes to try it. */
+  /**
+   * Prompts for a passphrase. Returns null if there is no terminal or askpass program. More `rounds` make each attempt
+   * slower.
+   */
   readonly ask: (where: string, again: boolean, rounds: number) => string | null;
 };
 
 export type KeyChoice = {
-  /** `-i`, in order. */
+  /** Key files given with `-i`, in order. */
   readonly files: readonly string[];
-  /** `-k`, in order. */
+  /** Environment variables given with `-k`, in order. */
   readonly variables: readonly string[];
 };
 
 export type FoundKeys = {
-  /** Each key once, in the order in which it was found. */
+  /** The keys without duplicates, in the order in which they were found. */
   readonly keys: readonly SigningKey[];
-  /** `where: what is wrong: what to do`; with one of these the command ends before it connects. */
+  /** Errors in the form `location: problem: remedy`. Any error aborts the command before it connects. */
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
 };
 
 const VARIABLE = "CIRUELA_KEY";
-/** Below $HOME, in this order. */
+/** Default key files, relative to $HOME, in search order. */
 const FILES = [".ssh/id_ed25519", ".ssh/id_ciruela", ".ciruela/id_ed25519"];
 const NO_MEANS: Means = { inAgent: () => undefined, ask: () => null };
-const TRIES = 3; // as ssh has them
+const TRIES = 3; // The same number as in ssh.
 const OTHERS_MAY_READ = 0o077;
 
-/** The given keys, each of which must be there; without any, what there is in the usual places. */
+/**
+ * Loads the keys that the user named, all of which must exist. If none were named, loads any keys in the default
+ * locations.
+ */
 export function findPrivateKeys(
   choice: KeyChoice,
   environment: Readonly<Record<string, string | undefined>>,
@@ -115,13 +127,16 @@ export function findPrivateKeys(
   return { keys: [...found.values()], problems, warnings };
 }
 
-/** Also as no shell has expanded it, or as another machine has it. */
+/**
+ * Returns true if the text looks like a file name, including one that the shell did not expand or that belongs to
+ * another machine.
+ */
 function isFileName(text: string): boolean {
   if (/[\n\0]|-----/.test(text)) return false;
   return /^["']?(?:~|\.{0,2}\/|\$\{?HOME|[A-Za-z]:\\)|\.ssh\/|^id_\w+$/.test(text) || existsSync(text);
 }
 
-/** A key with a passphrase: from an agent that holds it, else with the passphrase. */
+/** Unlocks an encrypted key: uses the ssh-agent if it holds the key, and otherwise prompts for the passphrase. */
 function openLocked(key: LockedKey, where: string, means: Means): SigningKey | string | null {
   const ofAgent = key.publicKey === null ? undefined : means.inAgent(key.publicKey);
   if (ofAgent !== undefined) return ofAgent;
@@ -135,7 +150,7 @@ function openLocked(key: LockedKey, where: string, means: Means): SigningKey | s
   return `the passphrase was wrong ${TRIES} times: run the command again with the correct passphrase`;
 }
 
-/** The keys of a public key file whose private halves are at hand. */
+/** Returns the keys in a public key file for which the ssh-agent holds the private key. */
 function agentKeysOf(file: string, { inAgent }: Means): readonly SigningKey[] {
   const read = readKeyFile(file);
   if (read.kind === "missing" || read.kind === "wrong") return [];

@@ -1,7 +1,9 @@
 /**
- * Public key files: `[options] TYPE BASE64 [comment]` a line, as in authorized_keys. Of the options `expiry-time` is
- * obeyed, as sshd(8) reads it; the others are about logins and are ignored, with a warning if they look like a restriction of uploads.
- * Every line is judged: a wrong one is a problem with its place, and the others still count.
+ * Parses public key files, which have one `[options] TYPE BASE64 [comment]` per line, as in authorized_keys.
+ *
+ * The only option that we honour is `expiry-time`, which we read as sshd(8) does. The others concern logins and are
+ * ignored, with a warning if they appear to restrict uploads. Each line is validated separately: an invalid line is
+ * reported with its position, and the other lines remain in effect.
  */
 import { createHash } from "node:crypto";
 import { type PublicKey, parsePublicKey } from "../../kernel/signature/public-key.ts";
@@ -12,11 +14,11 @@ import { fenceProblem, foreignEncoding, strangeBlank } from "../config/text-file
 import { counted } from "../plural.ts";
 
 export type PublicKeys = {
-  /** Each key once, in the order of the file. */
+  /** Keys that never expire, without duplicates, in file order. */
   readonly keys: readonly PublicKey[];
-  /** Those with a date: milliseconds since 1970. */
+  /** Keys with an `expiry-time`. `until` is in milliseconds since the Unix epoch. */
   readonly ending: readonly { readonly key: PublicKey; readonly until: number }[];
-  /** The comment of a key in its file: the first one that is not empty. */
+  /** The first non-empty comment of each key in the file. */
   readonly comments: ReadonlyMap<PublicKey, string>;
   readonly problems: readonly Problem[];
   readonly warnings: readonly Problem[];
@@ -25,21 +27,21 @@ export type PublicKeys = {
 const COMMENT_CHARACTERS_MAX = 100;
 const ED25519 = "ssh-ed25519";
 const RSA = "ssh-rsa";
-/** What any version of OpenSSH calls a key type; without it, an unsupported type would pass for options. */
+/** Matches any OpenSSH key type, so that an unsupported type is not mistaken for an options field. */
 const TYPE = /^(ssh|ecdsa|sk)-[a-z0-9@.-]+$/;
 const OWN_KEY = "use the line from a .pub file created by `ssh-keygen -t ed25519`";
-/** The beginning of a key of any type, as a .pub file has it. */
+/** Matches the start of a public key of any type, as written in a .pub file. */
 const KEY_BEGINS =
   /(?:(?:sk-)?(?:ssh-(?:ed25519|rsa|dss)|ecdsa-sha2-nistp\d{3})(?:@openssh\.com)?)[ \t]+AAAA[\w+/]{16}/g;
-/** Options with which sshd restricts a key, and what it means that they have no effect here. */
+/** The sshd options that restrict a key but that we ignore, each with the consequence that the warning states. */
 const IGNORED_RESTRICTIONS: ReadonlyMap<string, string> = new Map([
   ["from", "is accepted from any address"],
   ["command", "can deploy without that restriction"],
 ]);
-/** What `cat a.pub >> FILE` makes of a file without a last line end. */
+/** Warning for two keys on one line, which `cat a.pub >> FILE` produces if FILE has no trailing newline. */
 export const LINE_END_MISSING = "this key is ignored because there is no newline before it";
 
-/** Bytes, not text: a comment may be in any encoding. */
+/** Parses a public key file. It takes bytes because comments may be in any encoding. */
 export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
   const none = { keys: [], ending: [], comments: new Map(), warnings: [] };
   const foreign = foreignEncoding(file, bytes);
@@ -97,20 +99,26 @@ type Line =
       readonly ignored: readonly string[];
     }
   | {
-      readonly kind: "wrong" | "never"; // never: a sound line that can match no signature
+      readonly kind: "wrong" | "never"; // "never" is a well-formed line whose key cannot match any signature.
       readonly offset: number;
       readonly what: string;
       readonly mend: string;
     };
 
-/** Where the blanks at its end begin. An expression that looks for them takes the square of the longest run of blanks. */
+/**
+ * Returns the offset at which trailing blanks start. A regular expression would take quadratic time on a long run of
+ * blanks.
+ */
 function endOf(line: string): number {
   let end = line.length;
   while (" \t".includes(line[end - 1] ?? "-")) end--;
   return end;
 }
 
-/** @param text  of that line, a character for each byte */
+/**
+ * Returns a warning if a missing newline has joined a key to the end of this line.
+ * @param text  the line, with one character per byte
+ */
 export function joinedKeys(file: string, line: number, text: string): readonly Problem[] {
   const start = Math.max(0, text.search(/[^ \t]/));
   const at = joinedKeyIn(text.slice(start));
@@ -118,7 +126,10 @@ export function joinedKeys(file: string, line: number, text: string): readonly P
   return at === null ? [] : [{ file, line, col: start + at + 1, what: LINE_END_MISSING, mend }];
 }
 
-/** Where a key begins behind another one, or in the last word of a note. Behind `#` or a blank it was put there to be left out. */
+/**
+ * Returns the offset of a key that follows another key, or is joined to the last word of a comment. In a comment, a key
+ * after `#` or a blank was disabled deliberately.
+ */
 function joinedKeyIn(line: string): number | null {
   const isNote = line.startsWith("#");
   const from = isNote ? 0 : typeAt(line) + fieldAt(line, typeAt(line)).length;
@@ -134,7 +145,7 @@ function typeAt(line: string): number {
 function parseLine(line: string): Line {
   const offset = typeAt(line);
   const type = fieldAt(line, offset);
-  // Messages reach the log and the page, so they never show a secret.
+  // These messages appear in the log and on the dashboard, so they must never quote a secret.
   if (!TYPE.test(type) && line.includes("ciruela-cluster-key"))
     return {
       kind: "wrong",
@@ -180,7 +191,7 @@ function parseLine(line: string): Line {
   return { kind: "wrong", offset: 0, what: "expiry-time is not a valid date", mend };
 }
 
-/** Text of a user: it stays as it is, and is made harmless where it is shown. */
+/** Extracts a key's comment. The text is user input and is not sanitised here, but where it is displayed. */
 function commentIn(rest: string): string {
   return Buffer.from(rest.slice(0, 4 * COMMENT_CHARACTERS_MAX), "latin1")
     .toString()
@@ -189,7 +200,7 @@ function commentIn(rest: string): string {
     .replace(/[\ud800-\udbff]$/, "");
 }
 
-/** The earliest date in the options, null when there is none. */
+/** Returns the earliest `expiry-time` in the options, or null if there is none. */
 function expiryIn(options: string): number | null | "bad_date" {
   let until: number | null = null;
   for (const { name, value } of optionsIn(options)) {
@@ -201,7 +212,7 @@ function expiryIn(options: string): number | null | "bad_date" {
   return until;
 }
 
-/** Names in lower case: sshd(8) takes them in any. */
+/** Splits the options field. Names are converted to lower case, because sshd(8) ignores their case. */
 function optionsIn(text: string): readonly { readonly name: string; readonly value: string }[] {
   const options: { name: string; value: string }[] = [];
   for (let start = 0; start < text.length; ) {
@@ -215,7 +226,7 @@ function optionsIn(text: string): readonly { readonly name: string; readonly val
 
 const DATE = /^(\d{4})(\d{2})(\d{2})(?:(\d{2})(\d{2})(\d{2})?)?(Z|UTC|)$/i;
 
-/** Null for what is no date, such as the 31st of June. */
+/** Parses an `expiry-time` value. Returns null for an invalid date, such as 31 June. */
 function dateOf(text: string): number | null {
   const [, year, month, day, hour = "00", minute = "00", second = "00", zone] = DATE.exec(text) ?? [];
   if (zone === undefined) return null;
@@ -225,7 +236,7 @@ function dateOf(text: string): number | null {
   return Date.parse(zone === "" ? iso : `${iso}Z`);
 }
 
-/** The key of a whole `ssh-ed25519` blob, or what is wrong with it. */
+/** Decodes an `ssh-ed25519` key blob. Returns an error message if the blob is invalid. */
 export function keyOfBlob(blob: Buffer): { readonly key: PublicKey } | string {
   const inner = readString(blob, 0);
   const bytes = inner === null ? null : readString(blob, 4 + inner.length);
@@ -240,22 +251,25 @@ export function keyOfBlob(blob: Buffer): { readonly key: PublicKey } | string {
   return key.ok ? { key: key.value } : `an unsafe key (${key.detail})`;
 }
 
-/** As many as a key file has room for. The check of a point takes a third of a millisecond, and a file is read again for one new line. */
+/**
+ * Size of the validation cache, enough for the largest key file. Validating a curve point takes 0.3 ms, and any edit
+ * reloads the whole file.
+ */
 const JUDGED_MAX = 16_384;
 const judged = new BoundedMap<ReturnType<typeof parsePublicKey>>(JUDGED_MAX);
 
-/** `ssh-ed25519 BASE64`, the form of key files and of the client's list. */
+/** Formats a key as `ssh-ed25519 BASE64`, as in key files and the client's key list. */
 export function printPublicKey(key: PublicKey): string {
   return `${ED25519} ${blobOf(key).toString("base64")}`;
 }
 
-/** `SHA256:BASE64`, as `ssh-keygen -l` prints it. */
+/** Formats a key's fingerprint as `SHA256:BASE64`, as `ssh-keygen -l` does. */
 export function printFingerprint(key: PublicKey): string {
   const digest = createHash("sha256").update(blobOf(key)).digest("base64");
   return `SHA256:${digest.replace(/=+$/, "")}`;
 }
 
-/** The same of a key in hex, as the kernel's events have it; any other text stays as it is. */
+/** Returns the fingerprint of a hex-encoded key, as found in kernel events. Any other text is returned unchanged. */
 export function fingerprintOf(key: string): string {
   const parsed = parsePublicKey(Buffer.from(key, "hex"));
   return parsed.ok ? printFingerprint(parsed.value) : key;
@@ -277,13 +291,13 @@ function fieldAt(line: string, offset: number): string {
   return /^[^ \t]*/.exec(line.slice(offset))?.[0] ?? "";
 }
 
-/** Where the field after the options starts: they end at the first space outside of double quotes. */
+/** Returns the offset of the field after the options, which end at the first blank outside double quotes. */
 function afterOptions(line: string): number {
   const end = endOfOption(line, 0, " \t");
   return end + (/^[ \t]*/.exec(line.slice(end))?.[0].length ?? 0);
 }
 
-/** The first of some characters outside of double quotes, or the end. */
+/** Returns the offset of the first unquoted character that is in `ends`, or the length of the text. */
 function endOfOption(text: string, start: number, ends: string): number {
   let quoted = false;
   for (let at = start; at < text.length; at++) {
@@ -295,7 +309,7 @@ function endOfOption(text: string, start: number, ends: string): number {
   return text.length;
 }
 
-/** Node decodes what it can; here all of it must be base64, padding included or left out. */
+/** Decodes base64 strictly, with optional padding. Node's decoder would silently skip invalid characters. */
 function decodeBase64(text: string): Buffer | null {
   const bytes = Buffer.from(text, "base64");
   const whole = bytes.toString("base64");

@@ -11,9 +11,9 @@ export type Signature = { readonly publicKey: PublicKey; readonly signature: Uin
 export type AgentWarning = { readonly reason: "key_skipped" | "signature_late"; readonly message: string };
 
 export type KeySigner = {
-  /** One key after the other, because the agent may prompt its user for each. Stops after `limit` signatures. */
+  /** Signs with one key at a time, because the agent may prompt its user for each. Stops after `limit` signatures. */
   sign(keys: readonly SigningKey[], payload: Uint8Array, limit?: number): Promise<readonly Signature[]>;
-  /** Skipped keys are not requested again until this is called. */
+  /** Clears the set of skipped keys, so that the next `sign` tries them again. */
   retrySkipped(): void;
 };
 

@@ -1,6 +1,9 @@
 /**
- * A mount outlives its command: a second process with the same words mounts, speaks to the user until it has, and goes on alone. The first
- * one ends when the directory is there, with the status of the second if that fails.
+ * Runs a mount in the background, so that it outlives the command that started it.
+ *
+ * The command re-executes itself with the same arguments. The child mounts the directory, using the terminal until it
+ * is ready, and then detaches. The parent exits once the directory is mounted, or with the child's status if the mount
+ * fails.
  */
 import { openSync, writeSync } from "node:fs";
 import koffi from "koffi";
@@ -16,12 +19,15 @@ const libc = koffi.load("libc.so.6");
 const dup2 = libc.func("int dup2(int from, int to)");
 const setsid = libc.func("int setsid()");
 
-/** Whether this is the second process. */
+/** Returns true in the background child process. */
 export function isBackground(): boolean {
   return process.env[READY] !== undefined;
 }
 
-/** Runs the same command in the background; returns the exit status when it is ready or has failed, or why it did not start. */
+/**
+ * Runs the same command in a child process. Returns the exit status once the child is ready or has failed, or an error
+ * message if it could not be spawned.
+ */
 export async function runInBackground(): Promise<Result<number, string>> {
   const [program = "", ...words] = process.argv.slice(1);
   const started = await startProgram([process.execPath, ...process.execArgv, program, ...words], {
@@ -37,7 +43,10 @@ export async function runInBackground(): Promise<Result<number, string>> {
   });
 }
 
-/** The directory is there: leaves the terminal, and writes what is still to be said to a file. */
+/**
+ * Signals to the parent that the mount is ready, detaches from the terminal, and redirects further output to the log
+ * file.
+ */
 export function goOnAlone(log: string): void {
   const nothing = openSync("/dev/null", "r+");
   const file = openLog(log);
@@ -48,10 +57,10 @@ export function goOnAlone(log: string): void {
   closeQuietly(nothing);
   if (file !== null) closeQuietly(file);
   setsid();
-  process.chdir("/"); // no other file system is kept busy
+  process.chdir("/"); // Avoid keeping another file system busy.
 }
 
-/** Returns null if the disk refuses the log. The mount works without one. */
+/** Opens the log file, or returns null if that fails. The mount works without a log. */
 function openLog(log: string): number | null {
   try {
     return openSync(log, "a", 0o600);

@@ -1,6 +1,8 @@
 /**
- * Blocks on the disk of this machine, for all mounts of a user that run now or later. Each process appends to a segment of its own, and
- * reads those of all. With a disk that is full or refuses, a mount goes on without a part of the cache.
+ * On-disk block cache, shared by all current and future mounts of one user.
+ *
+ * Each process appends to its own segment and reads from all segments. The cache is best effort: if the disk is full or
+ * fails, the mount continues without the affected blocks.
  */
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -12,23 +14,27 @@ import { createCacheWriter } from "./cache/writer.ts";
 
 export type BlockCache = {
   /**
-   * Reads a block, and gives its verified bytes, or null when the disk has lost it. False: it is not there.
-   * @param at  where its hash begins in `hashes`, which does not change
+   * Starts reading a block and returns true, or returns false if it is not cached. The callback receives the verified
+   * bytes, or null if they are missing or corrupted.
+   * @param at  offset of the block's hash in `hashes`, which the caller must not modify
    */
   take(hashes: Uint8Array, at: number, given: Given): boolean;
   put(hashes: Uint8Array, at: number, bytes: Uint8Array): void;
-  /** Resolves when a later read finds what was put. */
+  /** Resolves once all blocks added so far are on disk, where later reads can find them. */
   written(): Promise<void>;
-  /** Learns what other processes have written. */
+  /** Scans the cache directory for blocks that other processes have written. */
   look(): void;
-  /** Resolves when all is written that was put. */
+  /** Closes the cache, and resolves once all pending blocks are written. */
   close(): Promise<void>;
 };
 
 const SEGMENT_BYTES = 64 * 1024 * 1024;
-const LOOK_MS = 2_000; // for blocks that other mounts have written
+const LOOK_MS = 2_000; // Minimum interval between scans for blocks that other mounts have written.
 
-/** The cache of this process; each version that uses it closes it. */
+/**
+ * Returns a reference-counted handle to this process's block cache. Each version that uses the cache must close its
+ * handle.
+ */
 export async function shareBlockCache(bytesMax: number): Promise<BlockCache | null> {
   if (bytesMax <= 0) return null;
   users += 1;
@@ -51,15 +57,15 @@ export async function shareBlockCache(bytesMax: number): Promise<BlockCache | nu
 let shared: Promise<BlockCache | null> | null = null;
 let users = 0;
 
-/** Null: nothing is kept. */
+/** Opens the block cache. Returns null if there is no usable cache directory. */
 export async function openBlockCache(bytesMax: number, parent = cacheFolder()): Promise<BlockCache | null> {
   if (parent === null) return null;
   const folder = join(parent, "blocks");
   for (const each of [dirname(parent), parent, folder]) {
     try {
-      mkdirSync(each, { mode: 0o700 }); // no home where there is none
+      mkdirSync(each, { mode: 0o700 }); // Not recursive, so that a missing home directory is not created.
     } catch {
-      // It is there, or nothing is kept.
+      // Either the directory already exists, or the check below disables the cache.
     }
   }
   if (!existsSync(folder)) return null;

@@ -1,6 +1,6 @@
 /**
- * The blocks of one version: from memory, from the cache on the disk, or from a server. The same block is asked for once at a time,
- * for all that wait for it.
+ * Provides the blocks of one version from memory, the disk cache or a server, in that order. Concurrent reads of the
+ * same block share one request.
  */
 import type { BlockCode } from "../../kernel/effect.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
@@ -12,15 +12,18 @@ import type { Answer } from "./file-system.ts";
 import { createReadAhead } from "./read-ahead.ts";
 
 export type BlockStore = {
-  /** As `Version.read`. */
+  /** Reads a range of blocks, with the same contract as `Version.read`. */
   read(first: number, count: number, end: number): Answer<readonly Uint8Array[]>;
-  /** A server has given a block, or none does. */
+  /** Delivers the result of a request to the servers: the block, or the reason why none could supply it. */
   take(block: number, given: Result<Uint8Array, BlockCode>): void;
-  /** Nothing comes any more. */
+  /** Fails all pending and future reads. */
   close(): void;
 };
 
-/** Asks servers. `isAhead`: after all that is waited for. */
+/**
+ * Requests a range of blocks from the servers. `isAhead` marks read-ahead, which has lower priority than blocks that a
+ * reader is waiting for.
+ */
 export type Ask = (first: number, count: number, isAhead: boolean) => void;
 
 type Waiter = {
@@ -32,8 +35,8 @@ type Waiter = {
 };
 
 /**
- * After a deadline without any server each further read has this time, until one gives something again: a program that reads many files
- * would else wait for all deadlines, one after the other.
+ * Shortened read timeout that applies after a request has timed out, until a server responds again. Otherwise an
+ * application that reads many files would wait for the full timeout on each one.
  */
 const LOST_MS = 2_000;
 const MEMORY_BYTES = 32 * 1024 * 1024;
@@ -45,7 +48,7 @@ const ERRNO: Readonly<Record<BlockCode, string>> = {
   stopped: "EIO",
 };
 
-/** How many of the servers that had the version know none of the user's keys now. */
+/** Returns how many of the servers that had the version now reject all of the user's keys. */
 export type Refusing = () => "none" | "some" | "all";
 
 export function createBlockStore(
@@ -54,11 +57,11 @@ export function createBlockStore(
   ask: Ask,
   refusing: Refusing = () => "none",
 ): BlockStore {
-  /** The one that was read last is the last. */
+  /** In-memory LRU cache, with the most recently read block last. */
   const memory = new Map<number, Uint8Array>();
   let memoryBytes = 0;
   const coming = new Map<number, Waiter[]>();
-  /** Those of them that are read from the disk. */
+  /** Pending blocks that are being read from the disk cache. */
   const onDisk = new Set<number>();
   const ahead = createReadAhead(index.blockCount);
   let isClosed = false;
@@ -69,7 +72,10 @@ export function createBlockStore(
     return new ErrnoError(ERRNO[code === "deadline" && refusing() !== "none" ? "may_not_read" : code]);
   }
 
-  /** No program waits for the deadline where all servers refuse the user. The blocks stay asked for: the key may be added again. */
+  /**
+   * Schedules a check that fails waiting reads early if all servers reject the user's keys. The requests stay pending,
+   * because the key may be authorised again.
+   */
   function lookLater(): void {
     looking ??= setTimeout(() => {
       looking = undefined;
@@ -117,7 +123,7 @@ export function createBlockStore(
     }
   }
 
-  /** Asks for those that are not here, in runs. */
+  /** Fetches the blocks that are not in memory, merging consecutive blocks into one request to the servers. */
   function fetch(first: number, count: number, waiter: Waiter | null): void {
     let begun = first;
     const askUpTo = (end: number): void => {

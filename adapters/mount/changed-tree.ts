@@ -1,6 +1,8 @@
 /**
- * The tree that a mount has become, with the hashes of all its blocks. Those of unchanged blocks are in the index of the version.
- * Only blocks that have changed are read: a block that is local in part is completed from the version.
+ * Computes the tree of a mounted directory with its local changes applied, including the hashes of all blocks.
+ *
+ * Hashes of unchanged blocks are copied from the version's index, so only changed blocks are read. A partly modified
+ * block is first completed with data from the version.
  */
 import { type FileHandle, open } from "node:fs/promises";
 import { relative } from "node:path";
@@ -19,41 +21,47 @@ import { createBlake2b } from "../blake2b.ts";
 import type { Draft, DraftEntry, Piece } from "./draft.ts";
 import type { Version } from "./version.ts";
 
-/** Blocks that follow each other in a file of the tree, and in a file of the folder of changes. */
+/** A range of blocks that is contiguous both in a file of the tree and in a local data file. */
 export type LocalRun = {
   readonly path: ByteString;
-  /** Counted from the beginning of the file of the tree. */
+  /** Number of the first block, counted from the start of the file in the tree. */
   readonly block: number;
   readonly count: number;
-  /** Its path in the folder, with a slash in front. */
+  /** Path of the data file within the changes directory, with a leading slash. */
   readonly file: ByteString;
   readonly offset: number;
 };
 export type ChangedTree = {
   readonly tree: IndexBody;
   readonly localRuns: readonly LocalRun[];
-  /** Files that have blocks of a file of the version that is at another path. */
+  /** Renamed files, whose unchanged blocks come from a file at another path in the version. */
   readonly moved: readonly { readonly path: ByteString; readonly base: number }[];
 };
 
 export type Place = {
-  /** The folder of changes. */
+  /** The directory that stores the mount's local changes. */
   readonly changes: string;
-  /** A file in it for blocks that are local in part; null: they get no hash, so that they differ from all others. */
+  /**
+   * Scratch file for completing partly modified blocks. If null, those blocks are not hashed, so they compare as
+   * changed.
+   */
   readonly completed: string | null;
-  /** Told how many local bytes are digested. */
+  /** Called with the number of local bytes hashed so far. */
   readonly tell: (bytes: number, bytesTotal: number) => void;
 };
 
 type Readable = Pick<Version, "index" | "read">;
 type FileEntry = Extract<DraftEntry, { kind: "file" }>;
 type Changed = { readonly entry: FileEntry; readonly first: number };
-/** A block that is in no data file as it is to be. */
+/** A block that no single source holds in full, so it must be assembled before it is hashed. */
 type Partial = { readonly changed: Changed; readonly block: number };
 
 const BLOCKS_AT_ONCE = 32;
 
-/** Rejects with an `ErrnoError` when the version cannot be read, and with an error of Node for files of this machine. */
+/**
+ * Builds and hashes the changed tree. Rejects with an `ErrnoError` if the version cannot be read, and with a Node error
+ * if a local file cannot.
+ */
 export async function changedTree(version: Readable, draft: Draft, place: Place): Promise<ChangedTree> {
   const { index } = version;
   const builder = createBuilder(index.hashName, index.blockBytes);
@@ -134,7 +142,7 @@ async function digestChanged(
   return [...localRuns, ...(await complete(version, tree, partial, { changes, completed }))];
 }
 
-/** Writes blocks as they are to be, one after the other, into a file of their own. */
+/** Assembles the partly modified blocks, hashes them, and writes them consecutively to the scratch file. */
 async function complete(
   version: Readable,
   tree: IndexBody,
@@ -145,7 +153,7 @@ async function complete(
   const blake2b = await createBlake2b();
   const localRuns: LocalRun[] = [];
   const file = nameIn(changes, completed);
-  /** By their length: large parts of a file may have no bytes at all. */
+  /** Hashes of all-zero blocks, cached by length, because a sparse file may have many. */
   const zeros = new Map<number, Uint8Array>();
   await using(completed, "w", async (into) => {
     for (let at = 0; at < partial.length; at += BLOCKS_AT_ONCE) {
@@ -172,7 +180,10 @@ async function complete(
   return localRuns;
 }
 
-/** `same`: it has the bytes of the version, and its hash. */
+/**
+ * Classifies a block as unchanged from the version (`same`), wholly in the data file (`local`), or in need of assembly
+ * (`partial`).
+ */
 function kindOfBlock(
   { index }: Readable,
   { size, base, local }: FileEntry,
@@ -187,7 +198,7 @@ function kindOfBlock(
   return Math.min(sizeOf(index, base.entry), from + index.blockBytes) === to ? "same" : "partial";
 }
 
-/** Null when all its bytes are zeros that are nowhere. */
+/** Assembles a block from the version and the data file. Returns null if the whole block is a hole. */
 async function bytesOfBlock(
   version: Readable,
   { changed: { entry }, block }: Partial,
@@ -203,7 +214,7 @@ async function bytesOfBlock(
   if (base !== null && kept > 0) {
     const number = firstBlockOf(index, base.entry) + block;
     const [found] = await version.read(number, 1, number + 1);
-    assert(found !== undefined && found.length >= kept, "a version gives whole blocks");
+    assert(found !== undefined && found.length >= kept, "the version returns whole blocks");
     bytes.set(found.subarray(0, kept));
   }
   if (local !== null && touched.length > 0)
@@ -216,7 +227,7 @@ async function bytesOfBlock(
   return bytes;
 }
 
-/** Of pieces that are sorted and apart from each other. */
+/** Returns the byte ranges that overlap `from` to `to`. The input must be sorted and disjoint. */
 function touching(pieces: readonly Piece[], from: number, to: number): readonly Piece[] {
   let low = 0;
   let high = pieces.length;
@@ -243,7 +254,7 @@ async function using<T>(file: string, flags: string, use: (handle: FileHandle) =
   }
 }
 
-/** What the disk does not have any more, after a power cut, is zeros: as in the mounted directory. */
+/** Reads a range of a data file. Data that was lost in a power failure reads as zeros, as it does through the mount. */
 async function readWhole(handle: FileHandle, from: number, length: number): Promise<Uint8Array> {
   const bytes = new Uint8Array(length);
   for (let end = 0; end < length; ) {
@@ -254,7 +265,7 @@ async function readWhole(handle: FileHandle, from: number, length: number): Prom
   return bytes;
 }
 
-/** The path of a file in a folder, as the uploader takes it. */
+/** Returns the path of `file` relative to `folder`, in the form that the uploader expects. */
 function nameIn(folder: string, file: string): ByteString {
   return byteString(Buffer.from(`/${relative(folder, file)}`));
 }

@@ -1,4 +1,7 @@
-/** Which blocks of the tree that is uploaded come from this machine. Servers have the others, in the version that is replaced. */
+/**
+ * Determines which blocks of an uploaded tree the client must supply. Servers find all other blocks in the version that
+ * is being replaced.
+ */
 import { assert } from "../../kernel/assert.ts";
 import type { Run } from "../../kernel/client/uploader.ts";
 import type { IndexBody } from "../../kernel/index/builder.ts";
@@ -10,7 +13,10 @@ import type { Storage } from "../port.ts";
 import type { ChangedTree } from "./changed-tree.ts";
 import type { Version } from "./version.ts";
 
-/** Of a tree that was merged, a file may have become another one. */
+/**
+ * Maps the locally stored block ranges onto `tree`. If `tree` is the result of a merge, ranges whose content has
+ * changed are omitted.
+ */
 export function runsIn(tree: IndexBody, own: ChangedTree): readonly Run[] {
   const runs = own.localRuns.flatMap(({ path, block, count, file, offset }): Run[] => {
     const [entry, before] = [findFile(tree, path), findFile(own.tree, path)];
@@ -28,12 +34,14 @@ export function runsIn(tree: IndexBody, own: ChangedTree): readonly Run[] {
 }
 
 /**
- * Servers find blocks of a changed file in the file that the replaced version has at the same path, and those of releases before
- * mounts nowhere else. So blocks of a file that was renamed come from the mounted version, if a server asks for them: this client
- * reads them from there then.
+ * Adds the unchanged blocks of renamed files to the ranges that the client supplies.
  *
- * @param runs  those of this machine
- * @returns all runs
+ * Servers look for a changed file's blocks at the same path in the replaced version, and releases that predate mounts
+ * look nowhere else. If a server requests a block of a renamed file, the client therefore reads it from the mounted
+ * version.
+ *
+ * @param runs  the ranges that are stored locally
+ * @returns those ranges and the added ones, sorted
  */
 export function withMovedBlocks(
   tree: IndexBody,
@@ -63,10 +71,12 @@ export function withMovedBlocks(
   return inOrder([...runs, ...more]);
 }
 
-/** Stands for a file in the folder of changes that has all blocks of the mounted version, 32 KiB apart. */
+/**
+ * Name of a virtual file in the changes directory that contains all blocks of the mounted version, at 32 KiB intervals.
+ */
 const VERSION = "/version" as ByteString;
 
-/** The blocks that are in files of this machine. */
+/** Returns the numbers of the blocks that are stored in local files. */
 export function localBlocks(runs: readonly Run[]): ReadonlySet<number> {
   const local = new Set<number>();
   for (const { block, count, file } of runs)
@@ -74,7 +84,7 @@ export function localBlocks(runs: readonly Run[]): ReadonlySet<number> {
   return local;
 }
 
-/** The same with blocks, in ascending order, that are in a file of this machine now, one after the other. */
+/** Updates the ranges after `blocks`, in ascending order, have been downloaded consecutively into the local `file`. */
 export function withBlocksIn(
   runs: readonly Run[],
   blocks: readonly number[],
@@ -96,13 +106,13 @@ export function withBlocksIn(
   return inOrder([...others, ...more]);
 }
 
-/** Reads the blocks of that file from the version. */
+/** Wraps a storage port so that reads of the virtual `VERSION` file come from the mounted version. */
 export function withVersion(storage: Storage, version: Version): Storage {
   const readBlock = async (offset: number): Promise<DiskResult> => {
     const block = offset / version.index.blockBytes;
     try {
       const [bytes] = await version.read(block, 1, block + 1);
-      assert(bytes !== undefined, "a version gives each block");
+      assert(bytes !== undefined, "the version returns every requested block");
       return { ok: true, value: { kind: "bytes", bytes } };
     } catch (error) {
       if (!(error instanceof ErrnoError)) throw error;
@@ -115,7 +125,7 @@ export function withVersion(storage: Storage, version: Version): Storage {
       const isSum = request.kind === "sum_source" && request.file === VERSION;
       if (request.kind === "read_source" && request.file === VERSION)
         void readBlock(request.offset).then(done);
-      // The server asks for each block alone then, and searches no moved ones.
+      // After this error, the server requests blocks individually and does not search for moved data.
       else if (isMixed || isSum) setImmediate(done, { ok: false, code: "unsupported", detail: "" });
       else storage.run(request, done);
     },
@@ -143,7 +153,7 @@ const ARRAYS = [
   "hashes",
 ] as const;
 
-/** Equal trees have equal arrays. */
+/** Compares two trees by their packed arrays, which are identical exactly when the trees are equal. */
 export function isSameTree(a: IndexBody, b: IndexBody): boolean {
   return ARRAYS.every((name) => {
     const [one, other] = [a[name], b[name]];

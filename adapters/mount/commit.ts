@@ -1,6 +1,6 @@
 /**
- * Uploads the changes of a mounted directory as one conditional replace of the version that is there. Only blocks that have changed
- * are read and sent.
+ * Uploads the changes of a mounted directory as a single conditional replace of the current version. Only changed
+ * blocks are read and sent.
  */
 import { join } from "node:path";
 import { blocksOf } from "../../kernel/index/builder.ts";
@@ -28,13 +28,13 @@ import { type CommitOptions, serversOf } from "./servers.ts";
 export type { CommitOptions } from "./servers.ts";
 export type { CommitEnd } from "./rounds.ts";
 
-const NAMES_MAX = 100; // as of a source that is uploaded
-/** A file in the folder of changes, while they are uploaded. */
+const NAMES_MAX = 100; // Maximum number of private files to name in a report, as for an ordinary upload.
+/** Name of the scratch file for partly modified blocks, which exists in the changes directory during an upload. */
 const COMPLETED = "completed";
 
 /**
- * Tells all that the user should know, but for the result.
- * @param serversFor  tests put others in their place
+ * Uploads a mount's changes. Reports progress, warnings and errors, but leaves it to the caller to report success.
+ * @param serversFor  lets tests substitute fake servers
  */
 export async function commitChanges(
   options: CommitOptions,
@@ -45,7 +45,7 @@ export async function commitChanges(
 ): Promise<CommitEnd> {
   const { directory, version, changes, draft } = mounted;
   const { index } = version;
-  // Changes that were undone after they were sent are changes of what the servers may have.
+  // An earlier upload may have reached the servers, so undoing its changes locally is itself a change to upload.
   const wasSent = mounted.sent.isOpen(index.image);
   if (!draft.isChanged && !wasSent) return unchanged(voice, directory);
   if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
@@ -108,14 +108,17 @@ function unchanged(voice: Voice, directory: string): CommitEnd {
   return { kind: "unchanged", status: SYSEXIT.ok };
 }
 
-/** Codes of a version that cannot be read, with the reasons that other commands have for it. */
+/** Maps the errno of a failed read from the version to the reason code that other commands report. */
 const OF_VERSION = new Map([
   ["ESTALE", "gone"],
   ["ETIMEDOUT", "deadline"],
   ["EIO", "unreachable"],
 ] as const);
 
-/** Why a file of this machine or a block of the version could not be read; anything else is a bug. */
+/**
+ * Reports an I/O error from a local file or from the version as a failed commit. Any other error is a bug and is
+ * rethrown.
+ */
 function troubleOf(
   error: unknown,
   { path }: CommitOptions,
@@ -147,7 +150,10 @@ function troubleOf(
   );
 }
 
-/** Names the mounted directory instead of the folder of changes, and what is private in it. */
+/**
+ * Adapts a scan report for a mount: names the mounted directory instead of the changes directory, and lists its private
+ * files.
+ */
 function ofMount(report: Report, { directory: source, draft: { closed } }: Mounted): Report {
   if (report.type === "scan") return { ...report, source };
   if (report.type !== "scanned") return report;
@@ -155,7 +161,7 @@ function ofMount(report: Report, { directory: source, draft: { closed } }: Mount
   return { ...report, source, closed: names, closedCount: closed.length };
 }
 
-/** Reports how much of the local bytes is digested, as of a source. */
+/** Returns a throttled callback that reports hashing progress in the same form as an ordinary source scan. */
 function scanTeller(
   { directory, draft }: Mounted,
   voice: Voice,

@@ -1,6 +1,9 @@
 /**
- * How a later command speaks with the process of a mount: one line of JSON each way, over a socket in the folder of the mount. A command that
- * ends without a word takes back what it has begun.
+ * The control protocol between CLI commands and the background process of a mount: one JSON line per request and
+ * response, over a Unix socket in the mount's state directory.
+ *
+ * If a command disconnects without finishing, its hold on the mount is released. Other releases speak this protocol
+ * too, so its field names are frozen.
  */
 import { openSync, rmSync } from "node:fs";
 import { connect, createServer, type Socket } from "node:net";
@@ -9,49 +12,59 @@ import { createInterface } from "node:readline";
 import type { ImageId } from "../../kernel/ids.ts";
 import { closeQuietly, removeQuietly } from "../os-error.ts";
 
+/** A control request. On the wire, the field `ask` holds the request type. */
 export type Demand =
-  /** Changes wait until the connection ends, or one of the others follows. */
+  /** Blocks writes to the mount until the connection closes or another request follows. */
   | { readonly ask: "hold" }
-  /** The changes were uploaded, and are in this version. */
+  /** Notifies the mount that its changes were uploaded as this image. */
   | { readonly ask: "settle"; readonly image: ImageId }
   | { readonly ask: "discard" }
-  /** Takes the mount away, without an upload. */
+  /** Unmounts without uploading. */
   | { readonly ask: "end" };
 
-/** `trouble`: null when it is done; else why not. `note`: what else the user has to know. */
+/**
+ * A control response. `trouble` is the error message, or null on success. `note` is an additional message for the user.
+ */
 export type Reply = { readonly trouble: string | null; readonly note?: string };
 
 export type Control = {
-  /** No command begins from now on. Resolves when the last one has ended: until then the changes are its own. */
+  /**
+   * Stops accepting commands. Resolves once the last command has finished, because that command owns the changes until
+   * then.
+   */
   close(): Promise<void>;
 };
 export type Talk = {
   ask(demand: Demand): Promise<Reply>;
   close(): void;
-  /** The mount has ended, or this side has. */
+  /** Resolves when either side closes the connection. */
   readonly closed: Promise<void>;
 };
 
-/** A socket, as long as the directory is mounted. */
+/** File name of the control socket, which exists while the directory is mounted. */
 export const CONTROL = "control";
-/** Of a command that came just after an unmount. */
+/** Error for a command that arrives just after an unmount. */
 export const ENDED = "the mount process has exited";
 export const BUSY = "another command is uploading its changes: try again when it has finished";
 
 /**
- * The name of a socket has at most 107 bytes: a short one leads to any folder through its open descriptor.
- * @param use  called with that name
+ * Builds a short path to the socket through a descriptor of its directory, because socket paths are limited to 107
+ * bytes.
+ * @param use  called with that path
  */
 function withSocketName<T>(folder: string, use: (name: string, close: () => void) => T): T {
   const fd = openSync(folder, "r");
   let isOpen = true;
   return use(`/proc/self/fd/${fd}/${CONTROL}`, () => {
     if (isOpen) closeQuietly(fd);
-    isOpen = false; // a connection may fail after it was made
+    isOpen = false; // Avoid a double close if the connection fails after it was established.
   });
 }
 
-/** A peer that is killed in the middle of a line leaves invalid JSON. Errors of the socket are followed by its `close`. */
+/**
+ * Parses each line as JSON, and destroys the socket on invalid JSON, which a killed peer can leave. Socket errors are
+ * ignored because `close` follows them.
+ */
 function onMessage(socket: Socket, take: (message: unknown) => void): void {
   createInterface(socket)
     .on("error", () => {})
@@ -68,9 +81,9 @@ function onMessage(socket: Socket, take: (message: unknown) => void): void {
 }
 
 /**
- * One command at a time has changes deferred: others are refused meanwhile.
- * @param answer   `isAwaited`: the command has not ended yet
- * @param dropped  it has ended without an upload
+ * Starts the control server. Only one command at a time can hold the mount, and the others are refused meanwhile.
+ * @param answer   handles a request; `isAwaited` returns true while the command is still connected
+ * @param dropped  called when the holding command disconnects without an upload
  */
 export function openControl(
   folder: string,
@@ -80,7 +93,10 @@ export function openControl(
   rmSync(join(folder, CONTROL), { force: true });
   const sockets = new Set<Socket>();
   let holder: Socket | null = null;
-  /** While changes are settled or dropped, their folder is not whole. */
+  /**
+   * True while the mount is switching versions or discarding changes, which leaves the changes directory temporarily
+   * inconsistent.
+   */
   let isAnswering = false;
   let closed: (() => void) | null = null;
 
@@ -100,7 +116,7 @@ export function openControl(
 
   const server = createServer((socket) => {
     sockets.add(socket);
-    socket.on("error", () => {}); // `close` follows
+    socket.on("error", () => {}); // A `close` event always follows.
     socket.on("close", () => {
       sockets.delete(socket);
       if (holder !== socket) return;
@@ -117,7 +133,7 @@ export function openControl(
   });
   return withSocketName(folder, (name, close) => {
     return new Promise((done, fail) => {
-      server.on("error", fail); // a later error belongs to one accept
+      server.on("error", fail); // After `listen` succeeds, an error affects only one accept.
       server.listen(name, () => {
         close();
         done({
@@ -135,14 +151,14 @@ export function openControl(
   });
 }
 
-/** Null when no process has the mount. */
+/** Connects to a mount's control socket. Resolves with null if no process is serving the mount. */
 export function talkTo(folder: string): Promise<Talk | null> {
   return new Promise((done) => {
     let opened: { readonly name: string; readonly close: () => void };
     try {
       opened = withSocketName(folder, (name, close) => ({ name, close }));
     } catch {
-      return done(null); // there is no folder
+      return done(null); // The state directory does not exist.
     }
     const socket = connect(opened.name);
     const waiting: ((reply: Reply) => void)[] = [];

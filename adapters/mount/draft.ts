@@ -1,13 +1,16 @@
-/** What `commit` uploads of a mounted directory: all its entries as they are now, and where the bytes of its files are. */
+/**
+ * A draft is the snapshot of a mounted directory that `commit` uploads: all current entries, and the location of each
+ * file's data.
+ */
 import type { ByteString } from "../../kernel/text.ts";
 
-/** Entries are in index order; `kernel/index/packed.ts` says which that is. */
+/** Entries are in index order, which `kernel/index/packed.ts` defines. */
 export type Draft = {
   readonly entries: readonly DraftEntry[];
   readonly isChanged: boolean;
   /**
-   * New and changed entries that other users may not read here, and can read on the servers. What is below one that is named is not, as in
-   * an upload of a directory.
+   * New and changed entries that other users cannot read locally, but will be able to read on the servers. As in an
+   * ordinary upload, entries below a listed directory are omitted.
    */
   readonly closed: readonly ByteString[];
 };
@@ -21,13 +24,13 @@ export type DraftEntry =
       readonly executable: boolean;
       readonly size: number;
       /**
-       * File of the version whose bytes it has where none are local; null: zeros. Only the first `size` bytes of it count: the
-       * file was shortened to that in between, and what follows them is zeros.
+       * The file in the version that supplies all bytes that are not local, or null if they are zeros. Only its first
+       * `size` bytes apply: the file was truncated to that size at some point, so later bytes are zeros.
        */
       readonly base: { readonly entry: number; readonly size: number } | null;
-      /** Data file, and which bytes of it count: sorted, apart from each other. */
+      /** The local data file and the ranges of it that are valid, sorted and disjoint. */
       readonly local: { readonly file: string; readonly pieces: readonly Piece[] } | null;
     };
 
-/** Bytes `from` up to `to`. */
+/** A byte range, including `from` and excluding `to`. */
 export type Piece = { readonly from: number; readonly to: number };

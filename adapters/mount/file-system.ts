@@ -1,56 +1,69 @@
 /**
- * What a mounted directory answers to the system, one request at a time. `fuse/` asks, and `tree/` answers. A request that fails
- * throws an `ErrnoError` with the name of the system's error, such as `ENOENT`.
+ * The interface between the FUSE layer (`fuse/`) and the mounted tree (`tree/`), which handles one request at a time. A
+ * failed operation throws an `ErrnoError` with an errno name such as `ENOENT`.
  */
 import type { ByteString } from "../../kernel/text.ts";
 
-/** Number of a file, directory or link for as long as the system knows it. Its content never becomes that of another version. */
+/**
+ * An inode number, valid for as long as Linux holds a reference to it. It never refers to different content from
+ * another version.
+ */
 export type Ino = number;
 export const ROOT: Ino = 1;
 
-/** Given at once where nothing has to be waited for: a promise for each request would cost more than most answers. */
+/**
+ * A result that is returned synchronously when possible, because allocating a promise would cost more than most
+ * operations.
+ */
 export type Answer<T> = T | Promise<T>;
 
 export type Attributes = {
   readonly ino: Ino;
   readonly kind: "directory" | "file" | "link";
-  /** Bytes of a file, or of a link's target. */
+  /** Size in bytes of a file, or of a symbolic link's target. */
   readonly size: number;
-  /** Bytes of it that take room: those that were never written do not. */
+  /** Number of allocated bytes, which excludes holes. */
   readonly stored: number;
-  /** Permissions: the last 12 bits that `stat` gives. */
+  /** Permission bits: the low 12 bits of `st_mode`. */
   readonly mode: number;
-  /** How many lead to it; 0: it was removed, and a program has it open. Directories always say 1. */
+  /** The hard link count. It is 0 for a file that is deleted but still open, and always 1 for a directory. */
   readonly names: number;
-  /** Since 1970. */
+  /** Modification time since the Unix epoch. */
   readonly modifiedNs: bigint;
 };
 
 export type Listed = { readonly name: ByteString; readonly attributes: Attributes };
 
 export type FileSystem = {
-  /** What a directory has under a name. */
+  /** Looks up a name in a directory. */
   find(directory: Ino, name: ByteString): Attributes;
   attributesOf(ino: Ino): Attributes;
-  /** In the order of the names' bytes, without `.` and `..`. */
+  /** Lists a directory in byte order of the names, without `.` and `..`. */
   list(directory: Ino): readonly Listed[];
   targetOf(link: Ino): ByteString;
-  /** Pieces that follow each other; together shorter than `length` only at the end of the file. */
+  /**
+   * Reads a byte range as consecutive buffers. Their total length is less than `length` only at the end of the file.
+   */
   read(file: Ino, offset: number, length: number): Answer<readonly Uint8Array[]>;
-  /** The system knows this number once more. */
+  /** Increments the inode's FUSE lookup count. */
   learnt(ino: Ino): void;
-  /** The system has forgotten it so many times. What it does not know any more, and no name leads to, may go. */
+  /** Decrements the inode's FUSE lookup count by `times`. An inode with no lookups and no names can be freed. */
   forgotten(ino: Ino, times: number): void;
-  /** Null: the mount is read-only. */
+  /** The write operations, or null if the mount is read-only. */
   readonly changes: Changes | null;
 };
 
-/** Each is on the disk of this machine, as safe as the end of the process, when it returns. */
+/**
+ * The write operations of a mount. Once an operation returns, its effect survives a process crash, but not necessarily
+ * a power failure.
+ */
 export type Changes = {
   createFile(directory: Ino, name: ByteString, mode: number): Attributes;
   createDirectory(directory: Ino, name: ByteString, mode: number): Attributes;
   createLink(directory: Ino, name: ByteString, target: ByteString): Attributes;
-  /** One more name for a file or link, until the changes are uploaded: then each has one of its own. */
+  /**
+   * Creates a hard link to a file or symbolic link. After the changes are uploaded, each name becomes a separate file.
+   */
   addName(ino: Ino, directory: Ino, name: ByteString): Attributes;
   removeFile(directory: Ino, name: ByteString): void;
   removeDirectory(directory: Ino, name: ByteString): void;
@@ -63,6 +76,6 @@ export type Changes = {
   resize(file: Ino, size: number): void;
   setMode(ino: Ino, mode: number): void;
   setModified(ino: Ino, modifiedNs: bigint): void;
-  /** The content of a file, or all that was changed with null, survives a power cut from now on. */
+  /** Makes one file's content durable, or all changes if `file` is null. */
   sync(file: Ino | null): void;
 };

@@ -1,6 +1,9 @@
 /**
- * What this machine remembers of a mounted directory, in a folder of the user: the process that serves it, the index of its version, and the changes that
- * were not uploaded yet. It outlives the process and the mount as long as there are changes.
+ * The per-user state directory of a mount. It records the process that serves the mount, the index of the mounted
+ * version, and the changes that have not been uploaded yet. It outlives both the process and the mount for as long as
+ * there are changes.
+ *
+ * Other releases read these files too, so their names and fields are frozen.
  */
 import { createHash } from "node:crypto";
 import {
@@ -24,83 +27,91 @@ import { type FolderLock, openLock } from "./lock.ts";
 import { openSent, type SentNotes } from "./sent.ts";
 import { readJournal } from "./tree/journal.ts";
 
-/** All that a later command needs to read the same version, and to upload changes of it. */
+/**
+ * The content of mount.json: everything that a later command needs to read the same version and upload changes to it.
+ */
 export type MountRecord = {
   readonly format: 1;
-  /** Where it is mounted, as an absolute path. */
+  /** Absolute path of the mount point. */
   readonly directory: string;
   readonly path: VPath;
   readonly image: ImageId;
-  /** When the version was signed last, milliseconds since 1970; null: no server said. */
+  /** Time of the version's latest signature in milliseconds since the Unix epoch, or null if no server reported one. */
   readonly signedMs: number | null;
   /**
-   * The signatures of that time in base64, for a commit, which looks whether the user trusts one. Missing where that is known: this machine
-   * has signed the version, or `--trusted-keys` has accepted it.
+   * The base64 signatures made at `signedMs`, which a commit must still check against the user's trusted keys. Absent
+   * if trust is already established: this machine signed the version, or `--trusted-keys` accepted it.
    */
   readonly unproved?: readonly string[] | undefined;
   readonly entryPoints: readonly string[];
-  /** Other servers of the directory. */
+  /** Servers that host the directory, besides the entry points. */
   readonly others?: readonly string[] | undefined;
   readonly port: number;
-  /** As of `--redo`. */
+  /** The value of `--redo`. */
   readonly redo?: number | undefined;
-  /** As of `--cluster`, `-i`, `-k` and `--trusted-keys`; files by their absolute paths. */
+  /**
+   * This and the next three fields hold the values of `--cluster`, `-i`, `-k` and `--trusted-keys`. File paths are
+   * absolute.
+   */
   readonly cluster: string | null;
   readonly identityFiles: readonly string[];
   readonly identityVariables: readonly string[];
   readonly trustedKeys: string | null;
   readonly isWritable: boolean;
-  /** Changes are uploaded by `ciruela mount commit` alone. */
+  /** If true, only an explicit `ciruela mount commit` uploads changes. */
   readonly isCommitOnly?: boolean | undefined;
-  /** As of `--cache-size`. */
+  /** The value of `--cache-size`. */
   readonly cacheBytes?: number | undefined;
   readonly pid: number;
 };
 
-/** Why changes stay on this machine after an unmount. */
+/** The content of kept.json: the reason why changes were kept locally instead of being uploaded at unmount. */
 export type KeptWhy = { readonly reason: string; readonly message: string };
 
 export type MountFolder = FolderLock & {
   readonly path: string;
-  /** For `createTree`. */
+  /** Path of the changes directory, to pass to `createTree`. */
   readonly changes: string;
-  /** What was sent of them. */
+  /** Log of the attempts to upload these changes. */
   readonly sent: SentNotes;
-  /** What the process has reported since the user saw the last of it. */
+  /** Path of the log file, which receives the process's output after it detaches from the terminal. */
   readonly log: string;
   read(): { readonly record: MountRecord; readonly text: Uint8Array } | null;
   /**
-   * What it returns makes the record that of this mount, for which the disk has room then.
-   * @param text  the index, as it was sent
+   * Writes a new record and index to temporary files, and returns a function that activates them. The second step needs
+   * no further disk space.
+   * @param text  the index as the server sent it
    */
   prepare(record: MountRecord, text: Uint8Array): () => void;
-  /** Null: there is no reason, or not any more. */
+  /** Records why the changes were kept locally, or clears the reason if `why` is null. */
   keepWhy(why: KeptWhy | null): void;
   whyKept(): KeptWhy | null;
   remove(): void;
-  /** Whether a process listens to commands, as that of a mount does. */
+  /** Returns true if the control socket exists, as it does while a process serves the mount. */
   isMounted(): boolean;
 };
 
 const NAME_DIGITS = 16;
 const [RECORD, INDEX, WHY] = ["mount.json", "index", "kept.json"] as const;
-/** Of a folder while it is deleted. */
+/** Suffix of a state directory that is being deleted. */
 const GONE = ".gone";
-/** Of files that are to take the place of others. */
+/** Suffix of temporary files that will replace the current ones. */
 const NEW = ".new";
 
-/** Null where the user has neither a home nor `XDG_STATE_HOME`. */
+/**
+ * Returns the parent of all state directories, or null if the user has neither a home directory nor `XDG_STATE_HOME`.
+ */
 function mountsFolder(): string | null {
   const { XDG_STATE_HOME: given = "" } = process.env;
   const state = isAbsolute(given) ? given : join(homedir(), ".local", "state");
   return isAbsolute(state) ? join(state, "ciruela", "mounts") : null;
 }
 
-const LINKS_MAX = 40; // as in Linux
+const LINKS_MAX = 40; // The same symbolic link limit as in Linux.
 
 /**
- * The directory by the name that all processes know it by. It may be a dead mount: what is above it is looked at, and whether it is a link,
- * which the system knows without an answer of the mount.
+ * Returns the canonical path of a mount point, on which all processes agree. The mount may be dead, so we only resolve
+ * its parent and read it as a link, neither of which sends a request to the mount.
  */
 export function placeOf(directory: string): string {
   let given = resolve(directory);
@@ -108,18 +119,21 @@ export function placeOf(directory: string): string {
     try {
       given = join(realpathSync(dirname(given)), basename(given));
     } catch {
-      return given; // what is above it is made later
+      return given; // The parent directory does not exist yet.
     }
     try {
       given = resolve(dirname(given), readlinkSync(given));
     } catch {
-      return given; // no link
+      return given; // The path is not a symbolic link.
     }
   }
   return given;
 }
 
-/** @param directory  as `placeOf` gives it */
+/**
+ * Returns the state directory for a mount point.
+ * @param directory  a canonical path from `placeOf`
+ */
 export function folderOf(directory: string): MountFolder | null {
   const mounts = mountsFolder();
   if (mounts === null) return null;
@@ -127,7 +141,7 @@ export function folderOf(directory: string): MountFolder | null {
   return folderAt(join(mounts, name));
 }
 
-/** Of all mounts of this user, and of those that have left changes. */
+/** Returns the state directories of this user's active mounts, and of former mounts that left changes behind. */
 export function allFolders(): readonly MountFolder[] {
   const mounts = mountsFolder();
   if (mounts === null) return [];
@@ -135,7 +149,7 @@ export function allFolders(): readonly MountFolder[] {
     const names = readdirSync(mounts).filter((name) => !name.endsWith(GONE));
     return names.map((name) => folderAt(join(mounts, name)));
   } catch {
-    return []; // none was ever made
+    return []; // No state directory has been created yet.
   }
 }
 
@@ -148,11 +162,14 @@ function folderAt(path: string): MountFolder {
       const record = JSON.parse(readUtf8(join(path, `${RECORD}${ofRecord}`))) as MountRecord;
       return record.format === 1 ? { record, text: readFileSync(join(path, `${INDEX}${ofIndex}`)) } : null;
     } catch {
-      return null; // there is no mount, or its process was killed while it began
+      return null; // There is no mount, or its process was killed during startup.
     }
   }
 
-  /** A process was killed after the changes had gone on with the next version, and before that had its name here. */
+  /**
+   * Crash recovery: returns the temporary record and index if the journal already belongs to their version, but they
+   * were not yet renamed.
+   */
   function prepared(): ReturnType<MountFolder["read"]> {
     if (!isThere(`${RECORD}${NEW}`)) return null;
     const next = read(NEW, isThere(`${INDEX}${NEW}`) ? NEW : "");
@@ -170,10 +187,10 @@ function folderAt(path: string): MountFolder {
       writeUtf8(join(path, `${RECORD}${NEW}`), `${JSON.stringify(record)}\n`, { flush: true });
       return () => {
         try {
-          // The record comes last: with it the index is there.
+          // Rename the record last, so that its presence implies that the index is in place.
           for (const name of [INDEX, RECORD]) renameSync(join(path, `${name}${NEW}`), join(path, name));
         } catch {
-          // Some file systems need room for that. Then `prepared` finds them.
+          // Some file systems need free space for a rename. `prepared` then reads the temporary files.
         }
       };
     },
@@ -183,7 +200,7 @@ function folderAt(path: string): MountFolder {
         if (why === null) rmSync(file, { force: true });
         else writeUtf8(file, `${JSON.stringify(why)}\n`);
       } catch {
-        // On a full disk the next command says it again.
+        // If the disk is full, the next command reports the reason again.
       }
     },
     whyKept() {
@@ -199,13 +216,16 @@ function folderAt(path: string): MountFolder {
   };
 }
 
-/** A process that waits for the lock makes the folder anew as soon as the lock has gone: it must not find a part of the old one. */
+/**
+ * Removes a state directory atomically, by renaming it first. A process waiting for the lock recreates the directory
+ * immediately, and must not see leftovers.
+ */
 function removeAtOnce(path: string): void {
-  removeQuietly(`${path}${GONE}`); // of a process that was killed here
+  removeQuietly(`${path}${GONE}`); // Clean up after a process that was killed during removal.
   try {
     renameSync(path, `${path}${GONE}`);
   } catch {
-    return removeRecursively(path); // some file systems need room for a new name
+    return removeRecursively(path); // Some file systems need free space for a rename.
   }
   removeQuietly(`${path}${GONE}`);
 }
@@ -214,6 +234,6 @@ function imageOfJournal(changes: string): ImageId | null {
   try {
     return readJournal(changes)?.image ?? null;
   } catch {
-    return null; // of a later release
+    return null; // The journal may be from a newer release.
   }
 }

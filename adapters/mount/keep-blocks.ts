@@ -1,4 +1,4 @@
-/** Blocks that were uploaded just now go into the cache of this machine: to read them again needs no server. */
+/** Copies the blocks that were just uploaded into the local block cache, so that reading them again needs no server. */
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { findFile, firstBlockOf, placeOfBlock } from "../../kernel/index/view.ts";
@@ -7,10 +7,13 @@ import { HASH_BYTES } from "./cache/table.ts";
 import type { ChangedTree } from "./changed-tree.ts";
 
 const BLOCKS_AT_ONCE = 128; // 4 MiB
-/** Programs that change more wait meanwhile. What is left comes from the servers. */
+/**
+ * Time limit for caching, because writers are blocked meanwhile. Any remaining blocks are fetched from the servers
+ * later.
+ */
 const KEEP_MS = 5_000;
 
-/** @param changes  the folder of changes */
+/** @param changes  the mount's changes directory */
 export async function keepBlocks(
   { tree, localRuns }: ChangedTree,
   changes: string,
@@ -28,7 +31,7 @@ export async function keepBlocks(
         for (let at = 0; at < count; at += BLOCKS_AT_ONCE) {
           if (performance.now() - begun > KEEP_MS) return;
           const some = Math.min(BLOCKS_AT_ONCE, count - at);
-          const bytes = Buffer.alloc(some * blockBytes); // zeros where the disk has lost some
+          const bytes = Buffer.alloc(some * blockBytes); // Data that the disk has lost reads as zeros.
           await from.read(bytes, 0, bytes.length, offset + at * blockBytes);
           for (let nth = 0; nth < some; nth++) {
             const { length } = placeOfBlock(tree, first + at + nth);
@@ -42,7 +45,7 @@ export async function keepBlocks(
       }
     }
   } catch {
-    // The servers have all of them.
+    // Caching is optional, because the servers have every block.
   } finally {
     await cache.close();
   }

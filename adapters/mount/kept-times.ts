@@ -1,7 +1,9 @@
 /**
- * Times of files that this machine has shown, for later mounts of the same directory: `make`, `git` and `rsync` compare them with what they
- * have noted. In the cache of the user there is, for each directory of a cluster, the index of the version that was shown last, and the
- * time of each entry. Without it, or where a file has changed since, the time is that of the servers.
+ * Keeps file modification times stable across mounts of the same directory, because `make`, `git` and `rsync` compare
+ * them with times that they recorded earlier.
+ *
+ * For each directory of each cluster, the user's cache holds the index of the last mounted version and the mtime of
+ * each entry. If there is no cache entry, or a file has changed since, we use the time that the servers report.
  */
 import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -20,29 +22,32 @@ import type { Version } from "./version.ts";
 
 export type KeptTimes = {
   /**
-   * Of each entry, in nanoseconds since 1970.
-   * @param signedMs  of files that are new here, where no server says more
+   * Returns the mtime of each entry, in nanoseconds since the Unix epoch.
+   * @param signedMs  fallback time for files that are not in the cache and for which no server reports a time
    */
   of(version: Version, signedMs?: number | null): Promise<BigInt64Array>;
-  /** What a server is asked for: all times, but those of the version that was signed then, which are here. */
+  /** The times to request from a server: always (`true`), or only if its version differs from this cached one. */
   readonly wanted: true | Rank;
-  /** The version is shown with these times. */
+  /** Stores the times with which a version is being served. */
   keep(version: Version, times: BigInt64Array): void;
 };
 
 type Note = {
   readonly format: 2;
-  /** By which the cluster is known: servers that the user has named, and machines. */
+  /** Identifies the cluster by the entry points that the user named and by machine IDs. */
   readonly cluster: readonly string[];
   readonly image: ImageId;
-  /** When that was signed, in milliseconds since 1970; null: no server has said it. */
+  /** Signature time of `image` in milliseconds since the Unix epoch, or null if no server reported one. */
   readonly signed: number | null;
-  /** Files that servers date later have changed since, in milliseconds since 1970. */
+  /**
+   * A file whose time on the servers is later than this (milliseconds since the Unix epoch) has changed since it was
+   * cached.
+   */
   readonly until: number;
 };
 
 const NAME_DIGITS = 16;
-/** Versions that come faster than one a second are dated ahead of the clock. */
+/** Margin for versions that are published faster than one per second, whose timestamps run ahead of the clock. */
 const AHEAD_MS = 2_000;
 
 export function openKeptTimes(path: VPath, entryPoints: readonly string[]): KeptTimes {
@@ -51,7 +56,7 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
   const prefix = createHash("sha256").update(path).digest("hex").slice(0, NAME_DIGITS);
   const clusterOf = ({ origin }: Version): readonly string[] => [...entryPoints, ...origin.hosts.keys()];
 
-  /** Of the same directory of the same cluster. */
+  /** Finds the cache entry for this directory and cluster. */
   function find(cluster: readonly string[]): { readonly name: string; readonly note: Note } | null {
     if (folder === null) return null;
     try {
@@ -62,7 +67,7 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
           return { name: file.slice(0, -".json".length), note };
       }
     } catch {
-      // There is none, or another mount writes it just now.
+      // There is no cache entry, or another mount is writing it right now.
     }
     return null;
   }
@@ -81,12 +86,13 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
         const shown = new BigInt64Array(new Uint8Array(bytes).buffer);
         if (shown.length !== before.entryCount) return times;
         if (told === null && before.image === index.image) return shown;
-        // A server that has come later dates its first files later: that says nothing of a single one.
+        // A server that joined later gives all its initial files a later time, which does not mean that any of them
+        // changed.
         const until = told === null ? Infinity : Math.max(found.note.until, leastOf(version, told));
         const isSame = (entry: number): boolean => (told?.[entry] ?? 0) <= until;
         carryTimes(showing(before, null, 2, shown), showing(index, null, 2, times), isSame);
       } catch {
-        // The times of the servers are right, too.
+        // Fall back to the servers' times, which are also valid.
       }
       return times;
     },
@@ -118,13 +124,13 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
           renameSync(`${file}.new`, file);
         }
       } catch {
-        // Later mounts have the times of the servers.
+        // Later mounts will use the servers' times instead.
       }
     },
   };
 }
 
-/** What a server has said of files. A directory has the latest time of what is in it. */
+/** Applies the file times that a server reported. Each directory gets the latest time of the files in it. */
 function tell({ index }: Version, told: Float64Array, times: BigInt64Array): void {
   const latest = new Float64Array(index.directoryStarts.length);
   for (let entry = 0; entry < index.entryCount; entry++) {

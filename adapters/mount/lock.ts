@@ -1,6 +1,9 @@
 /**
- * One process owns the folder of a mount: that of the mount, or a command that finds none. A command that uploads for a mount joins its
- * lock, so the folder gets no other owner before both have ended, also if one of them is killed.
+ * The lock on a mount's state directory. The owner is the mount's process, or a command that runs while nothing is
+ * mounted.
+ *
+ * A command that uploads on behalf of a mount shares the mount's lock. No other process can then take the directory
+ * until both have exited, even if one of them is killed.
  */
 import { fstatSync, mkdirSync, openSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -8,11 +11,17 @@ import { flockExclusive, flockShared } from "../disk/libc.ts";
 import { closeQuietly, osErrorName } from "../os-error.ts";
 
 export type FolderLock = {
-  /** False while another process has the mount, or uploads its changes. It lasts as long as this process. */
+  /**
+   * Takes the lock until this process exits. Returns false if another process is serving the mount or uploading its
+   * changes.
+   */
   lock(): boolean;
-  /** Joins the lock of the mount, until what it returns is called. Null: that of an earlier release shares its lock with no command. */
+  /**
+   * Shares the mount's lock, and returns a function that releases the share. Returns null if the mount runs an older
+   * release that does not share its lock.
+   */
   joinLock(): (() => void) | null;
-  /** Whether a process has locked it. */
+  /** Returns true if any process holds the lock. */
   isLocked(): boolean;
 };
 
@@ -48,7 +57,10 @@ function createDirectory(directory: string): void {
   }
 }
 
-/** The lock lasts until it is closed. Null: another process has it, or has just removed the folder. */
+/**
+ * Locks a file and returns the descriptor that holds the lock. Returns null if another process holds it or has just
+ * removed the directory.
+ */
 function locked(path: string, steps: readonly ((file: number) => void)[]): number | null {
   let file: number | null = null;
   try {

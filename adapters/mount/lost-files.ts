@@ -1,6 +1,6 @@
 /**
- * A directory that has no files any more was often removed like a copy that is not needed any more: `rm -rf ./site`. As of an empty source, the
- * user has to agree before such a change is uploaded.
+ * Detects a commit that would delete every file. That is often an accident: the user ran `rm -rf ./site`, taking the
+ * mount for a disposable copy. As with an empty source directory, the user must explicitly allow such an upload.
  */
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { KIND_DIRECTORY } from "../../kernel/index/packed.ts";
@@ -9,12 +9,12 @@ import { printable, quoted } from "../cli/output/text.ts";
 import { counted } from "../plural.ts";
 import type { Draft } from "./draft.ts";
 
-/** `hidden`: files that are left, whose names begin with a dot; `rm -rf ./site/*` leaves them. */
+/** File counts for the error message. `hidden` counts the remaining dotfiles, which `rm -rf ./site/*` leaves behind. */
 export type Loss = { readonly before: number; readonly hidden: number };
 
 type Counts = { readonly all: number; readonly shown: number };
 
-/** Null when the directory still has files, or had none. */
+/** Returns the file counts if the changes empty the directory, or null if it still has files or never had any. */
 export function lossOf(index: PackedIndex, { entries }: Draft): Loss | null {
   const left = countsOf(entries.filter(({ kind }) => kind !== "directory").map(({ path }) => path));
   if (left.shown > 0) return null;

@@ -1,4 +1,6 @@
-/** A tree at a directory of this machine, from the mount to its end, and what later commands ask of it. */
+/**
+ * Serves a tree at a mount point, from mount to unmount, and handles the requests that arrive on its control socket.
+ */
 import { statfsSync } from "node:fs";
 import type { ImageId } from "../../kernel/ids.ts";
 import { type Result, accepted } from "../../kernel/result.ts";
@@ -17,34 +19,37 @@ export type MountedOptions = {
   readonly directory: string;
   readonly isShared: boolean;
   readonly tree: FileSystem;
-  /** For the socket, and for the changes. */
+  /** The mount's state directory, which holds the control socket and the changes. */
   readonly folder: string;
-  /** The version is the same as long as the mount. */
+  /** True if the mount never switches to another version. */
   readonly isPinned: boolean;
-  /** Of a mount that follows: shows a newer version now, if there is one. */
+  /** For a mount that follows new versions: switches to a newer version immediately, if there is one. */
   readonly catchUp: (() => Promise<void>) | null;
   readonly accessMs: number;
-  /** Bytes of the version. */
+  /** Returns the total size of the version in bytes. */
   readonly totalBytes: () => number;
-  /** Shows the version that the changes were uploaded with, without the changes. */
+  /** Switches to the version that contains the uploaded changes, and drops the local copy of them. */
   readonly settle: (image: ImageId) => Promise<Outdated>;
-  /** Drops the changes, unless the command has ended before the servers answer: then null. `note`: why the newest version is not shown. */
+  /**
+   * Discards the changes. Returns null if the command disconnects before the servers respond. `note` explains why the
+   * newest version is not being served.
+   */
   readonly discard: (isAwaited: () => boolean) => Promise<Discarded | null>;
-  /** An upload of the changes has ended: programs go on. */
+  /** Called when an upload or discard has finished and writes resume. */
   readonly released: () => void;
   readonly crashed: (error: unknown) => void;
 };
 
 export type Mounted = {
-  /** Takes the directory away; `gone` follows. */
+  /** Unmounts the directory, after which `gone` resolves. */
   readonly detach: () => void;
-  /** The directory is not mounted any more, and no command uploads or drops its changes. */
+  /** Resolves once the directory is unmounted and no command is uploading or discarding its changes. */
   readonly gone: Promise<void>;
-  /** The tree has changed by itself: programs see it at once. */
+  /** Invalidates Linux's caches after a version switch, so that applications see the change immediately. */
   readonly renew: (outdated: Outdated) => Promise<void>;
 };
 
-/** Longer than a request of the tree waits for servers, which knows better why it fails. */
+/** Margin added to the tree's own timeout, so that the tree fails first with a more specific error. */
 const LATE_MS = 10_000;
 const PINNED_MS = 86_400_000;
 const CHANGING_MS = 1_000;
@@ -98,9 +103,10 @@ export async function mountTree(
     crashed,
   });
   const renew = async ({ names, directories }: Outdated): Promise<void> => {
-    if (names.length + directories.length > NOTICES_MAX) return; // the system asks again after `CHANGING_MS`
+    // Too many to notify. Linux's caches expire after `CHANGING_MS` anyway.
+    if (names.length + directories.length > NOTICES_MAX) return;
     const ofNames = names.map(({ directory: own, name }) => outdatedName(own, name));
-    // After an unmount another file may have the number of the descriptor.
+    // After an unmount, the descriptor number may belong to another file.
     for (const notice of [...ofNames, ...directories.map(outdatedDirectory)])
       if (isOpen) await channel.notify(notice);
   };
@@ -117,7 +123,7 @@ export async function mountTree(
         try {
           await renew(await settle(demand.image));
         } finally {
-          release(); // also when no server gives the version: the changes stay then
+          release(); // Resume writes even if no server provides the version, in which case the changes remain.
         }
         break;
       case "discard": {

@@ -1,10 +1,13 @@
-/** Times of files: nanoseconds since 1970, as programs give and compare them. */
+/** File timestamps as nanoseconds since the Unix epoch, the precision at which applications set and compare them. */
 
 const NS_PER_MS = 1_000_000n;
-/** What 64 bits hold: from 1677 to 2262. */
+/** The range of a signed 64-bit timestamp: the years 1677 to 2262. */
 const [LEAST, MOST] = [-(2n ** 63n), 2n ** 63n - 1n];
 
-/** @param more  nanoseconds that follow the milliseconds */
+/**
+ * Converts milliseconds to a timestamp in nanoseconds.
+ * @param more  additional nanoseconds
+ */
 export function nanoseconds(ms: number, more = 0): bigint {
   return clampedTime(BigInt(ms) * NS_PER_MS + BigInt(more));
 }
@@ -13,12 +16,12 @@ export function now(): bigint {
   return nanoseconds(Date.now());
 }
 
-/** The nearest time that can be kept. */
+/** Clamps a timestamp to the range that we can store. */
 export function clampedTime(ns: bigint): bigint {
   return ns < LEAST ? LEAST : ns > MOST ? MOST : ns;
 }
 
-/** Whole milliseconds, and the nanoseconds that are left. */
+/** Splits a timestamp into whole milliseconds and the remaining nanoseconds. */
 export function splitTime(ns: bigint): { readonly ms: number; readonly more: number } {
   return { ms: Number(ns / NS_PER_MS), more: Number(ns % NS_PER_MS) };
 }

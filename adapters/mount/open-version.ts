@@ -1,4 +1,7 @@
-/** Opens a version of a directory, and reads its blocks from the servers for as long as it is open. */
+/**
+ * Opens a version of a directory, and runs a reader that fetches its blocks from the servers until the version is
+ * closed.
+ */
 import { randomBytes } from "node:crypto";
 import {
   createReader,
@@ -22,19 +25,28 @@ import { type Ask, type BlockStore, createBlockStore } from "./block-store.ts";
 import type { Version } from "./version.ts";
 
 export type VersionOptions = {
-  /** So long the servers have for a block. */
+  /** Time limit for fetching one block from the servers. */
   readonly deadlineMs?: number;
-  /** The index of `version`: with it the version is open at once, and servers are needed for its blocks alone. */
+  /**
+   * The index of the version, if we already have it. The version then opens immediately, and servers are only needed
+   * for blocks.
+   */
   readonly text?: Uint8Array;
-  /** Whether to ask a server when the files were changed, but for the version that was signed then. */
+  /**
+   * Whether to request file modification times from a server. A `Rank` requests them unless the server has exactly that
+   * version.
+   */
   readonly times?: boolean | Rank;
-  /** Of the cache on the disk of this machine; without it, nothing is kept there. */
+  /** Size limit of the local disk cache. If omitted, no blocks are cached on disk. */
   readonly cacheBytes?: number;
 };
 
 const BLOCK_MS = 30_000;
 
-/** @param from  `version`: one that servers keep, or that is there; its id says what it is, so that no signature is looked for */
+/**
+ * @param from if its `version` is set, opens that current or retained version. The image ID identifies the content, so
+ *   no signature is required.
+ */
 export async function openVersion(
   path: VPath,
   from: From,
@@ -90,7 +102,8 @@ export async function openVersion(
             const known = state.givers?.known ?? [];
             const refusing = known.filter((address) => refusalAt(address) === "key_not_allowed");
             if (refusing.length > 0 && refusing.length === known.length) return "all";
-            // The first one has sent the index: another one may never have known the user.
+            // Only the first server is known to have accepted our key, because it sent the index. The others may never
+            // have known it.
             return refusing.length > 0 && refusing[0] === known[0] ? "some" : "none";
           });
           store = blocks;
@@ -106,7 +119,7 @@ export async function openVersion(
       (error: unknown) => {
         close();
         if (store === null) return failed(error);
-        throw error; // a bug, or keys that the user has taken away
+        throw error; // This is a bug, or the user's keys are no longer available.
       },
     );
   });

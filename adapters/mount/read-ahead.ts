@@ -1,28 +1,33 @@
 /**
- * Which blocks a program will read next: those that follow, once it has read some in their order. Files of a directory follow each other
- * in the index, so a program that reads one after the other, as `grep -r` does, is recognized too. At most a quarter of what it has read so
- * far is read ahead, so that a program which reads a small part does not move much more.
+ * Detects sequential reads and predicts which blocks an application will read next.
+ *
+ * The files of a directory are adjacent in the index, so reading one file after another, as `grep -r` does, also counts
+ * as sequential. The read-ahead window is at most a quarter of the blocks read so far, so an application that reads
+ * little causes little extra traffic.
  */
 export type ReadAhead = {
   /**
-   * A file is read. Returns the blocks to fetch ahead.
-   * @param end  the block behind the last one of the file
+   * Records a read, and returns the blocks to prefetch, if any.
+   * @param end  the number of the block after the file's last block
    */
   next(first: number, count: number, end: number): { readonly first: number; readonly count: number } | null;
 };
 
-/** `files`: how many it has come through, and `end` that of the last one. */
+/**
+ * A sequential read stream. `files` counts the files that it has covered, and `end` is the end block of the latest
+ * file.
+ */
 type Run = { read: number; next: number; asked: number; files: number; end: number };
 
-const AHEAD_MAX = 256; // blocks: 8 MiB
-const RUNS_MAX = 64; // programs that read at the same time
-const SLACK = 32; // the system asks for several parts at once, in any order
-/** Before, the next file may be of no interest. */
+const AHEAD_MAX = 256; // 256 blocks are 8 MiB.
+const RUNS_MAX = 64; // Number of concurrent sequential readers that we track.
+const SLACK = 32; // Tolerated gap in blocks, because Linux issues several reads at once and in any order.
+/** Read-ahead crosses a file boundary only after this many consecutive files have been read. */
 const FILES_MIN = 4;
 
-/** @param blocks  of the whole version */
+/** @param blocks  the number of blocks in the whole version */
 export function createReadAhead(blocks: number): ReadAhead {
-  /** The one that was read last is the last. */
+  /** Streams in LRU order, with the most recently read last. */
   const runs: Run[] = [];
   return {
     next(first, count, end) {
@@ -47,7 +52,7 @@ export function createReadAhead(blocks: number): ReadAhead {
       const window = Math.min(AHEAD_MAX, run.read >> 2);
       const from = Math.max(run.asked, run.next);
       const to = Math.min(limit, run.next + window);
-      // In large parts: a request for each block would take longer.
+      // Prefetch in large batches, because one request per block would be slower.
       if (to <= from || (to < limit && to - from < window / 2)) return null;
       run.asked = to;
       return { first: from, count: to - from };

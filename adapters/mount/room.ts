@@ -1,7 +1,9 @@
 /**
- * Room on the disk of this machine for what an upload of the changes needs there: the index of the new tree, twice, and some blocks. A
- * file of zeros keeps it while programs fill the disk, and an upload empties that file first. So a full disk refuses a program's next
- * bytes, and never the upload of those that it has.
+ * Reserves the local disk space that uploading the changes will need: two copies of the new index, and a few blocks.
+ *
+ * A zero-filled file named `room` holds the space while applications fill the disk, and an upload truncates that file
+ * first. A full disk therefore fails an application's next write, but never the upload of the data that is already
+ * written.
  */
 import { constants, fstatSync, ftruncateSync, openSync, truncateSync } from "node:fs";
 import { join } from "node:path";
@@ -10,26 +12,26 @@ import type { Changes, FileSystem } from "./file-system.ts";
 import { shrinkQuietly, syscall, writeAll } from "./tree/syscall.ts";
 
 export type Room = {
-  /** Throws `ENOSPC` where the disk has not so much. */
+  /** Grows the reservation by `bytes`. Throws `ENOSPC` if the disk is too full. */
   need(bytes: number): void;
-  /** After an upload: the room that its result needs. */
+  /** Resets the reservation after an upload, given the size of the new index. */
   renew(bytes: number): void;
   close(): void;
 };
 
 const NAME = "room";
 const STEP_BYTES = 262_144;
-/** Beside the index: blocks that are local in part, the record of the mount, its journal. */
+/** Space needed besides the index, for partly modified blocks, the mount record and the journal. */
 const LEAST_BYTES = 262_144;
-/** Of a new name, beside its path. */
+/** Space to reserve for each new entry, in addition to its name. */
 const ENTRY_BYTES = 256;
-/** An index has 65 bytes for 32 KiB of a file. */
+/** Reserve one byte per this many bytes written. Each of the two index copies takes 65 bytes per 32 KiB of data. */
 const SHARE = 250;
 
 export function openRoom(folder: string, indexBytes: number): Room {
   const file = syscall(() => openSync(join(folder, NAME), constants.O_RDWR | constants.O_CREAT, 0o600));
   let needed = 0;
-  /** What the file has, if no upload has emptied it since. */
+  /** Last known size of the reservation file. An upload may have truncated it since. */
   let kept = 0;
 
   function grow(): void {
@@ -69,16 +71,16 @@ export function openRoom(folder: string, indexBytes: number): Room {
   };
 }
 
-/** For an upload that begins now. */
+/** Releases the reserved space to an upload that is about to start. */
 export function takeRoom(folder: string): void {
   try {
     truncateSync(join(folder, NAME), 0);
   } catch {
-    // An earlier release has kept none.
+    // Older releases create no reservation file.
   }
 }
 
-/** The same tree, whose changes keep the room that their upload will need. What removes something needs none. */
+/** Wraps a tree so that each write first reserves the space that its upload will need. Removals reserve nothing. */
 export function keepingRoom(tree: FileSystem, room: Room): FileSystem {
   const { changes } = tree;
   if (changes === null) return tree;

@@ -1,9 +1,11 @@
 /**
- * The tree of a mount takes the place of what the servers have: at once where that is the mounted version, else merged with it.
+ * Replaces the version on the servers with a mount's changed tree. If the servers no longer have the mounted version,
+ * the changes are first merged with the newer one.
  *
- *   noted -> uploading <-> watching the servers -> made | superseded (-> merged with the newer version, with --redo) | conflict
+ *   logged -> uploading <-> polling the servers -> made | superseded (-> merge and retry, with --redo) | conflict
  *
- * After an upload without an answer its tree is noted: the next one is merged with what the servers have by then.
+ * Every attempt is logged before it starts. If its outcome is unknown, the next commit merges with whatever the servers
+ * have by then.
  */
 import type { ImageId } from "../../kernel/ids.ts";
 import { mergeTrees } from "../../kernel/index/merge.ts";
@@ -22,24 +24,24 @@ import type { Sent, SentNotes } from "./sent.ts";
 import type { CommitOptions, Replacing, Servers } from "./servers.ts";
 import type { Version } from "./version.ts";
 
-const PATHS_MAX = 10; // of a conflict
+const PATHS_MAX = 10; // Maximum number of conflicting paths to list.
 
 export type Mounted = {
-  /** Where the user has the directory: messages name it. */
+  /** The mount point, for use in messages. */
   readonly directory: string;
-  /** Says where the changes are as long as they are not uploaded. */
+  /** A sentence for messages that tells the user where the changes are kept until they are uploaded. */
   readonly kept: string;
-  /** What was mounted; blocks that have changed in part are completed from it. */
+  /** The mounted version, which supplies the rest of partly modified blocks. */
   readonly version: Version;
-  /** The folder of changes. */
+  /** The directory that stores the mount's local changes. */
   readonly changes: string;
   readonly draft: Draft;
   readonly sent: SentNotes;
-  /** Of the cache on the disk of this machine. */
+  /** Size limit of the local block cache. */
   readonly cacheBytes: number;
 };
 
-/** In the end the changes are in the image of the servers, or they stay as they are. */
+/** The outcome of a commit. With `made`, the changes are in `image` on the servers; otherwise they remain local. */
 export type CommitEnd =
   | { readonly kind: "made"; readonly status: 0; readonly image: ImageId }
   /** There was nothing to upload. */
@@ -66,9 +68,10 @@ export async function upload(
   const known = await mounted.sent.read(image);
   const noted = mounted.sent.begin(image, own.printed);
   const isOurs = new Set([image, ...known.flatMap(({ images }) => images)]);
-  // A server that is behind would take the changes, and with them undo a newer version.
+  // Check whether most servers have moved on. A lagging server would accept our upload, which would undo the newer
+  // version.
   let ahead = await servers.replacedAt(image);
-  // What was sent before may be there now.
+  // Also merge if an earlier upload attempt may have reached the servers.
   let isMerged = known.length > 0 || ahead.length > 0;
   for (let left = options.redo; ; left--) {
     let next: Replacing = {
@@ -105,16 +108,17 @@ export async function upload(
       }
       const runs = withMovedBlocks(tree, version.index, own, runsIn(tree, own));
       if (isThere) voice.note("fewer than half of the servers have the changes: uploading them again");
-      // The others still have the mounted version then, and take nothing in place of another one.
+      // The other servers still have the mounted version, so the conditional replace must name that version.
       const there = isThere ? { ...present, index: version.index } : present;
       next = { tree, printed: await printTree(tree), runs, there };
     }
-    noted.add(next.printed.index.image); // before anything leaves this machine
+    noted.add(next.printed.index.image); // Log the attempt before anything is sent.
     const ended = await servers.replace(next, left);
     if (!("by" in ended)) {
       const { status, image: made } = ended;
       if (status === SYSEXIT.ok && made !== null) return { kind: "made", status, image: made };
-      voice.note(kept, jsonObject("error", { reason: "text_kept", message: kept })); // why it has failed is told
+      // The cause of the failure has already been reported.
+      voice.note(kept, jsonObject("error", { reason: "text_kept", message: kept }));
       return { kind: "failed", status };
     }
     noted.drop(next.printed.index.image);
@@ -124,7 +128,10 @@ export async function upload(
   }
 }
 
-/** Whether what was sent has become the version that others went on from. Where the servers have the old one, nothing did. */
+/**
+ * Returns true if an earlier upload became the current version or an ancestor of it. That is impossible if the servers
+ * still have the mounted version.
+ */
 async function wasThere(
   now: ImageId,
   before: ImageId,

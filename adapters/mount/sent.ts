@@ -1,7 +1,9 @@
 /**
- * What was sent of the changes of a mount, until it is known what has become of it: an upload may have reached the servers although its
- * command was killed. `N.index` has the tree that the mount had then, and `N.json` the images that were uploaded with it. They are on
- * the disk before anything leaves this machine.
+ * Write-ahead log of a mount's upload attempts whose outcome is not yet known. An upload may reach the servers even if
+ * its command is killed.
+ *
+ * `N.index` holds the mount's tree at the time of the attempt, and `N.json` lists the images that were uploaded for it.
+ * Both are durable before anything is sent. Other releases read these files, so their fields are frozen.
  */
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,51 +15,51 @@ import { readUtf8, writeUtf8 } from "../utf8-file.ts";
 import { syncFolder } from "./tree/journal.ts";
 
 export type Sent = Printed & {
-  /** More than one after changes of others were put below it. */
+  /** The images uploaded for this tree. There are several if it was merged with other people's changes. */
   readonly images: readonly ImageId[];
-  /** Half of the servers had one of them. */
+  /** True if one of the images reached at least half of the servers. */
   readonly hasArrived: boolean;
 };
 
 export type SentNotes = {
-  /** Whether something was sent of changes of this version. */
+  /** Returns true if any upload of changes to version `base` was attempted. */
   isOpen(base: ImageId): boolean;
-  /** What that was, the last one first. */
+  /** Returns the attempts for version `base`, newest first. */
   read(base: ImageId): Promise<readonly Sent[]>;
-  /** Notes the tree, for images that have it. */
+  /** Logs the tree of a new attempt, and returns a handle for adding its images. */
   begin(base: ImageId, own: Printed): SentNote;
   has(base: ImageId, image: ImageId): boolean;
-  /** Half of the servers have this image. */
+  /** Records that at least half of the servers have this image. */
   arrived(base: ImageId, image: ImageId): void;
-  /** The changes were settled, or dropped. */
+  /** Deletes the log, after the changes were committed or discarded. */
   clear(): void;
 };
 
 export type SentNote = {
-  /** Before it leaves this machine. */
+  /** Durably records an image. Call this before sending it. */
   add(image: ImageId): void;
-  /** The servers have agreed on another one, and will not take it any more. */
+  /** Removes an image that the servers will no longer accept, because they have agreed on another. */
   drop(image: ImageId): void;
 };
 
 type Note = {
   readonly format: 1;
-  /** The version that the changes were made in. */
+  /** The version on which the changes are based. */
   readonly base: ImageId;
-  /** Of the tree itself. */
+  /** Image ID of the mount's own tree, before any merge. */
   readonly own: ImageId;
   readonly images: readonly ImageId[];
   readonly hasArrived?: true;
 };
 
-/** Each commit without an answer leaves one. */
+/** Maximum number of attempts to keep. Each commit with an unknown outcome leaves one. */
 const NOTES_MAX = 3;
 
-/** @param folder  of the notes; it is made when there are some */
+/** @param folder  the log's directory, which is created on first use */
 export function openSent(folder: string): SentNotes {
   const fileOf = (number: number, kind: "json" | "index"): string => join(folder, `${number}.${kind}`);
 
-  /** The last one first. */
+  /** Returns the records for version `base`, newest first. */
   function notes(base: ImageId): readonly { readonly number: number; readonly note: Note }[] {
     return numbersIn(folder).flatMap((number) => {
       const note = noteIn(fileOf(number, "json"));
@@ -92,7 +94,7 @@ export function openSent(folder: string): SentNotes {
       mkdirSync(folder, { recursive: true, mode: 0o700 });
       const known = notes(base);
       const [last] = known;
-      const isSame = last?.note.own === index.image; // the same changes are sent once more
+      const isSame = last?.note.own === index.image; // True when the same changes are being sent again.
       const number = isSame ? last.number : (numbersIn(folder)[0] ?? 0) + 1;
       let note: Note = isSame ? last.note : { format: 1, base, own: index.image, images: [] };
       for (const each of numbersIn(folder))
@@ -122,24 +124,24 @@ export function openSent(folder: string): SentNotes {
       try {
         removeRecursively(folder);
       } catch {
-        // Notes of another version say nothing.
+        // Leftover records are harmless, because they belong to another version.
       }
     },
   };
 }
 
-/** The greatest first. */
+/** Returns the record numbers in descending order. */
 function numbersIn(folder: string): readonly number[] {
   try {
     const names = readdirSync(folder).filter((name) => name.endsWith(".json"));
     return names.map((name) => Number.parseInt(name, 10)).toSorted((a, b) => b - a);
   } catch (error) {
-    if (osErrorName(error) === "ENOENT") return []; // nothing was sent
+    if (osErrorName(error) === "ENOENT") return []; // No upload has been attempted.
     throw error;
   }
 }
 
-/** Null when it was not written to its end: then nothing was sent after it. */
+/** Reads a record. Returns null if it is incomplete, which means that the upload never started. */
 function noteIn(path: string): Note | null {
   try {
     const note = JSON.parse(readUtf8(path)) as Note;

@@ -1,4 +1,4 @@
-/** What a commit of changes asks of the servers of a cluster. */
+/** The cluster operations that committing a mount's changes needs, behind an interface that tests can replace. */
 import { join, resolve } from "node:path";
 import { releasesAt } from "../../kernel/client/releases.ts";
 import { isOnHalf, replacedAt, wasOnHalf } from "../../kernel/client/settle.ts";
@@ -32,20 +32,20 @@ const READ_MS = 60_000;
 
 export type CommitOptions = ClusterOptions & {
   readonly path: VPath;
-  /** How often the changes may be put on top of a newer version. */
+  /** How many times the changes may be reapplied on top of a newer version. */
   readonly redo: number;
-  /** The user agrees to an upload without files. */
+  /** True if the user allows an upload that contains no files. */
   readonly allowEmpty: boolean;
 };
 
-/** The version that the next one takes the place of. */
+/** The version on the servers that an upload will replace. */
 export type Present = {
   readonly index: PackedIndex;
-  /** Its signature, in milliseconds since 1970. */
+  /** The time that our signature must be later than, in milliseconds since the Unix epoch. */
   readonly newest?: number;
-  /** Another version that servers are downloading. */
+  /** Another version that the servers are currently downloading. */
   readonly arriving: ImageId | null;
-  /** Servers that have it; without them those that the user has named. */
+  /** Servers that have this version. Defaults to the entry points that the user named. */
   readonly entryPoints?: readonly string[];
 };
 
@@ -59,26 +59,32 @@ export type Replacing = {
 };
 
 export type Servers = {
-  /** @param ahead  are asked in place of the named servers */
+  /**
+   * Reads the newest version's index.
+   * @param ahead  if not empty, the servers to query instead of the entry points
+   */
   newest(ahead: readonly string[]): Promise<Present | Trouble>;
-  /** Servers with another image; none unless they are at least half. */
+  /** Returns the servers that have a different image, or an empty list if they are fewer than half. */
   replacedAt(image: ImageId): Promise<readonly string[]>;
-  /** Whether one of these images was on half of the servers, and nothing has taken it back. */
+  /** Returns true if one of these images reached half of the servers and was not rolled back. */
   had(images: readonly ImageId[]): Promise<boolean>;
-  /** Whether so many servers have an image that its upload would count. */
+  /** Returns true if at least half of the servers have the image, so that its upload counts as successful. */
   isOnHalf(image: ImageId): Promise<boolean>;
-  /** @param left  how often the changes may still be put on top of a newer version */
+  /**
+   * Uploads a tree as a conditional replace.
+   * @param left  how many more times the changes may be reapplied on top of a newer version
+   */
   replace(next: Replacing, left: number): Promise<Replaced>;
 };
 
 export type FromHere = {
-  /** The folder of changes. */
+  /** The directory that stores the mount's local changes. */
   readonly changes: string;
   readonly voice: Voice;
   readonly keys: readonly SigningKey[];
-  /** Where the blocks are. */
+  /** Wraps the storage port from which the upload reads its blocks. */
   readonly storage: (disk: Storage) => Storage;
-  /** A report as the user sees it. */
+  /** Adapts a report before it is displayed to the user. */
   readonly shown: (report: Report) => Report;
 };
 
@@ -135,10 +141,13 @@ export function serversOf(
   };
 }
 
-/** In the folder of changes, during an upload: blocks of the version that is replaced. */
+/** Name of a temporary file in the changes directory that holds blocks downloaded from the version being replaced. */
 const GIVEN = "given";
 
-/** Servers of 0.6.12 request all blocks of a changed file from the client, also those that they have. */
+/**
+ * Downloads unchanged blocks in advance if all servers run 0.6.12, which requests every block of a changed file from
+ * the client.
+ */
 async function withRequested(
   tree: IndexBody,
   runs: readonly Run[],
@@ -164,7 +173,10 @@ async function withRequested(
   );
 }
 
-/** To print an index of a million files twice would take seconds. */
+/**
+ * Wraps a storage port to reuse the already encoded index. Encoding an index of a million files again would take
+ * seconds.
+ */
 function withPrinted(disk: Storage, tree: IndexBody, printed: Printed): Storage {
   return {
     run(request, done) {

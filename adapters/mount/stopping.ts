@@ -1,10 +1,10 @@
-/** Whether this machine shuts down: an unmount then is no wish of the user. */
+/** Detects that the host is shutting down, in which case an unmount was not requested by the user. */
 import { execFile } from "node:child_process";
 
-/** Programs that know it, and what they print then. */
+/** Commands that report a shutdown, each with a pattern for its output in that case. */
 const SIGNS = [
   { program: "systemctl", words: ["is-system-running"], says: /^stopping$/m },
-  { program: "runlevel", words: [], says: / [06]$/m }, // of System V
+  { program: "runlevel", words: [], says: / [06]$/m }, // System V init.
 ] as const;
 const ANSWER_MS = 2_000;
 

@@ -1,25 +1,28 @@
-/** One version of a directory as a mount reads it: all names from its index, and its blocks as they are needed. */
+/**
+ * The interface through which a mount reads one version of a directory: the whole index up front, and blocks on demand.
+ */
 import type { Origin } from "../../kernel/client/reader.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import type { Answer } from "./file-system.ts";
 
 export type Version = {
   readonly index: PackedIndex;
-  /** The index as it was sent. */
+  /** The encoded index, as the server sent it. */
   readonly text: Uint8Array;
   readonly origin: Origin;
   /**
-   * When each entry of the index was changed on the server that sent it, in milliseconds since 1970. 0 for folders and missing files; the root
-   * has the latest time. Null: not asked for, or no server has said it.
+   * The mtime of each entry on the server that sent the index, in milliseconds since the Unix epoch. It is 0 for
+   * directories and missing files, and the root has the latest time. Null if the times were not requested, or no server
+   * reported them.
    */
   readonly times: Float64Array | null;
   /**
-   * The verified bytes of blocks that follow each other, one piece for each: from memory, from the cache on the disk, or from any
-   * server. Rejects with an `ErrnoError`: `ESTALE` when no server has this version any more, `ETIMEDOUT` when none has answered in time,
-   * `EACCES` when the servers refuse the user's keys, or `EIO`.
-   * @param end  the block behind the last one of the file: nothing from there on is read ahead
+   * Returns consecutive verified blocks, one buffer each, from memory, the disk cache or any server. Rejects with an
+   * `ErrnoError`: `ESTALE` if no server has this version any more, `ETIMEDOUT` if none responds in time, `EACCES` if
+   * the servers reject the user's keys, or `EIO`.
+   * @param end  the number of the block after the file's last block, which limits read-ahead
    */
   read(first: number, count: number, end: number): Answer<readonly Uint8Array[]>;
-  /** Nothing is read any more: its connections are closed. */
+  /** Stops all reads and closes the version's connections. */
   close(): void;
 };

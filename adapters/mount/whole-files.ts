@@ -1,17 +1,17 @@
 /**
- * Of a file that a program has changed, the other blocks are fetched as well: the servers may have them no more when another upload has
- * replaced the file, and the user could not read the own text then.
+ * Prefetches the rest of a file when an application modifies part of it. If another upload replaces the file, the
+ * servers may drop its blocks, and the user could then no longer read their own edited file.
  */
 import { osErrorName } from "../os-error.ts";
 import type { Changes, FileSystem, Ino } from "./file-system.ts";
 
-/** Larger files are fetched when they are read: to append to one of them stays cheap. */
+/** Larger files are not prefetched, so that appending to them stays cheap. */
 const BYTES_MAX = 16 * 1024 * 1024;
 
 export function keepingWhole(files: FileSystem): FileSystem {
   const { changes } = files;
   if (changes === null) return files;
-  /** Fetched, or made here. */
+  /** Files that were already prefetched, or were created locally. */
   const whole = new Set<Ino>();
 
   function fetch(file: Ino): void {
@@ -19,13 +19,13 @@ export function keepingWhole(files: FileSystem): FileSystem {
     whole.add(file);
     const { size } = files.attributesOf(file);
     if (size > BYTES_MAX) return;
-    const retryLater = (): void => void whole.delete(file); // with the next change
+    const retryLater = (): void => void whole.delete(file); // The next write tries again.
     try {
       const bytes = files.read(file, 0, size);
       if (bytes instanceof Promise) bytes.catch(retryLater);
     } catch (error) {
       if (osErrorName(error) === null) throw error;
-      retryLater(); // the write itself has succeeded
+      retryLater(); // The write itself succeeded, so report no error.
     }
   }
 

@@ -1,7 +1,7 @@
 /**
- * Accepts all connections that wait at a listening socket, at once. Node accepts one in a turn of its event loop: behind
- * thousands of strangers an honest client would wait for as many turns, or find no place in the queue and try again a
- * second later. A connection that is refused here costs no object.
+ * Drains the accept queue of a listening socket in batches. Node accepts only one connection per event loop iteration.
+ * During a connection flood, a legitimate client would wait for thousands of iterations, or find the queue full and
+ * retry a second later. Connections that we reject here never get a socket object.
  */
 import { type Server, Socket } from "node:net";
 import { closeQuietly } from "../os-error.ts";
@@ -10,9 +10,12 @@ import type { Admission, Guest } from "./admission.ts";
 import { descriptorOf } from "./descriptor.ts";
 import { accept } from "../disk/libc.ts";
 
-const TURN_MS = 2; // the delay of all other connections while new ones are accepted
+const TURN_MS = 2; // Longest time that accepting may delay existing connections.
 
-/** Each admitted connection is given to `welcome`, idle; the server's own listeners hear of it as of any other. */
+/**
+ * Passes each admitted connection to `welcome`, marked as idle. The server's `connection` listeners are called as
+ * usual.
+ */
 export function admitAll(
   server: Server,
   admission: Admission,
@@ -58,12 +61,15 @@ export function admitAll(
   }
 }
 
-/** An `error` event without a listener ends the process. This one stays for the life of the socket, whichever protocol takes it over. */
+/**
+ * Adds a permanent `error` listener, whichever protocol takes over the socket. An unhandled `error` would crash the
+ * process.
+ */
 function ignoreErrors(socket: Socket): Socket {
-  return socket.on("error", () => {}); // `close` follows
+  return socket.on("error", () => {}); // A `close` event follows every error.
 }
 
-/** Returns null, and closes the descriptor, if Node cannot adopt it. */
+/** Wraps a descriptor in a socket. If Node cannot adopt it, closes the descriptor and returns null. */
 function socketOf(fd: number): Socket | null {
   try {
     return ignoreErrors(new Socket({ fd, readable: true, writable: true, allowHalfOpen: true }));

@@ -1,8 +1,8 @@
 /**
- * Decides which requests a server answers, by its mode:
+ * Access control for HTTP requests and WebSocket upgrades, depending on the security mode:
  *
- *   open, mixed   all
- *   closed        those over TLS that carry a proof or a page token
+ *   open, mixed   all requests are allowed
+ *   closed        only requests over TLS that carry a proof of key possession or a page token
  */
 import type { IncomingMessage } from "node:http";
 import { TLSSocket } from "node:tls";
@@ -20,15 +20,17 @@ import { createSessionWatch } from "../trust/session-watch.ts";
 export type AccessOptions = {
   readonly keyring: Keyring;
   readonly verifier: Verifier;
-  /** Whether a program that has proved this may open a link to a closed server. */
+  /** Returns true if a client with this proof may open a WebSocket connection to a closed server. */
   readonly mayOpen?: (proof: Proof) => boolean;
-  /** The target whose page it gets for this one: of what it may read. Null: none. */
+  /**
+   * Rewrites a request target so that the page shows only data that this client may read. Returns null to deny access.
+   */
   readonly pageFor?: (proof: Proof, target: string, elsewhere: readonly string[]) => string | null;
-  /** The keys of directories that other servers let it read, as far as this target needs them. */
+  /** Asks other servers which base directories this client may read, as far as the target needs that. */
   readonly readElsewhere?: (proof: Proof, target: string, done: (keys: readonly string[]) => void) => void;
 };
 
-/** Says nothing of the server, not even its program. */
+/** An HTTP error response. It reveals nothing about the server, not even the name of the software. */
 export type Refusal = {
   readonly status: number;
   readonly reason: string;
@@ -39,25 +41,27 @@ export type Refusal = {
 export type Granted = {
   readonly target: string;
   readonly headers: Readonly<Record<string, string>>;
-  /** Set for a relay request over TLS: the user keys that the requester has proved. */
+  /** The user keys that the requester has proved it holds. Set only for a relay request over TLS. */
   readonly userKeys?: readonly PublicKey[];
 };
 
 export type Access = {
   isClosed(): boolean;
-  /** `proof`: null where there is none, which only a closed server refuses. */
+  /**
+   * Authorises a WebSocket upgrade. `proof` is null for an unauthenticated client, which only a closed server rejects.
+   */
   link(request: IncomingMessage, done: (refusal: Refusal | null, proof: Proof | null) => void): void;
   page(request: IncomingMessage, target: string, done: (answer: Refusal | Granted) => void): void;
 };
 
-/** RFC 9110, section 15.5.22. */
+/** Response to a plaintext request in closed mode (RFC 9110, section 15.5.22). */
 const NEEDS_TLS: Refusal = {
   status: 426,
   reason: "Upgrade Required",
   headers: { Upgrade: "TLS/1.3, HTTP/1.1", Connection: "Upgrade, close" },
   body: "This cluster requires HTTPS. Use https:// with the same host and port.\n",
 };
-/** RFC 7617. The realm is what browsers show. */
+/** Basic authentication challenge (RFC 7617). Browsers display the realm in their login prompt. */
 const NEEDS_PROOF: Refusal = {
   status: 401,
   reason: "Unauthorized",
@@ -65,7 +69,7 @@ const NEEDS_PROOF: Refusal = {
   body: "Sign in with any user name, and use the page token as the password.\n",
 };
 
-/** To a client whose keys the cluster knows. */
+/** Response to an authenticated client whose keys may not read the requested path. */
 const NOT_READABLE: Refusal = {
   status: 403,
   reason: "Forbidden",
@@ -97,7 +101,10 @@ export function createAccess(options: AccessOptions): Access {
     });
   }
 
-  /** Only user keys are passed on. A page token or a cluster key that is valid here may not be valid at the target. */
+  /**
+   * Authorises a relay request. Only user keys are forwarded, since our page tokens and cluster keys may not be valid
+   * at the target.
+   */
   function grantRelay(
     request: IncomingMessage,
     target: string,
@@ -136,7 +143,7 @@ export function createAccess(options: AccessOptions): Access {
         if (proof === null || !isKnown(proof)) return done(NEEDS_PROOF);
         if (proof.by === "cluster")
           watch(request.socket, ({ keys }) => keys.some(({ id }) => id === proof.key));
-        // Only a server of the cluster may speak for a user.
+        // Only a cluster member may make a request on behalf of a user.
         if (delegated === null || proof.by !== "cluster") return grant(proof, target, done);
         const user: Proof = { by: "user", keys: delegated.keys };
         if (isKnown(user)) grant(user, delegated.page, done);
@@ -146,14 +153,17 @@ export function createAccess(options: AccessOptions): Access {
   };
 }
 
-/** A client learns all keys of the cluster, so that it knows the next one before the old one goes. */
+/**
+ * Tells a user's client the fingerprints of all cluster keys, so that it knows the next key before the old one is
+ * retired.
+ */
 export function headersFor(proof: Proof | null, keyring: Keyring): Readonly<Record<string, string>> {
   if (proof?.by !== "user") return {};
   const keys = keyring.now().keys.map(({ id }) => id);
   return { [CLUSTERS_HEADER]: keys.join(" ") };
 }
 
-/** As monitoring sends it (RFC 6750), or as the password that a person has typed into a browser. */
+/** Extracts the page token from a Bearer header (RFC 6750), or from the Basic password that a browser sends. */
 function tokenIn(authorization = ""): string | null {
   const [, scheme = "", text = ""] = /^(\w+) +([\w+/=~.-]+)$/.exec(authorization) ?? [];
   if (scheme.toLowerCase() === "bearer") return text;

@@ -1,35 +1,39 @@
 /**
- * `IP:PORT` and back, one text for one address, because addresses are compared as texts: IPv6 in brackets and as sockets
- * spell it, and IPv4 that is mapped into IPv6 as plain IPv4.
+ * Formats and parses `IP:PORT` addresses. Addresses are compared as strings, so each must have exactly one form: IPv6
+ * in brackets and spelt as sockets report it, and IPv4-mapped IPv6 as plain IPv4.
  */
 import { isIPv4, isIPv6 as matchesIPv6, SocketAddress as SystemAddress } from "node:net";
 import type { Address } from "../../kernel/ids.ts";
 
 export type SocketAddress = { readonly host: string; readonly port: number };
 
-/** Node compiles a long pattern for its first answer, a thirtieth of a small upload. Most texts need none. */
+/**
+ * Checks for two colons first, because Node's first IPv6 check compiles a regex that costs a thirtieth of a small
+ * upload's time.
+ */
 export function isIPv6(text: string): boolean {
   return text.indexOf(":") !== text.lastIndexOf(":") && matchesIPv6(text);
 }
 
-/** @param host  of a socket */
+/** Formats an address. `host` must already be in the form that sockets report. */
 export function formatAddress(host: string, port: number): Address {
   const plain = plainHost(host);
   return (plain.includes(":") ? `[${plain}]:${port}` : `${plain}:${port}`) as Address;
 }
 
-/** @param host  an IP address in any of its written forms */
+/** Formats an address, normalising `host`, which may be an IP address in any notation. */
 export function writtenAddress(host: string, port: number): Address {
   return formatAddress(normalHost(host), port);
 }
 
+/** Converts an IPv4-mapped IPv6 address to plain IPv4, and returns any other host unchanged. */
 export function plainHost(host: string): string {
   return host.startsWith("::ffff:") && host.includes(".") ? host.slice("::ffff:".length) : host;
 }
 
-const LINK_LOCAL = /^fe[89ab]/; // RFC 4291, section 2.5.6: only there a zone makes another address
+const LINK_LOCAL = /^fe[89ab]/; // A zone ID matters only for link-local addresses (RFC 4291, section 2.5.6).
 
-/** An IP address of any written form, in the one form that sockets give it. */
+/** Normalises an IP address in any notation to the form that sockets report. */
 export function normalHost(host: string): string {
   if (!isIPv6(host)) return host;
   const { address } = new SystemAddress({ address: host.replace(/%.*/, ""), family: "ipv6" });
@@ -37,19 +41,19 @@ export function normalHost(host: string): string {
 }
 
 /**
- * Numbers that are no plain IPv4 address. The system's resolver takes them for another one than people mean: `10.0.0.010` is 10.0.0.8
- * to it, and `10.1` is 10.0.0.1.
+ * Returns true for a numeric host that is not a standard IPv4 address. The system resolver misreads these: it takes
+ * `10.0.0.010` for 10.0.0.8, and `10.1` for 10.0.0.1.
  */
 export function isOddAddress(host: string): boolean {
   return host !== "" && !isIPv4(host) && host.split(".").every((part) => /^(?:\d*|0x[0-9a-f]*)$/i.test(part));
 }
 
-/** A name as it is compared: DNS knows no letter case, and a dot at the end changes nothing. */
+/** Normalises a host name for comparison: DNS ignores case and a trailing dot. */
 export function normalName(name: string): string {
   return name.toLowerCase().replace(/\.$/, "");
 }
 
-/** What one machine has: an IPv4 address, or the 64 leading bits of an IPv6 address, of which it may use any. */
+/** Returns the address range that one machine controls: a single IPv4 address, or an IPv6 /64 prefix. */
 export function networkOf(host: string): string {
   if (!host.includes(":")) return host;
   const [head = "", tail] = host.replace(/%.*/, "").split("::");
@@ -59,7 +63,7 @@ export function networkOf(host: string): string {
   return `${[...leading, ...zeros, ...trailing].slice(0, 4).join(":")}::/64`;
 }
 
-/** Whether a connection or datagram can go to this port. DNS records and other servers may name any number. */
+/** Returns true if traffic can be sent to this port. DNS records and other servers may supply any number. */
 export function isUsablePort(port: number): boolean {
   return Number.isInteger(port) && port >= 1 && port <= 65_535;
 }

@@ -1,38 +1,44 @@
 /**
- * Decides which address may open one connection more. Strangers share a bound, and each of their addresses gets only a part
- * of it, so that one machine cannot keep the others out. At the bound an idle connection gives way to a new one: thousands of
- * idle sockets keep no client out, not even one at the same address. A listed peer has some connections of its own beyond
- * the bound, so that all strangers together cannot part a cluster.
+ * Limits incoming connections, in total and per address.
+ *
+ * - Unlisted hosts share one limit, and each address gets only part of it, so that one machine cannot lock out the
+ *   others.
+ * - At the limit, a new connection evicts an idle one. Thousands of idle sockets therefore block no client, even at the
+ *   same address.
+ * - Each listed peer has a few reserved connections on top of the limit, so that unlisted hosts cannot partition the
+ *   cluster.
  */
 import { assert } from "../../kernel/assert.ts";
 import { networkOf } from "./address.ts";
 
 export type Admission = {
-  /** Null: refused. */
+  /** Reserves a slot for a new connection from `host`. Returns null if the connection must be refused. */
   enter(host: string): Guest | null;
 };
 
 export type Guest = {
-  /** It asks for nothing: when there is no room, `giveWay` is called, and has to end it. */
+  /** Marks the connection as idle. If its slot is needed, `giveWay` is called and must close the connection. */
   idle(giveWay: () => void): void;
   busy(): void;
-  /** It has ended; may be said again. */
+  /** Releases the slot when the connection has closed. Safe to call more than once. */
   leave(): void;
 };
 
-const PEER_CONNECTIONS_MAX = 8; // beyond the bound: a peer dials one, and one more while the old one is silent
-const IDLE_MS_MIN = 500; // time for a new client to send a request, and a measure against clients that connect without end
+/** Reserved per peer, which dials one connection, and another while the old one is silent. */
+const PEER_CONNECTIONS_MAX = 8;
+/** Gives a new client time to send its request, and slows down clients that reconnect in a loop. */
+const IDLE_MS_MIN = 500;
 
 export type AdmissionOptions = {
   readonly connectionsMax: number;
   readonly perAddressMax: number;
-  /** Whether an IP address is one of the peer list, as it is now. */
+  /** Returns true if an IP address is in the current peer list. */
   readonly isPeer: ((host: string) => boolean) | undefined;
 };
 
 type Party = {
   count: number;
-  /** Those that have been idle the longest first. */
+  /** The idle connections from this address, longest idle first. */
   readonly idle: Map<Guest, { readonly since: number; readonly giveWay: () => void }>;
 };
 
@@ -41,18 +47,18 @@ export function createAdmission(options: AdmissionOptions): Admission {
   const parties = new Map<string, Party>();
   let all = 0;
 
-  /** How many of an address count as strangers' ones. */
+  /** Returns how many of an address's connections count towards the shared limit. */
   const strange = (address: string, count: number): number =>
     isPeer(address) ? Math.max(0, count - PEER_CONNECTIONS_MAX) : count;
 
   function isFull(): boolean {
-    if (all < connectionsMax) return false; // so many strangers cannot be among them
+    if (all < connectionsMax) return false; // Fast path: even the total is below the limit.
     let strangers = 0;
     for (const [address, { count }] of parties) strangers += strange(address, count);
     return strangers >= connectionsMax;
   }
 
-  /** Whether the one of a party that has been idle the longest has given way. */
+  /** Evicts the longest-idle connection of an address. Returns false if none has been idle long enough. */
   function displace(party: Party): boolean {
     const [oldest] = party.idle;
     if (oldest === undefined) return false;
@@ -84,7 +90,7 @@ export function createAdmission(options: AdmissionOptions): Admission {
         party.idle.delete(guest);
         party.count -= 1;
         all -= 1;
-        assert(party.count >= 0, "who leaves has entered, and leaves once");
+        assert(party.count >= 0, "each connection slot is released at most once");
         if (party.count === 0 && parties.get(address) === party) parties.delete(address);
       },
     };

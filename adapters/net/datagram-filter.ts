@@ -1,14 +1,14 @@
 /**
- * A program for the system's packet filter that lets datagrams of some addresses through, and drops all others before they
- * cost a copy or a turn of ours.
+ * Builds a classic BPF socket filter that accepts datagrams from given addresses. Linux drops all others before they
+ * cost us a copy or an event loop iteration.
  */
 import type { Address } from "../../kernel/ids.ts";
 import { splitAddress } from "./address.ts";
 import { addressBytes } from "../disk/libc.ts";
 
-const INSTRUCTIONS_MAX = 4_096; // the system takes no longer program
-const NETWORK_HEADER = 0xfff0_0000; // offsets from here on count from it, whatever the socket's own data begin with
-const SOURCE_PORT = 0; // the socket's own data begin with the header of UDP
+const INSTRUCTIONS_MAX = 4_096; // Linux rejects longer BPF programs.
+const NETWORK_HEADER = 0xfff0_0000; // Offsets above this base are relative to the IP header.
+const SOURCE_PORT = 0; // Plain offsets are relative to the UDP header.
 const SOURCE_4 = NETWORK_HEADER + 12;
 const SOURCE_6 = NETWORK_HEADER + 8;
 const VERSION_4 = 0x40;
@@ -22,10 +22,13 @@ const JUMP_EQUAL = 0x15;
 const RETURN = 0x06;
 
 type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, value: number];
-const PASS: Instruction = [RETURN, 0, 0, 0xffff_ffff]; // so many bytes of it
+const PASS: Instruction = [RETURN, 0, 0, 0xffff_ffff]; // The value is the number of bytes to accept.
 const DROP: Instruction = [RETURN, 0, 0, 0];
 
-/** Lets through what comes from one of the ports of these addresses and one of their hosts; null when they are too many. */
+/**
+ * Builds a filter that accepts any combination of the hosts and ports in `addresses`. Returns null if there are too
+ * many.
+ */
 export function filterOf(addresses: Iterable<Address>): Uint8Array | null {
   const ports = new Set<number>();
   const hosts = new Set<string>();
@@ -67,7 +70,7 @@ export function filterOf(addresses: Iterable<Address>): Uint8Array | null {
   return program.length > INSTRUCTIONS_MAX ? null : packed(program);
 }
 
-/** Eight bytes each, in the machine's own order. */
+/** Encodes each instruction as eight bytes in native byte order. */
 function packed(program: readonly Instruction[]): Uint8Array {
   const bytes = new Uint8Array(program.length * 8);
   const [codes, values] = [new Uint16Array(bytes.buffer), new Uint32Array(bytes.buffer)];

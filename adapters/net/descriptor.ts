@@ -1,8 +1,11 @@
-/** What the handles below Node's sockets know and it has no name for: the file descriptor, and how much has gone out. */
+/**
+ * Reads two values from Node's internal socket handles that have no public API: the file descriptor and the number of
+ * bytes sent.
+ */
 import { Socket as DatagramSocket } from "node:dgram";
 import type { Server, Socket } from "node:net";
 
-/** Null of what has ended, or of a Node that keeps it elsewhere. */
+/** Returns the file descriptor, or null if the socket is closed or Node's internals have changed. */
 export function descriptorOf(owner: Server | Socket | DatagramSocket): number | null {
   const handle = owner instanceof DatagramSocket ? get(stateOf(owner), "handle") : get(owner, "_handle");
   const fd = get(handle, "fd");
@@ -10,8 +13,8 @@ export function descriptorOf(owner: Server | Socket | DatagramSocket): number | 
 }
 
 /**
- * Bytes that the system has taken to send. Node tells of a long message only when all of it has gone out.
- * 0 of what has ended, or of a Node that keeps it elsewhere.
+ * Returns the number of bytes that the operating system has accepted for sending. Node itself reports a long message
+ * only once all of it is written. Returns 0 if the socket is closed or Node's internals have changed.
  */
 export function takenOf(socket: Socket): number {
   const handle = get(socket, "_handle");
@@ -19,7 +22,7 @@ export function takenOf(socket: Socket): number {
   return typeof given === "number" && typeof queued === "number" ? given - queued : 0;
 }
 
-/** A socket of datagrams prints a warning when its handle is read by the old name. */
+/** Finds a UDP socket's internal state by its symbol, because reading `_handle` prints a deprecation warning. */
 function stateOf(socket: DatagramSocket): unknown {
   const state = Object.getOwnPropertySymbols(socket).find(
     ({ description }) => description === "state symbol",

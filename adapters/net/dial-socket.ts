@@ -1,4 +1,4 @@
-/** The dialling end of a link: one HTTP request that becomes a WebSocket, in plain or within a TLS session. */
+/** Opens an outgoing WebSocket connection, in plaintext or inside a TLS session. */
 import { randomFillSync } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import { WebSocket } from "ws";
@@ -8,20 +8,20 @@ import { FRAME_BYTES_MAX } from "../../kernel/wire/limits.ts";
 import type { Session } from "../trust/dialler.ts";
 import { PROOF_HEADER } from "../trust/proof.ts";
 
-export const FRAGMENTS_MAX = 16; // the protocol has none; the RFC allows them
+export const FRAGMENTS_MAX = 16; // Our protocol never fragments messages, but RFC 6455 allows it.
 
 export type DialOptions = {
   readonly address: Address;
   readonly localAddress: string | undefined;
-  /** Features that this side speaks. */
+  /** The protocol features that this side offers. */
   readonly offer: string;
-  /** Those of the other side, once it has answered. */
+  /** Returns the features that the remote side offers, once it has responded. */
   readonly answer: () => string | undefined;
-  /** Null: in plain. */
+  /** Opens the TLS session, or is null for a plaintext connection. */
   readonly session: (() => Promise<Session>) | null;
 };
 
-/** Null for an address that no URL can have: an IPv6 one with a zone, or a port beyond the last. */
+/** Returns null if the address cannot be written as a URL: an IPv6 address with a zone, or a port above 65535. */
 export function dialSocket({ address, localAddress, offer, answer, session }: DialOptions): WebSocket | null {
   const url = `ws://${address}/`;
   if (!URL.canParse(url)) return null;
@@ -41,27 +41,28 @@ export function dialSocket({ address, localAddress, offer, answer, session }: Di
   });
 }
 
-/** The request waits for its session, whose proof it carries. */
+/** Delays the upgrade request until the TLS session is ready, and adds the session's proof as a header. */
 function within(session: Promise<Session>): WebSocket.ClientOptions {
   return {
     createConnection: ((_: unknown, created: (error: Error | null, socket?: Session["socket"]) => void) => {
       session.then(({ socket }) => created(null, socket), created);
-    }) as never, // the library passes it on to node:http, where it may answer later
+    }) as never, // `ws` passes this to node:http, which allows an asynchronous callback.
     finishRequest(request) {
       session.then(
         ({ proof }) => {
           if (proof !== null) request.setHeader(PROOF_HEADER, proof);
           request.end();
         },
-        () => {}, // told to `created`
+        () => {}, // The error is reported through `created`.
       );
     },
   };
 }
 
 /**
- * Frames of a dialler are masked, so that what a page sends means nothing to a proxy that takes it for HTTP. No page speaks
- * here: a server that offers features gets the key that changes nothing, and neither side spends time on it.
+ * Chooses the mask of an outgoing frame. Masking exists to stop web pages from sending bytes that a proxy mistakes for
+ * HTTP, and no web page is involved here. If the server offers features, we use the all-zero key, so that neither side
+ * spends time on masking.
  */
 function maskKey(key: Buffer, offer: string | undefined): void {
   if (offer === undefined) randomFillSync(key);

@@ -1,10 +1,13 @@
-/** Tells TLS from plain HTTP by the first byte of a connection: a record with a handshake (RFC 8446, section 5.1). */
+/**
+ * Distinguishes TLS from plaintext HTTP by the first byte of a connection, which for TLS is the handshake record type
+ * (RFC 8446, section 5.1).
+ */
 import type { Socket } from "node:net";
 
 const HANDSHAKE = 22;
-const SILENCE_MS = 5_000; // the original's patience for a first byte
+const SILENCE_MS = 5_000; // The same first-byte timeout as in 0.6.12.
 
-/** `tell` gets the connection as it came: what was read is put back. It is never called of one that says nothing. */
+/** Peeks at the first byte without consuming it, and calls `tell`. A connection that stays silent is closed instead. */
 export function readFirstByte(socket: Socket, tell: (isTls: boolean) => void): void {
   const cut = setTimeout(() => socket.destroy(), SILENCE_MS);
   const fail = (): void => void socket.destroy();

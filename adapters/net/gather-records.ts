@@ -1,11 +1,12 @@
 /**
- * Node tells of each TLS record by itself, and a frame with a block has three of them. What comes in one turn of the event loop is
- * told together here, as of a connection in plain: the framing costs more for each part than its decryption.
+ * Coalesces the TLS records that arrive in one event loop iteration into a single chunk, as on a plaintext connection.
+ * Node emits each record separately, and a frame that carries a block spans three. WebSocket framing costs more per
+ * chunk than decryption does.
  */
 import type { Readable } from "node:stream";
 import { holdsFrames } from "./own-frame.ts";
 
-/** More than a connection in plain brings at once: fewer parts, and fewer frames that are in two of them. */
+/** Larger than one read of a plaintext socket, which gives fewer chunks and fewer frames that span two chunks. */
 export const PART_BYTES_MAX = 256 * 1024;
 
 export function gatherRecords(session: Readable): void {

@@ -1,7 +1,8 @@
 /**
- * One port for two protocols: status pages as JSON over HTTP, and upgrades to WebSocket, which are handed on. With a key of the
- * cluster both also come over TLS, on the same port.
- * Pages are for people and scripts of the operator; what a browser does on behalf of another site is refused.
+ * The HTTP server. One port serves the JSON status pages and accepts WebSocket upgrades, which it hands to the caller.
+ * If the server has a cluster key, both are also available over TLS on the same port.
+ *
+ * Status pages are meant for operators and their scripts, so cross-site requests from browsers are rejected.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { TLSSocket } from "node:tls";
@@ -28,24 +29,24 @@ import { endWith } from "./reply-and-close.ts";
 import { ErrnoError, limitUnsent } from "../disk/libc.ts";
 import { createPageDesk, type PageDesk } from "./page-desk.ts";
 
-const HEADERS_MS = 5_000; // the original's patience for a first byte
+const HEADERS_MS = 5_000; // The same first-byte timeout as in 0.6.12.
 const REQUEST_MS = 10_000;
-const KEEP_ALIVE_MS = 90_000; // the original's
-const STALLED_MS = 30_000; // a reader of a page that does not read
-const CHECK_MS = 1_000; // how often the two above are looked at
+const KEEP_ALIVE_MS = 90_000; // The same as in 0.6.12.
+const STALLED_MS = 30_000; // Timeout for a client that stops reading a response.
+const CHECK_MS = 1_000; // How often Node checks the header and request timeouts.
 const HEADER_BYTES_MAX = 8 * 1024;
 const HEADERS_MAX = 64;
 const REQUESTS_PER_SOCKET_MAX = 10_000;
-const CONNECTIONS_MAX = 2_000; // the original's thousand of pages, and a thousand links
-const CONNECTIONS_PER_ADDRESS_MAX = 250; // an eighth: a client that takes all of them leaves room for the others
-const UNSENT_BYTES_MAX = 128 * 1024; // of a connection, in the system: otherwise a client that does not read takes four megabytes
-const BACKLOG = 1_024; // a cluster that starts at once
+const CONNECTIONS_MAX = 2_000; // 1,000 for status pages, as in 0.6.12, plus 1,000 WebSockets.
+const CONNECTIONS_PER_ADDRESS_MAX = 250; // An eighth of the total, so that one client cannot use it all.
+const UNSENT_BYTES_MAX = 128 * 1024; // Per socket, in the kernel. By default, a client that does not read pins 4 MB.
+const BACKLOG = 1_024; // Enough for a whole cluster that starts at once.
 
 export type HttpServer = {
   readonly address: Address;
-  /** Takes no more connections, and upgrades none. */
+  /** Stops accepting connections and WebSocket upgrades. */
   stopListening(): void;
-  /** The same, and ends those that stand, upgraded ones apart. */
+  /** Stops listening and closes all open connections except WebSockets. */
   close(): Promise<void>;
 };
 
@@ -54,20 +55,22 @@ export type HttpOptions = {
   readonly port: number;
   readonly version: string;
   readonly connectionsMax?: number;
-  /** What the clock of this server shows, milliseconds since 1970: the `Date` of its answers. */
+  /** Returns the time for the `Date` response header, in milliseconds since the Unix epoch. */
   readonly wall?: () => number;
-  /** Whether an IP address is one of the peer list. */
+  /** Returns true if an IP address is in the peer list. */
   readonly isPeer?: (address: string) => boolean;
-  /** Names under which pages are asked for, besides addresses and names without a dot; in lower case. */
+  /** Returns the lower-case names allowed in the `Host` header, besides IP addresses and names without a dot. */
   readonly ownNames: () => ReadonlySet<string>;
-  /** A JSON value or a `TextPage` for exactly this target, or null when there is no such page. */
+  /** Returns a JSON value or a `TextPage` for exactly this request target, or null if there is no such page. */
   readonly page: (path: string) => unknown;
-  /** What a probe at this target is told, or null when it is not for probes. */
+  /** Returns the health check response for this target, or null if it is not a health endpoint. */
   readonly health?: (path: string) => Health | null;
   readonly pageFailed: (path: string, error: unknown) => void;
-  /** A page for people instead of JSON, by what the reader accepts; null where there is none. */
+  /** Returns the dashboard HTML if the path and `Accept` header call for it instead of JSON, and null otherwise. */
   readonly document?: (path: string, accept: string | undefined) => Buffer | null;
-  /** `heard` is to be called when the other end has said something; `proof` is what it has proved. */
+  /**
+   * Takes over an upgrade. Must call `heard` when the client sends a message. `proof` is the client's authentication.
+   */
   readonly upgrade: (
     request: IncomingMessage,
     socket: Duplex,
@@ -75,21 +78,23 @@ export type HttpOptions = {
     heard: () => void,
     proof: Proof | null,
   ) => void;
-  /** Serves `/relay/`. Clients recognize a relay by the machine id in its responses, so the two go together. */
+  /**
+   * Serves `/relay/`. Clients recognise a relay by the machine ID in its responses, so both are configured together.
+   */
   readonly relay?: { readonly machine: MachineId; readonly forward: StatusRelay };
-  /** Without it all is in plain, and open. */
+  /** If absent, the server uses no TLS and allows all requests. */
   readonly access?: AccessOptions;
-  /** Without it the certificate of the cluster key is another one after each start. */
+  /** Stores the certificate derived from the cluster key. If absent, a new one is generated at each start. */
   readonly certificate?: KeptCertificate;
 };
 
-/** Listens, or rejects with the system's error (EADDRINUSE, EACCES, ...). */
+/** Starts listening, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). */
 export async function openHttpServer(options: HttpOptions): Promise<HttpServer> {
   const desks: Desks = { peers: createPageDesk(options), strangers: createPageDesk(options) };
   const guests = new WeakMap<Duplex, Guest>();
   const keyring = options.access?.keyring ?? createKeyring();
   const access = createAccess(options.access ?? { keyring, verifier: createVerifier() });
-  /** Since the port is closed: when the last connection has ended. */
+  /** Set once we stop listening. Resolves when the last connection has closed. */
   let closed: Promise<void> | null = null;
   const server: Server = createServer(
     {
@@ -120,13 +125,13 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
   server.maxHeadersCount = HEADERS_MAX;
   server.maxRequestsPerSocket = REQUESTS_PER_SOCKET_MAX;
   server.timeout = STALLED_MS;
-  // Node's own listener would begin to parse a connection before its first byte has told what it is.
+  // Detach Node's HTTP parser, which would start reading before we know whether the connection is TLS.
   const parsers = server.listeners("connection");
   server.removeAllListeners("connection");
   const toHttp = (socket: Socket): void => {
     for (const parse of parsers) Reflect.apply(parse, server, [socket]);
   };
-  /** Connections that have said nothing yet, or make a session. */
+  /** Connections that have sent nothing yet, or are still in the TLS handshake. */
   const unknown = new Set<Socket>();
   const certificate = options.certificate ?? keepCertificate(null, Date.now);
   const tls = createTlsServer(keyring, certificate, (session) => {
@@ -138,7 +143,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
   });
   const admission = createAdmission({
     connectionsMax: options.connectionsMax ?? CONNECTIONS_MAX,
-    perAddressMax: CONNECTIONS_PER_ADDRESS_MAX, // upgraded ones counted
+    perAddressMax: CONNECTIONS_PER_ADDRESS_MAX, // Includes WebSocket connections.
     isPeer: options.isPeer,
   });
   admitAll(server, admission, (socket, guest) => {
@@ -158,7 +163,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     });
   });
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
-    socket.on("error", () => socket.destroy()); // until the link takes it over
+    socket.on("error", () => socket.destroy()); // Needed until the WebSocket layer takes over the socket.
     access.link(request, (refusal, proof) => {
       if (closed !== null) socket.destroy();
       else if (refusal !== null) endWith(socket, printRefusal(refusal));
@@ -179,7 +184,7 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     server.listen({ host: options.host, port: options.port, exclusive: true, backlog: BACKLOG }, listening);
   });
   server.removeAllListeners("error");
-  server.on("error", () => {}); // of one accept, when descriptors run out; the next one may do
+  server.on("error", () => {}); // A failed accept, e.g. out of descriptors. The next may succeed.
   const own = server.address() as AddressInfo;
   const stopListening = (): Promise<void> =>
     (closed ??= new Promise((done) => {
@@ -197,32 +202,35 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
   };
 }
 
-/** What waits here is counted, and what waits in the system is not: so that little does. What is on its way has no bound. */
+/**
+ * Keeps the kernel's queue of unsent bytes short, because our limits count only bytes queued in this process. Bytes in
+ * flight are unlimited.
+ */
 function keepShort(socket: Socket): void {
   const fd = descriptorOf(socket);
   if (fd === null) return;
   try {
     limitUnsent(fd, UNSENT_BYTES_MAX);
   } catch (error) {
-    if (!(error instanceof ErrnoError)) throw error; // it has ended, or the system has no such bound
+    if (!(error instanceof ErrnoError)) throw error; // The socket has closed, or Linux does not support the option.
   }
 }
 
 const FOREIGN_HOST =
   "Unknown host name. Use the server's IP address, or add the name to page-names in server.yaml and reload the server.\n";
 
-/** Peers read pages of each other, and wait for no stranger's. */
+/** Separate queues, so that a peer's request for a status page never waits behind requests from unlisted hosts. */
 type Desks = { readonly peers: PageDesk; readonly strangers: PageDesk };
 
 const answering = new WeakMap<Duplex, Set<ServerResponse>>();
 
 /**
- * One request at a time: thousands of short ones fit into one read of a socket, and all would be answered before the server
- * notices that the client does not read. A client that pipelines repeats its requests after the connection has ended
- * (RFC 9112, section 9.3.2).
+ * Rejects HTTP pipelining by closing the connection. Thousands of short requests fit into one socket read, and we would
+ * answer them all before noticing that the client is not reading. A pipelining client retries its requests after the
+ * connection closes (RFC 9112, section 9.3.2).
  *
- * Over TLS Node tells only later in the turn of its event loop that an answer is out, and a quick client has sent its next request by
- * then. So one request may follow an answer that is written whole.
+ * Over TLS, Node reports a finished response only later in the event loop iteration, and a fast client may have sent
+ * its next request by then. One request may therefore follow a response that has been fully written.
  */
 function isAlone({ socket }: IncomingMessage, response: ServerResponse): boolean {
   if (socket.destroyed) return false;
@@ -240,11 +248,11 @@ function isAlone({ socket }: IncomingMessage, response: ServerResponse): boolean
 }
 
 /**
- * What came with this question would be taken apart to its end all the same, twenty microseconds and a kilobyte for each of
- * thousands. Node's parser ends where its next request counts as an upgrade.
+ * Stops Node from parsing the remaining pipelined requests in its buffer, each of which would cost 20 microseconds and
+ * a kilobyte. The parser stops when the next request is reported to be an upgrade.
  */
 function stopParsing(socket: Socket): void {
-  const parser: unknown = "parser" in socket ? socket.parser : null; // Node has no name for it
+  const parser: unknown = "parser" in socket ? socket.parser : null; // Node has no public API for the parser.
   if (typeof parser === "object" && parser !== null && "onIncoming" in parser)
     parser.onIncoming = () => COUNTS_AS_UPGRADE;
 }
@@ -264,21 +272,21 @@ function answer(
   if (!url.startsWith("/")) return end(response, 400, "Bad Request");
   const document = options.document?.(url, request.headers.accept) ?? null;
   if (isForeign(request) && (document === null || !isVisit(request))) return end(response, 403, "Forbidden");
-  // Load balancers probe under the name of their site, and the answer tells nothing of the cluster.
+  // Health checks skip the `Host` check: load balancers send their own site's name, and the response reveals nothing.
   const health = options.health?.(url) ?? null;
   if (health === null && !isOwnHost(host, options.ownNames())) return end(response, 421, FOREIGN_HOST);
   if (method !== "GET" && method !== "HEAD") {
     response.setHeader("Allow", "GET, HEAD");
     return end(response, 405, "Method Not Allowed");
   }
-  // Not at a desk: a probe that waited for long pages of others would have the server restarted.
+  // Health checks bypass the page queue, because a probe delayed by large pages would get the server restarted.
   if (health !== null) return endHealth(response, health);
   if (options.relay !== undefined) {
     response.setHeader(MACHINE_HEADER, options.relay.machine);
     if (isRelayRequest(url)) return relay(options.relay.forward, userKeys, url, response);
   }
   if (url === "/") {
-    // A cache in front would give JSON to a browser (RFC 9110, section 12.5.5).
+    // Without these headers, a caching proxy could serve the JSON form to a browser (RFC 9110, section 12.5.5).
     response.setHeader("Vary", "Accept");
     response.setHeader("Cache-Control", "no-cache");
   }
@@ -291,7 +299,7 @@ function answer(
     response.setHeader("Content-Type", page.type);
     response.setHeader("X-Content-Type-Options", "nosniff");
     response.writeHead(200);
-    response.write(page.bytes); // without a length: chunked, as the original answers
+    response.write(page.bytes); // No Content-Length, so that the response is chunked as in 0.6.12.
     response.end();
   });
 }
@@ -302,13 +310,13 @@ function relay(
   url: string,
   response: ServerResponse,
 ): void {
-  if (response.destroyed) return; // the client left while its proof was verified
+  if (response.destroyed) return; // The client disconnected while its proof was being verified.
   const release = forward(userKeys ?? null, url, ({ status, body }) => {
     if (status !== 200) return end(response, status, body);
     response.writeHead(200, { "Content-Type": "application/json", "X-Content-Type-Options": "nosniff" });
     response.end(body);
   });
-  // A client that reads slowly must not hold the relay's buffer for long.
+  // A slow reader must not hold the relay's buffer for long.
   const cut = setTimeout(() => response.destroy(), STALLED_MS).unref();
   response.once("close", () => {
     clearTimeout(cut);
@@ -318,18 +326,21 @@ function relay(
 
 type Target = { readonly url: string; readonly host: string | undefined };
 
-/** A whole URL, as for a proxy, names the host itself: RFC 9112 section 3.2.2. */
+/**
+ * Splits the request target. An absolute URL, as sent to a proxy, overrides the `Host` header (RFC 9112, section
+ * 3.2.2).
+ */
 function targetOf({ url = "", headers }: IncomingMessage): Target {
   const [, host, path] = /^https?:\/\/([^/?#]+)(\/.*)?$/i.exec(url) ?? [];
   return host === undefined ? { url, host: headers.host } : { url: path ?? "/", host };
 }
 
-/** Of a page that is asked for without its final slash the reader is told the right path. */
+/** Redirects to the same path with a trailing slash if that page exists, and responds with 404 otherwise. */
 function lead(desk: PageDesk, url: string, response: ServerResponse): void {
   if (!/^\/[a-z][a-z/-]*[a-z]$/.test(url)) return end(response, 404, NO_PAGE);
   desk.ask(`${url}/`, response, (page) => {
     if (page === null || page === "failed") return end(response, 404, NO_PAGE);
-    // Relative, so that it keeps the prefix of a proxy.
+    // Use a relative URL, so that the redirect keeps a reverse proxy's path prefix.
     response.setHeader("Location", `${url.slice(url.lastIndexOf("/") + 1)}/`);
     end(response, 302, `See ${url}/`);
   });
@@ -362,7 +373,7 @@ function printRefusal({ status, reason, headers }: Refusal): string {
   return `HTTP/1.1 ${status} ${reason}\r\n${lines.join("")}\r\n`;
 }
 
-/** What may run and be drawn in it is named by the document itself; no site may show it in a frame. */
+/** Sends the dashboard HTML. The document carries its own content security policy; this header only forbids framing. */
 function endDocument(response: ServerResponse, document: Buffer): void {
   response.writeHead(200, {
     "Content-Type": "text/html; charset=utf-8",
@@ -374,7 +385,10 @@ function endDocument(response: ServerResponse, document: Buffer): void {
   response.end(document);
 }
 
-/** A person has followed a link: of another server's page, or of any site. The document is the same for all, and no answer. */
+/**
+ * Returns true if a user has followed a link here. That is safe from any site, since the dashboard HTML is static and
+ * holds no data.
+ */
 function isVisit({ headers }: IncomingMessage): boolean {
   return (
     headers.origin === undefined &&
@@ -383,7 +397,7 @@ function isVisit({ headers }: IncomingMessage): boolean {
   );
 }
 
-/** A browser on behalf of another site, or a host name that no server has. */
+/** Returns true for a cross-site browser request, or for a malformed `Host` header. */
 function isForeign(request: IncomingMessage): boolean {
   const { host, origin } = request.headers;
   const site = request.headers["sec-fetch-site"];

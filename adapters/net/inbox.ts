@@ -1,44 +1,48 @@
 /**
- * Messages that connections have sent and that are not processed yet. A turn of the event loop processes messages for a
- * limited time, and then each connection has its turn: a thousand busy ones delay neither the others nor new connections.
- * While a client does not read its answers, none of its further messages is processed.
+ * Fair queue for received messages that have not been processed yet. Each event loop iteration processes messages for a
+ * limited time, taking connections in round-robin order, so that a thousand busy connections delay neither the others
+ * nor new ones.
+ *
+ * It also applies backpressure: while a client is not reading its responses, none of its further messages are
+ * processed.
  */
 import { assert } from "../../kernel/assert.ts";
 
 export type Inbox<Link> = {
-  /** A message: looked at now, or when its turn has come. */
+  /** Processes a message now, or queues it until the connection's turn. */
   put(link: Link, message: Buffer): void;
-  /** Whether something of it waits: then nothing more is to be read from it. */
+  /** Returns true if the connection has queued messages, in which case the caller should stop reading from it. */
   has(link: Link): boolean;
-  /** Answers have gone out: connections that waited for that go on. */
+  /** Resumes connections that were waiting for their responses to be sent. */
   goOn(): void;
-  /** It has ended: what waits of it is looked at all the same, and then `last` is called. */
+  /** Handles a closed connection: processes its queued messages unless the queue is too full, and then calls `last`. */
   finish(link: Link, last: () => void): void;
   drop(link: Link): void;
 };
 
 export type InboxOptions<Link extends { readonly host: string }> = {
   look(link: Link, message: Buffer): void;
-  /** Whether an answer to it would find room. */
+  /** Returns true if the connection's send buffer has space for a response. */
   isReady(link: Link): boolean;
-  /** Nothing waits of it any more: it may be read from. */
+  /** Called when a connection's queue becomes empty, so that reading can resume. */
   emptied(link: Link): void;
-  /** Too much waits of it and its neighbours. */
+  /** Called when the queue is full and this connection's host has exceeded its share. */
   overflown(link: Link): void;
 };
 
-const TURN_MS = 2; // the delay of one connection by the others
-const QUEUED_BYTES_MAX = 16 * 1024 * 1024; // of all links: beyond it, links of hosts with more than their share are ended
-const SHARES_MIN = 8; // so that one host alone never has all
-const MESSAGE_BYTES = 256; // what a message costs beside its bytes
-const LONG_BYTES = 64 * 1024; // an index: it took more than one read to come, and is not queued for the sake of a turn
+const TURN_MS = 2; // Time slice per event loop iteration.
+/** Across all connections. Beyond it, hosts over their share are disconnected. */
+const QUEUED_BYTES_MAX = 16 * 1024 * 1024;
+const SHARES_MIN = 8; // Ensures that a single host never gets the whole queue.
+const MESSAGE_BYTES = 256; // Estimated memory overhead per queued message.
+const LONG_BYTES = 64 * 1024; // Longer messages (indexes) took several reads to arrive, and ignore the time slice.
 
 type Queued = { readonly messages: Buffer[]; last: (() => void) | null };
 
 export function createInbox<Link extends { readonly host: string }>(
   options: InboxOptions<Link>,
 ): Inbox<Link> {
-  /** In the order of their turns. */
+  /** Queued messages by connection, in round-robin order. */
   const queued = new Map<Link, Queued>();
   const hosts = new Map<string, number>();
   let bytes = 0;
@@ -64,12 +68,12 @@ export function createInbox<Link extends { readonly host: string }>(
 
   function takeTurn(): void {
     isPlanned = false;
-    // A link with more messages goes to the end, where this loop finds it again.
+    // A connection with more messages moves to the end of the map, where this loop visits it again.
     for (const [link, own] of queued) {
       if (own.last === null && !options.isReady(link)) continue;
       if (!hasTime()) return plan();
       const message = own.messages.shift();
-      assert(message !== undefined, "a link in the queue has a message");
+      assert(message !== undefined, "a queued connection has at least one message");
       count(link, -costOf(message));
       queued.delete(link);
       queued.set(link, own);

@@ -1,24 +1,25 @@
 /**
- * Masks of WebSocket frames, a word at a time. The build gives it to `ws` in the place of `bufferutil`, whose native
- * part has to be compiled on arm64; the loop of `ws` itself, a byte at a time, takes six times as long.
- *
- * Source: RFC 6455 section 5.3.
+ * Masks WebSocket frames one 32-bit word at a time (RFC 6455, section 5.3). The build substitutes this module for
+ * `bufferutil`, whose native code would have to be compiled on arm64. The byte-by-byte fallback in `ws` takes six times
+ * as long.
  */
+
+/** Bytes per 32-bit word. */
 const WORD = 4;
 
-/** The key as it meets whole words. */
+/** The masking key, rotated to match the word alignment of the buffer. */
 const keyBytes = new Uint8Array(WORD);
 const keyWord = new Int32Array(keyBytes.buffer);
 
-/** Writes `length` masked bytes of `source` to `output`, from `offset` on. */
+/** Writes `length` masked bytes of `source` to `output`, starting at `offset`. */
 export function mask(source: Buffer, key: Buffer, output: Buffer, offset: number, length: number): void {
   source.copy(output, offset, 0, length);
   unmask(output.subarray(offset, offset + length), key);
 }
 
-/** In place; masking twice changes nothing. */
+/** XORs `bytes` with the key in place. Masking and unmasking are the same operation. */
 export function unmask(bytes: Buffer, key: Buffer): void {
-  const head = -bytes.byteOffset & (WORD - 1); // up to where words begin
+  const head = -bytes.byteOffset & (WORD - 1); // Number of bytes before the first word boundary.
   const count = Math.floor((bytes.length - head) / WORD);
   if (count <= 0) return maskBytes(bytes, key, 0, bytes.length);
   maskBytes(bytes, key, 0, head);
@@ -31,7 +32,7 @@ function maskBytes(bytes: Buffer, key: Buffer, from: number, to: number): void {
   for (let at = from; at < to; at++) bytes[at] = (bytes[at] as number) ^ (key[at % WORD] as number);
 }
 
-/** Apart from the rest, so that it is compiled once for all frames, whatever their bytes come in. */
+/** A separate function, so that V8 compiles this loop once for all frames, whatever kind of buffer they arrive in. */
 function maskWords(words: Int32Array, word: number): void {
   for (let at = 0; at < words.length; at++) words[at] = (words[at] as number) ^ word;
 }

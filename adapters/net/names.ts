@@ -1,7 +1,10 @@
 /**
- * Names to addresses. `/etc/hosts` first, as everywhere on the machine; then name servers, asked on sockets, because
- * the system's own resolver holds one of Node's four threads for each question; that one is asked last, a few at a
- * time, for what only it knows (search domains, other sources).
+ * Resolves host names to addresses, trying three sources in order:
+ *
+ * 1. `/etc/hosts`, as every other program on the machine does.
+ * 2. DNS servers, queried directly over sockets.
+ * 3. The system resolver, for names that only it knows (search domains, other name services). Each such lookup occupies
+ *    one of Node's four pool threads, so only a few run at a time.
  */
 import { lookup } from "node:dns/promises";
 import { statSync } from "node:fs";
@@ -12,24 +15,24 @@ import { isOddAddress, isUsablePort, normalHost, normalName, writtenAddress } fr
 import type { Names } from "../port.ts";
 import { createNameServers } from "./resolver.ts";
 
-const ASKED_AT_ONCE_MAX = 32; // sockets
-const SYSTEM_AT_ONCE_MAX = 2; // of four threads: the others verify signatures meanwhile
-const WAITING_MAX = 10_000; // as many as a peer file has lines; what is beyond does not resolve
-const ADDRESSES_MAX = 4_096; // of one name: as many as an answer has room for
-const SERVICE_TARGETS_MAX = 1_024; // servers of one service
+const ASKED_AT_ONCE_MAX = 32; // Limits the number of open sockets.
+const SYSTEM_AT_ONCE_MAX = 2; // Half of Node's thread pool; the rest verifies signatures.
+const WAITING_MAX = 10_000; // The maximum size of `peers.txt`. Further lookups fail.
+const ADDRESSES_MAX = 4_096; // Per name: as many as fit in a DNS response.
+const SERVICE_TARGETS_MAX = 1_024; // Per SRV name.
 const HOSTS_FILE = "/etc/hosts";
 const HOSTS_BYTES_MAX = 1024 * 1024;
 
 export type NamesOptions = {
-  /** For names without a port, when no SRV record has one. */
+  /** The port for names that specify none, unless an SRV record supplies one. */
   readonly port: number;
   readonly hostsFile?: string;
-  /** `IP[:PORT]` of name servers, instead of the system's. */
+  /** DNS servers as `IP[:PORT]`, to use instead of the system's. */
   readonly servers?: readonly string[];
 };
 
 export type SystemNames = Names & {
-  /** Another text when other name servers are asked than before. */
+  /** Returns a string that changes whenever the system's list of DNS servers changes. */
   readonly version: () => string;
 };
 
@@ -48,10 +51,13 @@ export function createNames(options: NamesOptions): SystemNames {
     return [...four, ...six];
   }
 
-  /** Resolves `_service._protocol.domain`. A record with port 0, which RFC 2782 allows, gets the default port. */
+  /**
+   * Resolves the SRV name `_service._protocol.domain`. A record with port 0, which RFC 2782 allows, gets the default
+   * port.
+   */
   async function findService(service: string, defaultPort: number): Promise<readonly Address[]> {
     const records = await asking(() => nameServers.ask((resolver) => resolver.resolveSrv(service)));
-    // A target of "." means that there is no such service (RFC 2782); its name comes as an empty one.
+    // A target of "." means that the service is not available (RFC 2782). Node reports it as an empty name.
     const targets = (records ?? []).filter(({ name }) => name !== "" && name !== "." && !isOddAddress(name));
     const found = await Promise.all(
       targets.slice(0, SERVICE_TARGETS_MAX).map(async ({ name, port }) => {
@@ -66,7 +72,7 @@ export function createNames(options: NamesOptions): SystemNames {
     const listed = hostsNamed(hostsFile, host);
     if (listed.length > 0) return listed;
     const told = await asking(() => ask(host));
-    // The owner of a name's zone could otherwise make us connect to services that listen on this machine alone.
+    // Drop loopback addresses, or the owner of a DNS zone could make us connect to services that listen only locally.
     if (told === null || told.length > 0)
       return (told ?? []).filter((address) => !isLoopback(normalHost(address)));
     return (await asksSystem(() => askSystem(host))) ?? [];
@@ -80,14 +86,15 @@ export function createNames(options: NamesOptions): SystemNames {
         ...new Set(found.slice(0, ADDRESSES_MAX).map((each) => writtenAddress(each, port))),
       ];
       if (isIP(host) !== 0) return done(addresses([host]));
-      if (host === "" || isOddAddress(host)) return done([]); // older servers tell any line of their peers.txt
+      // Older servers pass on even invalid lines of their `peers.txt`.
+      if (host === "" || isOddAddress(host)) return done([]);
       if (host.startsWith("_")) return void findService(host, port).then(done);
       void find(host).then((found) => done(addresses(found)));
     },
   };
 }
 
-/** `HOST`, `HOST:PORT`, an IPv6 address, or one in brackets with or without a port. */
+/** Splits `HOST`, `HOST:PORT`, a bare IPv6 address, or a bracketed one with an optional port. */
 export function splitName(name: string, port: number): { readonly host: string; readonly port: number } {
   const brackets = /^\[([^\]]*)\](?::([0-9]{1,5}))?$/.exec(name);
   const pair = brackets ?? /^([^:]*):([0-9]{1,5})$/.exec(name);
@@ -96,7 +103,9 @@ export function splitName(name: string, port: number): { readonly host: string; 
     : { host: pair[1] ?? "", port: pair[2] === undefined ? port : Number(pair[2]) };
 }
 
-/** Runs so many at once; the rest waits in order, and beyond the bound gets null. */
+/**
+ * Returns a semaphore that runs `atOnce` tasks concurrently and queues the rest. A task gets null if the queue is full.
+ */
 function createGate(atOnce: number): <T>(work: () => Promise<T>) => Promise<T | null> {
   const waiting: (() => void)[] = [];
   let running = 0;
@@ -129,7 +138,10 @@ async function askSystem(host: string): Promise<readonly string[]> {
   }
 }
 
-/** Read each time: it is small, cached by the system, and edited while we run. */
+/**
+ * Looks up a name in the hosts file. The file is read every time, because it is small, cached by Linux and may be
+ * edited.
+ */
 function hostsNamed(file: string, host: string): readonly string[] {
   let text: string;
   try {

@@ -1,30 +1,34 @@
 /**
- * Status pages for any number of clients at once. A long one takes time to make and memory until it is read, so:
+ * Queues requests for status pages, so that any number of clients cannot overload the server. A large page takes CPU
+ * time to render, and holds memory until it has been read.
  *
- *   asked -> waits for its turn -> made, once for all clients that wait for that page -> sent, or cut off
+ *   requested -> queued -> rendered once for all clients that wait for it -> sent, or timed out
  *
- * Between two pages there is a rest as long as the first took to make, and none is made while too much is on its way.
+ * After each page we pause in proportion to its rendering time, and no page is rendered while too many bytes are still
+ * unsent.
  */
 import type { ServerResponse } from "node:http";
 import { jsonLine } from "../printable.ts";
 
-/** Rest between two pages, in times of what the last one took: pages get a third of the time at most. */
+/** The pause after a page, as a multiple of its rendering time. Rendering gets at most a third of the CPU time. */
 const REST_FACTOR = 2;
-/** Of pages that are on their way: then the next one waits. */
+/** Maximum total size of pages that are still being sent. Beyond it, the next page waits. */
 const PAGE_BYTES_MAX = 16 * 1024 * 1024;
-/** So long a reader may take for a page, and longer the longer it is. */
+/** Base timeout for a client to read a page. It is extended in proportion to the page's size. */
 const READ_MS_MAX = 30_000;
-/** Bytes a millisecond of the slowest line: 256 kbit/s. */
+/** The slowest supported link, in bytes per millisecond (256 kbit/s). */
 const READ_RATE_MIN = 32;
 
 export type PageDesk = {
-  /** Answers at once, or when it is this page's turn; never, when the reader is gone by then. */
+  /**
+   * Calls `answer` when the page is rendered, which may be at once. It is not called if the client disconnects first.
+   */
   ask(path: string, reader: ServerResponse, answer: Answer): void;
 };
 type Answer = (page: Page | null | "failed") => void;
 export type Page = { readonly type: string; readonly bytes: Buffer };
 
-/** A page that is not JSON. */
+/** A status page in a format other than JSON. */
 export class TextPage {
   readonly type: string;
   readonly text: string;
@@ -36,7 +40,7 @@ export class TextPage {
 type Asked = { readonly reader: ServerResponse; readonly answer: Answer };
 
 export type PageDeskOptions = {
-  /** A JSON value or a `TextPage` for exactly this target, or null when there is no such page. */
+  /** Returns a JSON value or a `TextPage` for exactly this request target, or null if there is no such page. */
   readonly page: (path: string) => unknown;
   readonly pageFailed: (path: string, error: unknown) => void;
 };
@@ -52,7 +56,7 @@ export function createPageDesk({ page, pageFailed }: PageDeskOptions): PageDesk 
       if (value instanceof TextPage) return { type: value.type, bytes: Buffer.from(value.text) };
       return value === null ? null : { type: "application/json", bytes: Buffer.from(jsonLine(value)) };
     } catch (error) {
-      // A page changes nothing, so a bug in one costs that page and not the server.
+      // Rendering has no side effects, so a bug in it fails only this request instead of crashing the server.
       pageFailed(path, error);
       return "failed";
     }
@@ -78,7 +82,7 @@ export function createPageDesk({ page, pageFailed }: PageDeskOptions): PageDesk 
     turn();
   }
 
-  /** They share the bytes, which count until the last of them has them. */
+  /** Counts a page's bytes as unsent until the last client that shares them has finished or timed out. */
   function follow(bytes: number, asked: readonly Asked[]): void {
     let readers = asked.length;
     unread += bytes;

@@ -1,4 +1,7 @@
-/** One status page of a peer: bounded in time and bytes, and anything but a 200 is no answer. */
+/**
+ * HTTP client that fetches a server's status pages, with limits on time and size. Any status other than 200 counts as a
+ * failure.
+ */
 import { Agent, type ClientRequestArgs, request as ask } from "node:http";
 import type { Duplex } from "node:stream";
 import { BASES_PAGE_BYTES_MAX } from "../../kernel/page.ts";
@@ -12,43 +15,48 @@ import { type Dialler, hearKeys, isToRepeat } from "../trust/dialler.ts";
 import { PROOF_HEADER } from "../trust/proof.ts";
 
 export const PAGE_MS = 2_000;
-/** The same of a long page, of which a good part has come by then. */
+/** Extended timeout for a large page, if at least `SHORT_PAGE_BYTES` have arrived within the normal timeout. */
 const LONG_PAGE_MS = 20_000;
-/** Of all long pages together there is as much as one may have: others wait for the next poll. */
+/** Larger pages share one buffer limit. A page that exceeds it fails, and is fetched again at the next poll. */
 const SHORT_PAGE_BYTES = 1024 * 1024;
 const HEADER_BYTES_MAX = 8 * 1024;
-/** A connection without a question is closed. */
+/** An idle keep-alive connection is closed after this time. */
 const IDLE_MS = 20_000;
-/** Node throws for a path or a host with other characters. */
+/** Node throws if a path or host contains characters outside this range. */
 const PLAIN_TEXT = /^[!-~]+$/;
 
-/** Undefined for a header that is missing or names no time. */
+/** Parses a `Date` header. Returns undefined if it is missing or invalid. */
 function dateOf(text: string | undefined): UnixMs | undefined {
   const time = Date.parse(text ?? "");
   return Number.isNaN(time) ? undefined : (time as UnixMs);
 }
 
 export type PagesOptions = {
-  /** Requests leave from this address, so that servers on one machine are told apart. */
+  /** The source address of requests, which lets peers distinguish several servers on one machine. */
   readonly localHost: string;
-  /** Connections stay for the next page of the same server, which takes half the processor time. */
+  /** Reuses connections for later requests to the same server, which halves the CPU time. */
   readonly keepAlive?: boolean;
-  /** Of a page; by default what a server takes from another. */
+  /** Maximum size of a page. Defaults to the limit that applies between servers. */
   readonly bytesMax?: number;
-  /** How long a short page may take; by default `PAGE_MS`. */
+  /** Timeout for a small page. Defaults to `PAGE_MS`. */
   readonly pageMs?: number;
-  /** Hears before the answer that the time has run out: the server may run, unlike one that refuses the connection. */
+  /**
+   * Called before the result on a timeout. Unlike a server that refuses the connection, this one may still be running.
+   */
   readonly silent?: () => void;
-  /** Opens TLS sessions; without it all is in plain. */
+  /** Opens TLS sessions. If absent, all requests are sent in plaintext. */
   readonly dialler?: Dialler;
-  /** Hears before the answer that a closed server knows the user's key, and does not let it read this page. */
+  /** Called before the result if a closed server knows the user's key but does not allow it to read this page. */
   readonly forbidden?: (address: Address, path: string) => void;
 };
 
-/** To one server: a client signs each, and an agent may ask its user before. */
+/** TLS sessions per server. Each needs a signature, for which an SSH agent may prompt the user. */
 const SESSIONS_MAX = 2;
 
-/** Connections that are TLS sessions, each with its own proof. They always stay for the next page, since their beginning costs most. */
+/**
+ * An HTTP agent whose connections are TLS sessions, each with its own proof. It always uses keep-alive, since
+ * handshakes are costly.
+ */
 class SessionAgent extends Agent {
   readonly #dialler: Dialler;
   readonly #proofs = new WeakMap<Duplex, string>();
@@ -81,7 +89,10 @@ export function createPages(options: PagesOptions): Pages {
   const bytesMax = options.bytesMax ?? BASES_PAGE_BYTES_MAX;
   const plain = keepAlive ? new Agent({ keepAlive, timeout: IDLE_MS, maxFreeSockets: 1 }) : false;
   const secure = dialler === undefined ? null : new SessionAgent(dialler);
-  /** Connections that have carried a request. Node's `reusedSocket` is false for a request that has waited for one of them. */
+  /**
+   * Connections that have carried a request. Node's `reusedSocket` is wrongly false if the request had to wait for the
+   * socket.
+   */
   const used = new WeakSet<Duplex>();
   let buffered = 0;
   const any = options.localHost === "0.0.0.0" || options.localHost === "::";
@@ -139,7 +150,7 @@ export function createPages(options: PagesOptions): Pages {
       response.on("end", () => complete(new Uint8Array(Buffer.concat(parts)), date));
       response.on("error", () => answer(null));
     });
-    // Of the whole exchange; a timeout of the socket would start again with each byte.
+    // This timeout covers the whole exchange. A socket timeout would restart with every byte received.
     const late = (): void => {
       if (!answered) options.silent?.();
       info = { timedOut: true };
@@ -152,7 +163,7 @@ export function createPages(options: PagesOptions): Pages {
       });
       request.end();
     };
-    // The server may close a connection that stays for the next page just when that is asked for.
+    // Retry if a reused connection fails, because the server may close it just as we send the next request.
     let isKept = false;
     request.once("socket", (socket) => {
       isKept = used.has(socket);

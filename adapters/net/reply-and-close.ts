@@ -1,7 +1,7 @@
-/** The end of a connection that gets an answer first. */
+/** Sends a final response on a connection and closes it. */
 import type { Duplex } from "node:stream";
 
-const LINGER_MS = 1_000; // for the answer to arrive; a client that does not end then would hold the connection for ever
+const LINGER_MS = 1_000; // Time for the response to arrive. Without it, a client could keep the socket open for ever.
 
 export function endWith(socket: Duplex, answer: string): void {
   const cut = setTimeout(() => socket.destroy(), LINGER_MS);

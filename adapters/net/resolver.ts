@@ -1,25 +1,25 @@
 /**
- * Questions to name servers. Their addresses are read when a resolver of Node is made, and never again: so there is a new
- * one when the system's list has changed, and after a question without an answer.
+ * Sends DNS queries. A Node resolver reads the list of DNS servers only when it is created, so we create a new one
+ * whenever `/etc/resolv.conf` changes, and after any query that gets no response.
  */
 import { Resolver } from "node:dns/promises";
 import { statSync } from "node:fs";
 import { osErrorName } from "../os-error.ts";
 
-const SERVER_MS = 2_000; // a question to one name server
+const SERVER_MS = 2_000; // Timeout of one query to one DNS server.
 const SERVER_TRIES = 2;
 const SERVERS_FILE = "/etc/resolv.conf";
-/** Answers of name servers: all else means that none was reached. */
+/** Error codes that come from a DNS server's response. Any other error means that no server was reached. */
 const ANSWERS: ReadonlySet<unknown> = new Set(["ENOTFOUND", "ENODATA"]);
 
 export type NameServers = {
-  /** What the question brings, or nothing. */
+  /** Runs a query and returns its records, or an empty list if it fails. */
   ask<T>(question: (resolver: Resolver) => Promise<readonly T[]>): Promise<readonly T[]>;
-  /** Another text when the system's list is another one. */
+  /** Returns a string that changes whenever the system's list of DNS servers changes. */
   version(): string;
 };
 
-/** @param others  `IP[:PORT]` of name servers, instead of those of the system's list */
+/** Creates the client. `others` returns DNS servers as `IP[:PORT]`, to use instead of the system's. */
 export function createNameServers(others?: () => readonly string[], file = SERVERS_FILE): NameServers {
   let resolver: Resolver | null = null;
   let made = "";

@@ -1,4 +1,7 @@
-/** Seals and opens datagrams on their way between the UDP port and the machine, with the keys that the server has just then. */
+/**
+ * Encrypts (seals) and decrypts (opens) datagrams between the UDP socket and the kernel, using the server's current
+ * cluster keys.
+ */
 import type { Event } from "../../kernel/event.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { BoundedMap } from "../bounded-map.ts";
@@ -7,12 +10,12 @@ import type { Datagrams } from "../port.ts";
 import type { Keyring } from "../trust/keyring.ts";
 import { createSealer, isSealed } from "../trust/seal.ts";
 
-/** Between two reports of datagrams from one address that no key opens. */
+/** Minimum interval between two reports of undecryptable datagrams from the same address. */
 const REPORT_MS = 1_000;
 const ADDRESSES_MAX = 10_000;
 
 export type SealedDatagrams = Datagrams & {
-  /** The event that a datagram is for the machine, or null. */
+  /** Converts a received datagram to a kernel event. Returns null if there is nothing to report. */
   heard(from: Address, bytes: Uint8Array): Event | null;
 };
 
@@ -24,7 +27,7 @@ export function createSealedDatagrams(keyring: Keyring, port: Datagrams): Sealed
   function unopened(from: Address): Event | null {
     const now = performance.now();
     if (now - (reported.get(from) ?? -Infinity) < REPORT_MS) return null;
-    reported.delete(from); // so that the one with the oldest report is forgotten first
+    reported.delete(from); // Reinserting makes the map evict the oldest report first.
     reported.set(from, now);
     return { kind: "datagram_unopened", from };
   }
@@ -38,7 +41,8 @@ export function createSealedDatagrams(keyring: Keyring, port: Datagrams): Sealed
     },
     send(to, bytes, sealed = false) {
       if (!sealed) port.send(to, bytes);
-      else if (keys().length > 0) port.send(to, sealer.seal(bytes)); // else the keys were removed a moment ago
+      // If the keys have just been removed, drop the datagram.
+      else if (keys().length > 0) port.send(to, sealer.seal(bytes));
     },
   };
 }

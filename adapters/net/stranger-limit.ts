@@ -1,6 +1,7 @@
 /**
- * A measure for datagrams of strangers. They are refused, but each that is read costs ten microseconds: a flood would take
- * half a core. What comes beyond the measure is dropped by the system until the second is over, and peers are heard.
+ * Rate-limits datagrams from unlisted hosts. We reject them anyway, but reading each one costs ten microseconds, so a
+ * flood would use half a core. Once the limit is reached, a socket filter makes Linux drop them for the rest of the
+ * second, while datagrams from peers still arrive.
  */
 import type { Socket } from "node:dgram";
 import type { Address } from "../../kernel/ids.ts";
@@ -8,16 +9,16 @@ import { filterOf } from "./datagram-filter.ts";
 import { descriptorOf } from "./descriptor.ts";
 import { attachFilter, detachFilter, ErrnoError } from "../disk/libc.ts";
 
-const STRANGERS_MAX = 2_000; // datagrams a window: a large cluster that we do not list, and that lists us, says less
+const STRANGERS_MAX = 2_000; // Per window. Even a large cluster that lists us by mistake sends fewer.
 const WINDOW_MS = 1_000;
 
 export type StrangerLimit = {
-  /** A datagram was read. */
+  /** Counts a received datagram. */
   heard(from: Address): void;
   close(): void;
 };
 
-/** @param peers  addresses that are not limited */
+/** Starts rate-limiting `socket`. `peers` returns the addresses that are exempt. */
 export function limitStrangers(socket: Socket, peers: () => ReadonlySet<Address>): StrangerLimit {
   let count = 0;
   let isFiltered = false;
@@ -35,7 +36,7 @@ export function limitStrangers(socket: Socket, peers: () => ReadonlySet<Address>
     count = 0;
     const fd = descriptorOf(socket);
     if (isFiltered && fd !== null) isFiltered = !isDone(() => detachFilter(fd));
-    if (isFiltered) wait(); // no stranger would be heard that begins the next window
+    if (isFiltered) wait(); // Retry on a timer, since no unlisted datagram can start the next window.
   }
 
   return {
@@ -49,7 +50,7 @@ export function limitStrangers(socket: Socket, peers: () => ReadonlySet<Address>
   };
 }
 
-/** The system may have no room for the filter: then all datagrams are read, as before. */
+/** Returns false if the system call fails, for example with ENOMEM. Without a filter, we simply read all datagrams. */
 function isDone(call: () => void): boolean {
   try {
     call();

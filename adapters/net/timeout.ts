@@ -6,12 +6,12 @@
  */
 
 const STEP_MS = 250;
-/** A step that fires this much too late is repeated. */
+/** A step whose timer fires more than this late does not count towards the timeout. */
 const LATE_MS = 100;
-/** Bounds the timeout in a process that is always late. */
+/** Ensures that the timeout still expires in a process whose timers are always late. */
 const REPEATS_MAX = 8;
 
-/** Returns a function that cancels the timeout. */
+/** Calls `expired` after `ms` of running time. Returns a function that cancels the timeout. */
 export function startTimeout(ms: number, expired: () => void): () => void {
   let remainingMs = ms;
   let repeats = 0;

@@ -1,4 +1,7 @@
-/** Datagrams over UDP, sent from the port that we listen on: peers answer by TCP to where a datagram came from. */
+/**
+ * The UDP socket for gossip. Datagrams are sent from the listening port, because peers connect back over TCP to a
+ * datagram's source address.
+ */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -10,31 +13,31 @@ import type { Datagrams } from "../port.ts";
 import { limitStrangers } from "./stranger-limit.ts";
 
 /**
- * Asked for: a burst of a few thousand packets while a step runs. The system gives no more than `net.core.rmem_max`, mostly
- * 208 KiB, which are some two hundred.
+ * The requested receive buffer, sized for a burst of a few thousand packets during one kernel step. Linux caps it at
+ * `net.core.rmem_max`, usually 208 KiB or about two hundred packets.
  */
 const RECEIVE_BUFFER_BYTES = 4 * 1024 * 1024;
 const ALONE_FILE = "/proc/sys/net/ipv6/bindv6only";
 
 export type UdpPort = Datagrams & {
   readonly address: Address;
-  /** Datagrams that the system refused to send; gossip repeats itself, so they are counted and not retried. */
+  /** Returns the number of datagrams that could not be sent. They are not retried, because gossip repeats itself. */
   refusedCount(): number;
   close(): Promise<void>;
 };
 
 export type UdpOptions = {
   readonly host: string;
-  /** 0 for any free port. */
+  /** Use 0 to pick any free port. */
   readonly port: number;
   readonly receive: (from: Address, bytes: Uint8Array) => void;
-  /** Addresses that are heard also during a flood of datagrams from others; without it all are. */
+  /** Returns the addresses that are exempt from rate limiting. If absent, nothing is rate-limited. */
   readonly peers?: (() => ReadonlySet<Address>) | undefined;
-  /** Whether a socket of IPv6 hears no IPv4; without it as the system has it. */
+  /** True if IPv6 sockets do not receive IPv4. Defaults to the system's `bindv6only` setting. */
   readonly isVersion6Alone?: boolean;
 };
 
-/** Binds, or rejects with the system's error (EADDRINUSE, EACCES, ...). `::` is IPv4, too, as it is for TCP. */
+/** Binds, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). As with TCP, `::` includes IPv4. */
 export async function openUdp(options: UdpOptions): Promise<UdpPort> {
   if (options.host !== "::" || !(options.isVersion6Alone ?? isVersion6Alone())) return openSocket(options);
   const six = await openSocket(options);
@@ -79,14 +82,14 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
   const bound = once(socket, "listening");
   socket.bind({ address: options.host, port: options.port, exclusive: true });
   await bound;
-  // From here on an error belongs to one datagram (an unreachable network, say) and not to the socket.
+  // After binding, an error concerns a single datagram (such as an unreachable network), not the socket.
   socket.on("error", () => {
     refused += 1;
   });
   try {
     socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
   } catch {
-    // The default size loses more datagrams in a burst, and gossip repeats them.
+    // The default buffer loses more datagrams in a burst, but gossip resends them.
   }
   const own = socket.address();
   return {
@@ -94,14 +97,14 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
     refusedCount: () => refused,
     send(to, bytes) {
       const { host, port } = splitAddress(to);
-      // A socket of IPv6 that listens everywhere reaches IPv4 under a name of its own.
+      // A dual-stack IPv6 socket reaches IPv4 hosts through their IPv4-mapped addresses.
       const target = isVersion6 && isIPv4(host) ? `::ffff:${host}` : host;
       try {
         socket.send(bytes, port, target, (error) => {
           if (error !== null) refused += 1;
         });
       } catch {
-        refused += 1; // Node throws for a port such as 0, which can also be the source port of a datagram
+        refused += 1; // Node throws for port 0, which a received datagram may have as its source.
       }
     },
     close() {

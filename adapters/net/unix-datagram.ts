@@ -1,4 +1,4 @@
-/** Sends datagrams to a socket that has a path, for which Node has no function. */
+/** Sends datagrams to a Unix domain socket through libc, because Node has no API for this. */
 import koffi from "koffi";
 import { closeQuietly } from "../os-error.ts";
 
@@ -6,7 +6,7 @@ const AF_UNIX = 1;
 const SOCK_DGRAM_CLOEXEC = 0o2000002;
 const MSG_DONTWAIT = 0x40;
 const MSG_NOSIGNAL = 0x4000;
-const PATH_BYTES_MAX = 107; // of sockaddr_un, which has a NUL behind it
+const PATH_BYTES_MAX = 107; // The size of `sun_path`, less its terminating NUL.
 
 const libc = koffi.load("libc.so.6");
 const socketC = libc.func("int socket(int domain, int type, int protocol)");
@@ -15,9 +15,9 @@ const sendtoC = libc.func(
 );
 
 /**
- * Whether the system has taken the datagram. Never waits.
+ * Sends one datagram without blocking. Returns true if the operating system accepted it.
  *
- * @param path  of the socket; with `@` in front the name of one without a file
+ * @param path  the socket's path, or `@` followed by the name of an abstract socket
  */
 export function sendToPath(path: string, text: string): boolean {
   const address = addressOf(path);
@@ -30,7 +30,7 @@ export function sendToPath(path: string, text: string): boolean {
   return sent === data.length;
 }
 
-/** `struct sockaddr_un`: unix(7). */
+/** Builds a `struct sockaddr_un` (see unix(7)). Returns null if the path is invalid. */
 export function addressOf(path: string): Buffer | null {
   const name = Buffer.from(path.replace(/^@/, "\0"));
   if (!/^[/@]./.test(path) || name.length > PATH_BYTES_MAX) return null;

@@ -1,7 +1,9 @@
 /**
- * Links over WebSocket: one unfragmented binary frame a message, no sub-protocol, no extension, as 0.6.12 speaks it.
- * Liveness and back-pressure are mechanism and stand here: pings that keep a 0.6.12 peer awake, an end for silent
- * connections, and no reading from a socket whose answers pile up.
+ * WebSocket transport, compatible with 0.6.12: each message is one unfragmented binary frame, with no subprotocol and
+ * no extensions.
+ *
+ * Liveness and backpressure are transport concerns, so they are handled here and not in the kernel. We send the pings
+ * that a 0.6.12 peer expects, close silent connections, and stop reading from a socket whose responses are piling up.
  */
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
@@ -28,26 +30,28 @@ import type { Links } from "../port.ts";
 import { isUnanswered } from "../trust/connect-tls.ts";
 import { type Dialler, hearKeys, isToRepeat, type Session } from "../trust/dialler.ts";
 
-const YOUNG_MS = 1_000; // a busy client may take this long to note a new connection
-const PING_MS = 1_000; // 0.6.12 drops a connection after 5 s without a byte
-const SILENCE_MS = 5_000; // and so do we
-const HANDSHAKE_MS = 3_000; // two retransmissions of a lost SYN
-const SEND_QUEUE_BYTES = 512 * 1024; // above it we stop reading what asks for more
-const SEND_QUEUE_FRAMES = 64; // a short frame costs more memory than its bytes
-const HEAD_BYTES = 1_024; // of an answer and its frame, before the blocks
-const CONNECTIONS_MAX = 1_000; // the original's cap on sockets
-const SHARES = 8; // so many addresses have to join to keep others out
-const SHARE_MIN = 32; // of a small bound, an address may have all
-const CONTROL_HEAD_BYTES = 6; // of a masked ping or pong
-const UNENDED_BYTES = 64 * 1024; // of a message that has not ended: two blocks
-const UNENDED_BYTES_MAX = 16 * 1024 * 1024; // of all links beyond that
-const INDEX_BYTES_MAX = 160 * 1024 * 1024; // of those that were asked for one: one of the largest messages, and a half
-const INDEX_MS = 90_000; // then no download waits for it any more
+const YOUNG_MS = 1_000; // A busy 0.6.12 client may need this long to register a new connection.
+const PING_MS = 1_000; // Version 0.6.12 drops a connection after 5 s of silence.
+const SILENCE_MS = 5_000; // We drop silent connections after the same time as 0.6.12.
+const HANDSHAKE_MS = 3_000; // Allows for two retransmissions of a lost SYN.
+const SEND_QUEUE_BYTES = 512 * 1024; // With more queued than this, we stop reading new requests.
+const SEND_QUEUE_FRAMES = 64; // A separate limit, because each frame has a memory overhead.
+const HEAD_BYTES = 1_024; // Upper bound on the headers that precede the blocks in a response.
+const CONNECTIONS_MAX = 1_000; // The same connection limit as in 0.6.12.
+const SHARES = 8; // It takes this many addresses to use up all connection slots.
+const SHARE_MIN = 32; // The per-address limit never drops below this.
+const CONTROL_HEAD_BYTES = 6; // Header size of a masked ping or pong frame.
+const UNENDED_BYTES = 64 * 1024; // Partial-message allowance per connection: two blocks.
+const UNENDED_BYTES_MAX = 16 * 1024 * 1024; // Shared limit for partial messages beyond that allowance.
+const INDEX_BYTES_MAX = 160 * 1024 * 1024; // Shared limit when an index is expected: 1.5 times the largest message.
+const INDEX_MS = 90_000; // After this time, no download still waits for a requested index.
 
 export type LinkEvents = {
   /**
-   * @param offer  the features that the other side speaks, as its header says them
-   * @param proof  what the other side has proved within its TLS session; null: nothing
+   * Called when a connection is established.
+   *
+   * @param offer  the protocol features that the remote side listed in its header
+   * @param proof  the remote side's authentication within its TLS session, or null if it has none
    */
   readonly open: (
     conn: ConnId,
@@ -56,7 +60,7 @@ export type LinkEvents = {
     offer: string | undefined,
     proof: Proof | null,
   ) => void;
-  /** A long message goes on coming. */
+  /** Called periodically while a large message is still being received. */
   readonly arriving?: (conn: ConnId) => void;
   readonly frame: (conn: ConnId, bytes: Uint8Array) => void;
   readonly closed: (conn: ConnId, why: CloseReason) => void;
@@ -64,9 +68,10 @@ export type LinkEvents = {
 
 export type WebSocketLinks = Links & {
   /**
-   * Takes an HTTP upgrade of the target `/`; answers everything that is not a WebSocket of ours by a status.
-   * @param heard  called when the other end has said something
-   * @param proof  of the other end, checked
+   * Accepts an HTTP upgrade of the path `/`. Any request that is not one of our WebSockets gets an HTTP error.
+   *
+   * @param heard  called when the remote side sends its first message
+   * @param proof  the remote side's authentication, already verified
    */
   upgrade(
     request: IncomingMessage,
@@ -75,50 +80,55 @@ export type WebSocketLinks = Links & {
     heard: () => void,
     proof?: Proof | null,
   ): void;
-  /** So long from now on accepted links should stay: a client of 0.6.12 crashes when its connection ends right after the handshake. */
+  /**
+   * Returns how long to wait before closing connections. A 0.6.12 client crashes if it is disconnected right after the
+   * handshake.
+   */
   youngMs(): number;
   closeAll(): void;
   count(): number;
 };
 
 export type LinkOptions = {
-  /** Outgoing connections leave from this address, so that servers on one machine are told apart. */
+  /** The source address of outgoing connections, which lets peers distinguish several servers on one machine. */
   readonly localHost: string;
-  /** Accepted ones. */
+  /** Maximum number of incoming connections. */
   readonly connectionsMax?: number;
-  /** Whether an IP address is one of the peer list. */
+  /** Returns true if an IP address is in the peer list. */
   readonly isPeer?: (address: string) => boolean;
-  /** What the machine behind the links speaks beyond the protocol of 0.6.12. */
+  /** The protocol extensions that this side supports beyond 0.6.12. */
   readonly features: Features;
-  /** Opens TLS sessions; without it all is in plain. */
+  /** Opens TLS sessions. If absent, all connections are in plaintext. */
   readonly dialler?: Dialler;
-  /** Of the answer to a program that has proved this. */
+  /** Returns extra headers for the upgrade response to a client with this proof. */
   readonly headersFor?: (proof: Proof | null) => Readonly<Record<string, string>>;
   readonly events: LinkEvents;
 };
 
 type Link = {
   readonly socket: WebSocket;
-  /** Below the framing, once there is one: what one turn of the event loop sends goes out in one call. */
+  /** The stream under the WebSocket, once connected. We cork it so that each event loop iteration makes one write. */
   wire: Duplex | null;
-  /** The socket of the system, which is the same unless there is a TLS session. */
+  /** The TCP socket. It is the same object as `wire` unless TLS is in use. */
   raw: Socket | null;
   corked: boolean;
-  /** Frames that were given to it and have not gone out. */
+  /** Number of frames that are queued for sending. */
   unsent: number;
-  /** Their bytes that do not count for the send queue. */
+  /** Queued bytes that do not count towards the send queue limit (see `uncountedOf`). */
   uncounted: number;
   readonly conn: ConnId;
-  /** The network at the other end: one machine may have all its addresses. */
+  /** The remote host. Incoming IPv6 addresses are grouped by /64 prefix, since one machine may own the whole prefix. */
   readonly host: string;
   heardAt: number;
-  /** Bytes that had gone out at the last beat. */
+  /** Total bytes sent as of the last ping interval. */
   taken: number;
-  /** Bytes that came since the last message, less what pings were. */
+  /** Bytes received of the current, incomplete message, not counting pings and pongs. */
   unended: number;
-  /** The bound that they are counted for. */
+  /** The shared memory budget that this connection's partial message is charged to. */
   share: Share;
-  /** Until then a long message may come: what a server that we have dialled says is an answer anyway. */
+  /**
+   * A large message is expected until this time. Infinite for outgoing connections, on which messages are responses.
+   */
   longUntil: number;
   why: CloseReason;
 };
@@ -153,7 +163,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     isPeer: options.isPeer,
   });
   let accepted = 0;
-  /** The last one from a program that offers no feature, as 0.6.12. */
+  /** When we last accepted a connection from a client that offers no features, as 0.6.12 does. */
   let plainAt = Number.NEGATIVE_INFINITY;
 
   const beat = setInterval(() => {
@@ -161,9 +171,11 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     for (const link of links.values()) {
       if (link.socket.readyState !== WebSocket.OPEN) continue;
       if (link.unended > UNENDED_BYTES && now - link.heardAt < PING_MS) events.arriving?.(link.conn);
-      if (inbox.has(link) && isReady(link)) link.heardAt = now; // this server is late, not the peer
+      // The delay is ours, so the peer does not count as silent.
+      if (inbox.has(link) && isReady(link)) link.heardAt = now;
       const taken = link.raw === null ? 0 : takenOf(link.raw);
-      if (link.socket.isPaused && taken > link.taken) link.heardAt = now; // the peer reads, and this server does not
+      // We have paused reading, but the peer is reading and so is alive.
+      if (link.socket.isPaused && taken > link.taken) link.heardAt = now;
       link.taken = taken;
       if (now - link.heardAt > SILENCE_MS) {
         end(link, "silent");
@@ -174,17 +186,17 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   }, PING_MS);
   beat.unref();
 
-  /** Its send queue is at most this part of the longest. */
+  /** Returns true if the connection's send queue is within the given fraction of its limits. */
   function isShort({ socket, unsent, uncounted }: Link, part: number): boolean {
     return socket.bufferedAmount - uncounted <= SEND_QUEUE_BYTES * part && unsent <= SEND_QUEUE_FRAMES * part;
   }
 
-  /** Whether an answer has room: a link that was paused because answers piled up has to read half of them first. */
+  /** Returns true if a response may be queued. A paused connection must first drain to half the limit. */
   function isReady(link: Link): boolean {
     return isShort(link, link.socket.isPaused ? 1 / 2 : 1);
   }
 
-  /** Answers that pile up would take more room than the questions that wait for them. */
+  /** Queues requests under backpressure, because they take less memory than their responses would. */
   const inbox = createInbox<Link>({
     look: ({ conn }, message) => events.frame(conn, plainBytes(message)),
     isReady,
@@ -196,13 +208,16 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     if (socket.isPaused && !inbox.has(link) && isReady(link)) socket.resume();
   }
 
-  /** Ends a link at once, and what it has said is not looked at any more. A socket that is paused would never tell its end. */
+  /**
+   * Closes a connection at once and drops its queued messages. A paused socket is resumed, or it would never emit
+   * `close`.
+   */
   function end(link: Link, why: CloseReason): void {
     link.why = why;
     inbox.drop(link);
     const { socket, raw } = link;
     if (socket.isPaused) socket.resume();
-    // Unread answers would stay in the system's memory for minutes after an ordinary end.
+    // Send a TCP reset. After a normal close, unread responses would stay in kernel memory for minutes.
     if (socket.bufferedAmount > 0) raw?.resetAndDestroy();
     socket.terminate();
   }
@@ -223,7 +238,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     corked = [];
   }
 
-  // Beyond the allowance of each link. Strangers that send a long message without a request get little.
+  // Budgets for partial messages beyond the per-connection allowance. Unsolicited messages get the small one.
   const short: Share = { bytes: 0, bytesMax: UNENDED_BYTES_MAX };
   const long: Share = { bytes: 0, bytesMax: INDEX_BYTES_MAX };
   function countUnended(link: Link, bytes: number): void {
@@ -234,17 +249,20 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     link.share.bytes += beyond();
   }
 
-  /** Bytes of any kind are a sign of life: a large message may take longer than the silence that is allowed. */
+  /**
+   * Watches the raw stream. Any byte counts as a sign of life, because a large message may take longer than the silence
+   * timeout.
+   */
   function listen(link: Link, wire: Duplex): void {
     link.wire = wire;
     link.raw = rawOf(wire);
     if (wire instanceof TLSSocket) gatherRecords(wire);
-    // Before the framing sees them, so that a message which they end takes them off again.
+    // Count the bytes before `ws` parses them, so that a message which they complete resets the counter.
     wire.prependListener("data", (bytes: Buffer) => {
       link.heardAt = performance.now();
       countUnended(link, link.unended + bytes.length);
       if (link.share.bytes <= link.share.bytesMax) return;
-      countUnended(link, 0); // at once: its end is told later, and no other link is to be ended for it
+      countUnended(link, 0); // Release the budget now: `close` comes later, and others must not be dropped meanwhile.
       end(link, "broken");
     });
   }
@@ -278,7 +296,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     socket.on("pong", control);
     socket.on("message", (data, isBinary) => {
       countUnended(link, 0);
-      // A text frame is no message of ours; 0.6.12 ignores it too.
+      // Our protocol has no text frames. Ignore them, as 0.6.12 does.
       if (!isBinary || !Buffer.isBuffer(data)) return;
       inbox.put(link, data);
       if (inbox.has(link)) socket.pause();
@@ -289,7 +307,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     });
     socket.on("close", () => {
       countUnended(link, 0);
-      if (links.get(conn) !== link) return; // dialled again, with TLS
+      if (links.get(conn) !== link) return; // This socket has been replaced by a retry over TLS.
       links.delete(conn);
       inbox.finish(link, () => events.closed(conn, link.why));
     });
@@ -313,7 +331,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       return;
     }
     const link = take({ conn, host: splitAddress(address).host }, socket, "refused", Infinity);
-    // Of the whole handshake: the library's own timeout begins again with each byte.
+    // This timeout covers the whole handshake. The timeout of `ws` would restart with every byte received.
     const begin = (): void => {
       if (socket.readyState === WebSocket.CONNECTING)
         deadline = setTimeout(() => end(link, "silent"), HANDSHAKE_MS);
@@ -364,7 +382,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     close(conn) {
       const link = links.get(conn);
       if (link === undefined) return;
-      end(link, "asked"); // 0.6.12 does not echo a close frame, so there is no handshake to wait for
+      end(link, "asked"); // Skip the closing handshake, because 0.6.12 never echoes a close frame.
     },
     upgrade(request, socket, head, heard, proof = null) {
       if (socket.destroyed) return;
@@ -403,8 +421,9 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
 }
 
 /**
- * A long answer counts as a little less than a usual one, so the next requests are read while two are on their way: else the line would
- * be idle after each. The kernel's credit bounds their memory.
+ * Returns the bytes of a large response that are exempt from the send queue limit. It then counts as slightly less than
+ * a normal response, so we keep reading requests while two are in flight; otherwise the link would sit idle after each.
+ * The kernel's flow control limits their memory.
  */
 function uncountedOf(bytes: number): number {
   const isLongAnswer =
@@ -413,8 +432,9 @@ function uncountedOf(bytes: number): number {
 }
 
 /**
- * Answers pings. Those that have waited behind a long frame come all at once, and the library would end the connection at
- * the 61st. So one pong is on its way at a time, and the next is for the latest ping, which RFC 6455 allows in section 5.5.3.
+ * Returns a ping handler that keeps at most one pong in flight, and then answers only the latest ping (RFC 6455,
+ * section 5.5.3). Pings that were queued behind a large frame arrive in a burst, and `ws` would close the connection at
+ * the 61st.
  */
 function createPonger(socket: WebSocket): (data: Buffer) => void {
   let sending = false;

@@ -1,7 +1,9 @@
 /**
- * The log of changes in a file of the database, a change a line. New ones are appended every few seconds and at the end, so that a
- * crash costs the last seconds; a file of twice the changes that count is written anew. A disk that does not take it is no trouble
- * of the server: the log in memory goes on.
+ * Persists the change log in the database, one JSON line per change. New changes are appended every few seconds and at
+ * shutdown, so a crash loses only the last few seconds. The file is compacted when it holds twice as many changes as we
+ * retain.
+ *
+ * Write errors are ignored: the log is not essential, and it stays available in memory.
  */
 import { appendOwn, readOwn, replaceOwn } from "../disk/database-file.ts";
 import { type Change, CHANGES_MAX, createChangeLog, type ChangeLog, parseChange } from "./change-log.ts";
@@ -10,7 +12,7 @@ const NAME = "changes.jsonl";
 const SAVE_MS = 10_000;
 
 export type SavedChangeLog = ChangeLog & {
-  /** Writes what is new. */
+  /** Writes the changes that have not been saved yet. */
   save(): Promise<void>;
 };
 
@@ -37,7 +39,7 @@ export function openChangeLog(db: string, wall: () => number): SavedChangeLog {
     saved = last;
   }
 
-  /** One after the other: a disk may take long. What it has not taken is still in memory, and the next time tries it again. */
+  /** Saves run one at a time, since a disk may be slow. After a failure, the next save retries the same changes. */
   function save(): Promise<void> {
     waiting += 1;
     saving = saving
@@ -53,7 +55,7 @@ export function openChangeLog(db: string, wall: () => number): SavedChangeLog {
   return { ...changeLog, save };
 }
 
-/** Begins with an end of line: what a crash has torn costs one change. */
+/** Starts each entry with a newline, so that a line torn by a crash does not corrupt the next entry. */
 function linesOf(changes: readonly Change[]): string {
   return changes.map((change) => `\n${JSON.stringify(change)}`).join("");
 }
@@ -63,6 +65,6 @@ function readChanges(db: string): readonly Change[] {
     const lines = readOwn(db, NAME).split("\n");
     return lines.map(parseChange).filter((change) => change !== null);
   } catch {
-    return []; // none yet
+    return []; // The file does not exist yet.
   }
 }

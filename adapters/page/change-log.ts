@@ -1,6 +1,6 @@
 /**
- * Changes on this server, with their times and keys: the last 10,000, read from the events that the kernel logs. The
- * protocol decides nothing by them, so they are no part of the kernel's state, nor of the recordings of it.
+ * The last 10,000 changes on this server, with their times and signing keys, derived from the kernel's trace events. No
+ * protocol decision depends on them, so they are not part of the kernel's state or of its recordings.
  *
  *   an upload or a peer brings a version -> its download ends -> `stored`
  *                                                        `-> `given_up`
@@ -13,40 +13,42 @@ import type { Tracer } from "../port.ts";
 export const CHANGES_MAX = 10_000;
 
 export type Change = {
-  /** Counts up by one; a restart goes on where it was. */
+  /** Sequence number, which increases by one and continues across restarts. */
   readonly number: number;
-  /** When it happened here, milliseconds since 1970. */
+  /** When the change happened on this server, in milliseconds since the Unix epoch. */
   readonly at: number;
   readonly path: string;
   readonly what: "stored" | "removed" | "given_up";
   readonly image: string;
-  /** When it was signed, milliseconds since 1970. */
+  /** When the version was signed, in milliseconds since the Unix epoch. */
   readonly signed?: number;
-  /** The key that has signed the upload: as `ssh-keygen -l` prints it, and the comment in its file. */
+  /** Fingerprint of the signing key, as `ssh-keygen -l` prints it. `key_comment` is the comment in its key file. */
   readonly key?: string;
   readonly key_comment?: string;
-  /** The address that brought the version: a client's or a server's. */
+  /** Address of the client that uploaded the version. If it came from another server, `peer` is set instead. */
   readonly client?: string;
   readonly peer?: string;
   /** For a stored version: the bytes that were downloaded, and the bytes in files that were hard-linked from other versions. */
   readonly fetched_bytes?: number;
   readonly linked_bytes?: number;
-  /** Of a download that was given up. */
+  /** For `given_up`, the reason code with which the download was aborted. */
   readonly reason?: string;
 };
 
 export type ChangeLog = Tracer & {
-  /** Those with a greater number, oldest first. */
+  /** Returns the changes with a greater sequence number, oldest first. */
   after(number: number): readonly Change[];
-  /** The number of the last one; 0 before the first. */
+  /** Returns the latest sequence number, or 0 if the log is empty. */
   last(): number;
 };
 
 type Arrival = { readonly image: string } & Pick<Change, "key" | "key_comment" | "client" | "peer">;
 
 /**
- * @param before  changes of earlier runs, oldest first
- * @param wall  milliseconds since 1970
+ * Creates the change log.
+ *
+ * @param before  changes saved before the last restart, oldest first
+ * @param wall  returns milliseconds since the Unix epoch
  */
 export function createChangeLog(
   before: readonly Change[],
@@ -55,7 +57,7 @@ export function createChangeLog(
 ): ChangeLog {
   let changes = before.slice(-most);
   let last = changes.at(-1)?.number ?? 0;
-  /** By path. */
+  /** The origin of each version that is still being downloaded, by path. */
   const arrivals = new BoundedMap<Arrival>(most);
 
   function add(
@@ -68,7 +70,7 @@ export function createChangeLog(
     const { image, timestamp } = fields;
     const signed = typeof timestamp === "number" ? { signed: timestamp } : {};
     changes.push({ number: last, at: wall(), path, what, image: String(image), ...signed, ...more });
-    // One copy for many changes.
+    // Trim only at twice the limit, to amortise the cost of the copy.
     if (changes.length >= 2 * most) changes = changes.slice(-most);
   }
 
@@ -84,7 +86,7 @@ export function createChangeLog(
       switch (mark) {
         case "upload_accepted":
         case "upload_learnt":
-          arrivals.delete(String(fields["path"])); // the newest is forgotten last
+          arrivals.delete(String(fields["path"])); // Reinserting makes the map evict the oldest entry first.
           return arrivals.set(String(fields["path"]), arrivedWith(fields));
         case "download_done":
           return add("stored", fields, {
@@ -120,7 +122,7 @@ function arrivedWith(fields: TraceFields): Arrival {
   };
 }
 
-/** A line of a file of changes; null of one that is torn or none. */
+/** Parses one line of the change log file. Returns null if the line is torn or invalid. */
 export function parseChange(line: string): Change | null {
   try {
     const change = JSON.parse(line) as Partial<Change> | null;

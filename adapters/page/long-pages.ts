@@ -1,18 +1,19 @@
 /**
- * Paths and changes of other servers, for directories that this server is not configured for. A browser that asks gets what has
- * come, or is told to ask again. Only these two pages are asked for, only at listed servers, and few of them are cached.
+ * Fetches and caches the path lists and change logs of other servers, for base directories that this server does not
+ * have. A browser gets the cached page, or a response that asks it to retry. Only these two pages are fetched, only
+ * from listed peers, and only a few are cached.
  */
 import type { Address } from "../../kernel/ids.ts";
 import type { Pages } from "../port.ts";
 
 export const LONG_PAGE_BYTES_MAX = 8 * 1024 * 1024;
 const CACHED_MAX = 4;
-/** Answers are the same for all browsers so long. */
+/** All browsers share a cached page for this long before it is fetched again. */
 const FRESH_MS = 5_000;
 const CACHED_MS = 30_000;
 
 export type LongPages = {
-  /** The page as a value; `{ later: true }` until it is there, and null where there is none. */
+  /** Returns the parsed page, `{ later: true }` while it is being fetched, or null if it is unavailable. */
   get(address: string, target: string): unknown;
 };
 
@@ -45,7 +46,8 @@ export function createLongPages(options: {
       if (page?.isAsked === true) return later;
       if (page !== undefined && options.mono() - page.at < FRESH_MS)
         return page.text === null ? null : valueOf(page.text);
-      if (page === undefined && cached.size >= CACHED_MAX) return later; // those that are cached go by themselves
+      // The cache is full. Its entries expire on their own.
+      if (page === undefined && cached.size >= CACHED_MAX) return later;
       if (page?.timer != null) clearTimeout(page.timer);
       ask(key, address, target);
       return later;

@@ -1,36 +1,36 @@
-/** The page for people and the answers that it follows. All of them are made from memory. */
+/** Serves the dashboard's HTML and the JSON endpoints that it polls. All responses are built from memory. */
 import { readFileSync } from "node:fs";
 import type { ChangeLog } from "./change-log.ts";
 import type { LongPages } from "./long-pages.ts";
 import type { Relay } from "./relay.ts";
 
-/** Written by `packaging/build.ts` beside the programs; a server that is run from its sources has none. */
+/** `packaging/build.ts` generates this file. A server that runs from source has no dashboard. */
 const DOCUMENT = new URL("./page.html", import.meta.url);
 const SEES_MAX = 200;
 const PATHS_MAX = 64;
 
 export type PeoplePages = {
-  /** The page itself, for a client that accepts HTML at `/`; null for all others. */
+  /** Returns the dashboard HTML for a request to `/` that accepts HTML, and null for any other request. */
   document(target: string, accept: string | undefined): Buffer | null;
-  /** JSON for a target; null when it is none of these. */
+  /** Returns the JSON for a dashboard endpoint, or null if the target is not one of them. */
   page(target: string): unknown;
 };
 
 export type PeoplePagesOptions = {
   readonly changeLog: ChangeLog;
   readonly relay: Relay;
-  /** Of other servers. */
+  /** Provides the path lists and change logs of other servers. */
   readonly longPages: LongPages;
   readonly version: string;
-  /** What this server shows of itself, with its versions of some paths. */
+  /** Returns this server's summary, including its versions of the given paths. */
   readonly overview: (paths: readonly string[]) => Readonly<Record<string, unknown>>;
-  /** Its complete images by path, behind one. */
+  /** Returns this server's committed images by path, starting after the given path. */
   readonly paths: (after: string) => unknown;
 };
 
 const OWN_PAGES = ["/overview/", "/paths/", "/changes/", "/servers/"];
 
-/** The list of pages at `/`, with these. */
+/** Adds the dashboard's endpoints to the list of status pages at `/`. */
 export function withPeoplePages(list: unknown): unknown {
   const { pages, ...rest } = list as { readonly pages: readonly string[] };
   return { pages: [...pages, ...OWN_PAGES], ...rest };
@@ -90,7 +90,7 @@ export function createPeoplePages(options: PeoplePagesOptions): PeoplePages {
   };
 }
 
-/** Servers that gossip misses are asked at once, also when no browser shows them. */
+/** Returns the peers that gossip reports as silent. They are polled with priority, even if no browser displays them. */
 function silentOf({ problems }: Readonly<Record<string, unknown>>): readonly string[] {
   if (!Array.isArray(problems)) return [];
   return problems.flatMap(({ about }: { readonly about: unknown }) => {

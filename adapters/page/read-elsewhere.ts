@@ -1,12 +1,12 @@
-/** Asks other servers which of their directories a user may read: `kernel/trust/elsewhere.ts`. */
+/** Asks other servers which of their base directories a user may read. See `kernel/trust/elsewhere.ts`. */
 import type { Address } from "../../kernel/ids.ts";
 import { pageOf } from "../../kernel/page.ts";
 import { BoundedMap } from "../bounded-map.ts";
 import type { Pages } from "../port.ts";
 
-/** A client waits two seconds for a page. An answer that comes later counts for its next one. */
+/** A client waits only two seconds for a page. A later response is cached for the client's next request. */
 const WAIT_MS = 1_000;
-/** So long after its removal a key still shows names of another server. */
+/** Cache lifetime. A revoked key can still see the names on another server for this long. */
 const FRESH_MS = 5_000;
 const ANSWERS_MAX = 1_000;
 
@@ -45,6 +45,6 @@ export function createReadElsewhere(pages: Pages, mono: () => number): ReadElsew
 
 function keysIn(body: Uint8Array | null): readonly string[] {
   const keys: unknown = pageOf(body)?.["directories"];
-  // Of another text no target can be made.
+  // Drop names with unpaired surrogates, which cannot be encoded in a URL.
   return Array.isArray(keys) ? keys.filter((key) => typeof key === "string" && !/\p{Cs}/u.test(key)) : [];
 }

@@ -1,46 +1,49 @@
 /**
- * Asks the servers of the peer list for what browsers show of them: a browser may reach this server alone. It asks for one short
- * page, at addresses of the peer list, and only while a browser follows.
+ * Polls the servers in the peer list on behalf of the dashboard, because a browser may be able to reach only this
+ * server. It requests one small page, only from listed addresses, and only while a browser is watching.
  *
- *   unasked -> answers <-> silent (two questions in a row without an answer)
- *                 `-> self: this server, at an address of the list
+ *   unasked -> answers <-> silent (two consecutive requests failed)
+ *                 `-> self: the listed address is this server
  *
- * What that costs has a bound whatever the number of browsers: a question every `SPACE_MS`, a few more when a browser shows
- * other paths, and browsers are told how soon to come back.
+ * The cost is limited however many browsers there are: one request every `SPACE_MS`, and a short burst when a browser
+ * displays different paths. Browsers are also told how long to wait between their own polls.
  */
 import { setNewest } from "../../kernel/bounded.ts";
 import type { Address } from "../../kernel/ids.ts";
 import type { Pages } from "../port.ts";
 
-/** Between two questions: 4 a second, for less than a hundredth of a processor. */
+/** Interval between requests to peers. Four per second cost less than 1% of a CPU. */
 const SPACE_MS = 250;
-/** While some server was never asked: a thousand take half a minute. */
+/** The shorter interval while some peer has never been polled. A thousand peers take half a minute. */
 const FIRST_SPACE_MS = 30;
-/** Servers that are asked as quickly when a browser shows other paths; each `SPARE_MS` allows one more. */
+/** Token bucket for fast polls when a browser displays different paths. One token is added every `SPARE_MS`. */
 const SPARE_MAX = 30;
 const SPARE_MS = 1_000;
-/** Between two questions to one server. */
+/** Minimum interval between two regular requests to the same peer. */
 const AGAIN_MS = 2_000;
-/** Servers that no browser has on its screen have their turn so much later, when there are many. */
+/** In a large cluster, peers that a browser displays are polled this many times more often than the others. */
 const UNSEEN_FACTOR = 40;
-/** So old counts what a server without an answer has told. */
+/** A peer that has never been polled is prioritised as if its data were this old. */
 const UNASKED_MS = 300_000;
 const ASKING_MAX = 8;
 const FAILURES_MAX = 2;
-/** Browsers that are remembered; each may come back after this time for every one of them. */
+/** Maximum number of tracked browsers. Each one adds `VIEWER_MS` to the poll interval of all. */
 const VIEWERS_MAX = 200;
 const VIEWER_MS = 100;
 const VIEWER_MS_MIN = 1_000;
-/** While a small cluster is asked for what a browser has just begun to show. */
+/** The browser's poll interval while we are refreshing a small cluster for a newly displayed view. */
 const VIEWER_MS_SOON = 200;
-/** How long a browser that does not come back counts, in times of what it was told. */
+/** A browser is forgotten after this many poll intervals without a request. */
 const PATIENCE = 4;
-/** Of an answer. */
+/** Maximum size of a peer's response. */
 export const PAGE_BYTES_MAX = 64 * 1024;
 const PATHS_MAX = 64;
-const PATHS_CHARACTERS_MAX = 4_000; // of a request; its head may have 8 KiB
+const PATHS_CHARACTERS_MAX = 4_000; // Per request, whose headers are limited to 8 KiB.
 
-/** What is kept of an answer: `/status/` of servers without `/overview/` has a part of it, and much more. */
+/**
+ * The fields that we keep from a response. Servers without `/overview/` provide some of them in their larger
+ * `/status/`.
+ */
 const MEMBERS = [
   "machine_id",
   "hostname",
@@ -63,26 +66,27 @@ const MEMBERS = [
   "last_change",
 ] as const;
 
+/** A peer's polling state, as sent to the browser: not polled yet, responding, unreachable, or this server itself. */
 export type ServerState = "unasked" | "answers" | "silent" | "self";
 
 type Asked = {
   readonly address: Address;
   name: string;
   state: ServerState;
-  /** JSON; null before the first answer. */
+  /** The last response as JSON, or null before the first one. */
   text: string | null;
-  /** Of the last answer, by the clock of this server. */
+  /** Time of the last response, by this server's clock. */
   heard: number | null;
   askedAt: number;
-  /** The paths of the last question, as its query. */
+  /** The query string of the last request, which lists the requested paths. */
   query: string;
   isAsked: boolean;
   failures: number;
-  /** Of its last answer: a start of that server. */
+  /** The incarnation ID in the peer's last response. It changes when the peer restarts. */
   run: string | null;
-  /** After a failure: servers of other versions have no `/overview/`. */
+  /** True if the next request should use `/status/`. Set after a failure, since other releases have no `/overview/`. */
   asksStatus: boolean;
-  /** Grows with each change of what is told of it. */
+  /** Value of the change counter when this peer's state or response last changed. */
   changed: number;
 };
 
@@ -93,9 +97,9 @@ type Viewer = {
 };
 
 export type Question = {
-  /** A name that the browser has given itself. */
+  /** A random ID that the browser has chosen for itself. */
   readonly viewer: string;
-  /** Of its last answer; anything else gives it all. */
+  /** The epoch of the browser's last response. If it does not match ours, the browser gets the full state. */
   readonly epoch: string;
   readonly after: number;
   readonly sees: readonly string[];
@@ -103,22 +107,24 @@ export type Question = {
 };
 
 export type Relay = {
-  /** The peer list as it is now. */
+  /** Replaces the list of peers to poll. */
   replace(peers: readonly { readonly address: Address; readonly name: string }[]): void;
   isListed(address: string): boolean;
-  /** At once, from what is known; what is old is asked for meanwhile. */
+  /** Responds at once from cached data, and schedules a refresh of stale entries. */
   answer(question: Question): Readonly<Record<string, unknown>>;
   close(): void;
 };
 
 export type RelayOptions = {
   readonly pages: Pages;
-  /** Milliseconds since 1970, and of a clock that never jumps. */
+  /** Returns milliseconds since the Unix epoch. `mono` is the monotonic clock. */
   readonly wall: () => number;
   readonly mono: () => number;
-  /** Of this start: by it the server knows its own answer. */
+  /** This server's incarnation ID, by which it recognises its own response. */
   readonly run: string;
-  /** When gossip has last heard the server at an address, by `wall`: it goes on while no browser follows. */
+  /**
+   * Returns the wall-clock time of the last gossip from an address. Unlike polling, gossip continues without a browser.
+   */
   readonly lastHeard: (address: Address) => number | null;
 };
 
@@ -129,9 +135,9 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
   let changes = 0;
   let asking = 0;
   let timer: NodeJS.Timeout | null = null;
-  /** When the next ordinary question is due. */
+  /** When the next regular request is due. */
   let dueAt = Number.NEGATIVE_INFINITY;
-  /** Quick questions are paid with the time since then. */
+  /** Tokens for fast polls have been accumulating since this time. */
   let spareFrom = Number.NEGATIVE_INFINITY;
 
   function turn(): void {
@@ -151,7 +157,10 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
     timer = viewers.size > 0 ? setTimeout(turn, quick === null ? dueAt - now : FIRST_SPACE_MS).unref() : null;
   }
 
-  /** A server that has answered for other paths than those that browsers show now; null also when no quick question is spare. */
+  /**
+   * Returns a peer whose last response covered different paths than browsers now display, if a fast-poll token is
+   * available.
+   */
   function outdated(query: string, now: number): Asked | null {
     if (query === "" || now - spareFrom < SPARE_MS) return null;
     for (const each of servers.values())
@@ -160,7 +169,7 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
     return null;
   }
 
-  /** Whether the next moments will tell a browser much more. */
+  /** Returns true if fresh data is about to arrive, so that a browser should poll again soon. */
   function isCatchingUp(now: number): boolean {
     if (servers.size > SPARE_MAX) return false;
     const isNew = [...servers.values()].some(({ state, failures }) => state === "unasked" && failures === 0);
@@ -209,7 +218,7 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
   }
 
   function came(server: Asked, answer: Answer, isStatus: boolean): void {
-    // A server that was busy once has told more than its status page does.
+    // If a peer that has not restarted was merely busy, keep its last overview, which has more detail than `/status/`.
     const isLess = isStatus && answer.run !== null && answer.run === server.run;
     server.failures = 0;
     server.asksStatus = false;
@@ -225,7 +234,9 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
     server.changed = ++changes;
   }
 
-  /** Those that some browser shows, in one order for all: equal questions have equal answers. */
+  /**
+   * Builds the query for all paths that any browser displays. They are sorted, so that equal sets give equal queries.
+   */
   function wantedPaths(): string {
     const all = new Set([...viewers.values()].flatMap(({ paths }) => paths));
     const words: string[] = [];
@@ -309,7 +320,7 @@ function newServer(address: Address): Asked {
 
 type Answer = { readonly run: string | null; readonly text: string };
 
-/** The members that browsers know, as JSON; null of what is no object. */
+/** Keeps only the fields that the dashboard uses. Returns null if the body is not a JSON object. */
 function answerOf(body: Uint8Array): Answer | null {
   try {
     const page: unknown = JSON.parse(Buffer.from(body).toString());

@@ -1,8 +1,9 @@
 /**
- * Fetches status pages from a peer for a client that cannot reach it (`kernel/relay.ts`).
+ * Fetches status pages from a peer on behalf of a client that cannot reach it (`kernel/relay.ts`).
  *
- * `relay.ts` polls peers for the dashboard with this server's rights, and serves all browsers from one cache. A client needs a fresh
- * page with its own rights, so nothing is cached or shared here. The limits bound what clients can make this server and its peers do.
+ * `page/relay.ts` polls peers for the dashboard with this server's rights, and serves all browsers from one cache. A
+ * client needs a fresh page with its own rights, so nothing is cached or shared here. The limits cap the load that
+ * clients can put on this server and its peers.
  */
 import type { Address } from "../../kernel/ids.ts";
 import { pageOf } from "../../kernel/page.ts";
@@ -14,10 +15,10 @@ import { startTimeout } from "../net/timeout.ts";
 import type { Pages } from "../port.ts";
 import { jsonLine } from "../printable.ts";
 
-/** Requests to peers that are in flight: in total, and to one peer. */
+/** Maximum number of relayed requests in flight, in total and (below) per peer. */
 const REQUESTS_MAX = 512;
 const REQUESTS_PER_PEER_MAX = 64;
-/** Pages held in memory for clients that have not read them yet. */
+/** Maximum total size of pages that are buffered for clients that have not read them yet. */
 const BUFFERED_BYTES_MAX = 32 * 1024 * 1024;
 
 const STATUS_OF = { not_relayable: 400, not_listed: 403 } as const;
@@ -26,7 +27,10 @@ const BUSY: RelayReply = { status: 503, body: "Too many relayed requests. Try ag
 /** `body` is JSON if the status is 200, and plain text otherwise. */
 export type RelayReply = { readonly status: number; readonly body: string };
 
-/** Returns a function that the caller calls once, when the reply has been sent or the client has gone. */
+/**
+ * Relays one request. The caller must call the returned function once, when the reply is sent or the client
+ * disconnects.
+ */
 export type StatusRelay = (
   userKeys: readonly PublicKey[] | null,
   url: string,
@@ -38,9 +42,9 @@ export type StatusRelayOptions = {
     userKeys: readonly PublicKey[] | null,
     url: string,
   ) => Result<RelayPlan, keyof typeof STATUS_OF>;
-  /** Has no credentials, and never uses TLS. */
+  /** An HTTP client that has no credentials and never uses TLS. */
   readonly anonymous: Pages;
-  /** Proves the cluster key. */
+  /** An HTTP client that authenticates with the cluster key. */
   readonly authenticated: Pages;
   readonly ownAddress: () => Address;
 };

@@ -1,9 +1,9 @@
 /**
- * The newest recordings of a server, in a folder of its database. They are for its operator alone: names of files and
- * addresses stand in them.
+ * Writes recordings to a directory in the database, and keeps only the newest few. Only the operator may read them,
+ * because they contain file names and addresses.
  *
- * A server that its supervisor starts again and again may end on the same bug each time. The first recording of a bug shows how it
- * began, so that repetitions replace only each other.
+ * A server in a crash loop may hit the same bug on every restart. The first recording of a bug shows how it began, so
+ * repetitions replace only each other and never that first one.
  */
 import {
   closeSync,
@@ -28,10 +28,11 @@ const FOLDER_MODE = 0o700;
 export const FILE_MODE = 0o600;
 
 /**
- * Writes at once: the process may be about to end. Nothing waits for the disk, which may be what has failed.
+ * Writes a recording synchronously, because the process may be about to exit. It does not call fsync, since the disk
+ * may be the cause of the failure.
  *
  * @returns the path of the file
- * @throws the error of the system; then no part of the file is left
+ * @throws the operating system's error, after removing any partial file
  */
 export function writeRecording(folder: string, about: About, parts: readonly Uint8Array[]): string {
   mkdirSync(folder, { recursive: true, mode: FOLDER_MODE });
@@ -57,7 +58,7 @@ export function writeAll(fd: number, bytes: Uint8Array): void {
   for (let at = 0; at < bytes.length; ) at += writevSync(fd, [bytes.subarray(at)]);
 }
 
-/** Other files of the folder stay: they may be notes of the operator. */
+/** Deletes old recordings. Other files in the directory are left alone, since they may be the operator's notes. */
 function removeOld(folder: string): void {
   const own = readdirSync(folder)
     .filter((name) => OWN.test(name))
@@ -72,7 +73,10 @@ function removeOld(folder: string): void {
   for (const name of own) if (!kept.includes(name)) rmSync(join(folder, name), { force: true });
 }
 
-/** What a server of which version ended on; null of a recording that was asked for, or that an older version has written. */
+/**
+ * Returns the server version and crash message of a recording, or null if it was made on request or by an older
+ * release.
+ */
 function failureOf(file: string): string | null {
   const head = Buffer.alloc(HEAD_BYTES_MAX);
   try {

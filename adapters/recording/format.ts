@@ -1,27 +1,27 @@
 /**
- * The file of a recording: two lines, then the items of `kernel/recording.ts` in parts, each compressed.
+ * File format of a recording: two header lines, then the items of `kernel/recording.ts` in separately compressed parts.
  *
  *   ciruela recording FORMAT
  *   {"version": ..., "node": ..., "written": ..., "why": ...}
- *   (length, sum of the compressed bytes, compressed bytes)*, and a length of 0 at the end
+ *   (length, CRC-32 of the compressed bytes, compressed bytes)*, and a length of 0 at the end
  */
 import { crc32, deflateRawSync } from "node:zlib";
 import { FORMAT } from "../../kernel/recording.ts";
 
-export const LEVEL = { level: 1 } as const; // a third of the bytes, for 1 ms of the processor each 100 kB
+export const LEVEL = { level: 1 } as const; // Compresses to a third, for 1 ms of CPU time per 100 kB.
 
 const HEAD_BYTES = 8;
 
-/** The text before the items. */
+/** The JSON header that precedes the recorded items. */
 export type About = {
-  /** Of the program. */
+  /** The version of ciruela that wrote the recording. */
   readonly version: string;
   readonly node: string;
   readonly written: string;
   readonly why: "crashed" | "signal" | "option";
-  /** What the server ended on; absent when it went on. */
+  /** The error that crashed the server. Absent if the server kept running. */
   readonly failure?: string;
-  /** Why it has no state to begin with; absent when it can be replayed. */
+  /** The reason why the recording has no initial snapshot. Absent if it can be replayed. */
   readonly incomplete?: string;
 };
 

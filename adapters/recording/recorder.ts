@@ -1,8 +1,8 @@
 /**
- * The last minutes of a server, in memory: what it knew at one moment, and every event since. When there are too many
- * events, what it knows is written down again, and what came before the last time but one is dropped.
+ * Flight recorder: keeps a server's last few minutes in memory, as a snapshot of its state and every event since. When
+ * the events exceed a size limit, it takes a new snapshot and drops everything before the previous one.
  *
- * Nothing here may harm the server: where anything fails, the recording ends, and says why.
+ * Recording must never harm the server. On any failure, the recorder pauses and reports the reason.
  */
 import { deflateRaw } from "node:zlib";
 import { type Ended, TooLarge, createItemWriter, spareIndexBytes } from "../../kernel/recording.ts";
@@ -13,28 +13,31 @@ import type { Machine } from "../port.ts";
 import { LEVEL, packed } from "./format.ts";
 
 const PART_BYTES = 128 * 1024;
-const EVENTS_BYTES_MAX = 4 * 1024 * 1024; // compressed, from one state to the next: an hour of gossip, minutes of uploads
-const ITEM_BYTES_MAX = 12 * 1024 * 1024; // a state with 10,000 images has a third of it
-const INDEX_BYTES_MAX = 6 * 1024 * 1024; // of indexes that the server itself does not hold any more
+const EVENTS_BYTES_MAX = 4 * 1024 * 1024; // Compressed, per snapshot: an hour of gossip, or minutes of uploads.
+const ITEM_BYTES_MAX = 12 * 1024 * 1024; // A snapshot with 10,000 images needs a third of this.
+const INDEX_BYTES_MAX = 6 * 1024 * 1024; // Limit for indexes that only the recording still holds.
 const IMAGES_MAX = 10_000;
-const AGAIN_MS = 600_000; // after a state that was too large
-const SOON_MS = 10_000; // after an event that was
+const AGAIN_MS = 600_000; // Retry delay after a snapshot was too large.
+const SOON_MS = 10_000; // Retry delay after an event was too large.
 
-/** Some items, compressed as soon as there is time for it. */
+/** A batch of recorded items. It is compressed in the background. */
 export type Part = { bytes: Uint8Array; isPacked: boolean };
-/** From one state to the next. */
+/** A snapshot and the events up to the next snapshot. */
 type Segment = { readonly parts: Part[]; readonly indexes: Map<string, PackedIndex> };
 
-/** Told of all items as they come, some at a time and compressed. */
+/** Receives all recorded items as they are produced, in compressed batches. */
 export type Sink = { part(bytes: Uint8Array): void };
 
 export type Recorder = {
   readonly machine: Machine;
-  /** What is there now, compressed: after this the recording goes on. `ended`: what the process ends with. */
+  /**
+   * Returns the compressed recording so far, and keeps recording. `ended` is the error that is ending the process, if
+   * any.
+   */
   parts(ended: Ended | null): readonly Uint8Array[];
-  /** Gives the sink all that there is. */
+  /** Writes all buffered items to the sink. */
   flush(): void;
-  /** Why it cannot be replayed; null when it can. */
+  /** Returns the reason why the recording cannot be replayed, or null if it can. */
   trouble(): string | null;
 };
 
@@ -49,7 +52,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
   let trouble: string | null = null;
   let againAt = Number.NEGATIVE_INFINITY;
   const writer = createItemWriter(seen);
-  /** Indexes that stand in the file of the sink, which cannot look them up later. */
+  /** Indexes that have been queued for the sink. It needs each one up front, since it cannot look them up later. */
   const sunk = new Set<string>();
   const unsunk: PackedIndex[] = [];
 
@@ -60,7 +63,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
     unsunk.push(index);
   }
 
-  /** The items since the last part. */
+  /** Moves the buffered items into a new part, and compresses it. */
   function cut(): void {
     if (writer.size() === 0) return;
     const part: Part = { bytes: writer.take(), isPacked: false };
@@ -81,7 +84,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
     into.part(part.bytes);
   }
 
-  /** Its first part is what the server knew. */
+  /** Returns true if a segment's events exceed the limit. The first part is the snapshot, which does not count. */
   function isFull({ parts }: Segment): boolean {
     return parts.slice(1).reduce((sum, { bytes }) => sum + bytes.length, 0) > EVENTS_BYTES_MAX;
   }
@@ -111,7 +114,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
     segments = [];
   }
 
-  /** Whether the event stands in the recording, so that its outcome has to. */
+  /** Records an event. Returns true if it was recorded, in which case its effects must be recorded too. */
   function before(event: Parameters<Machine["step"]>[0], now: Now): boolean {
     if (trouble !== null && now.mono < againAt) return false;
     try {

@@ -1,4 +1,4 @@
-/** The recordings of a server: one at its end on a bug, one at each SIGUSR2, and one of the whole run when it is wanted. */
+/** Decides when a recording is written: on a crash, on each SIGUSR2, and continuously if `--record` is given. */
 import type { NodeState } from "../../kernel/node.ts";
 import type { Ended } from "../../kernel/recording.ts";
 import { errnoOf } from "../os-error.ts";
@@ -13,20 +13,20 @@ const FAILURE_LENGTH_MAX = 500;
 export type RecordingOptions = {
   readonly machine: Machine;
   readonly node: NodeState;
-  /** Where the newest are kept. */
+  /** The directory that holds the newest recordings. */
   readonly folder: string;
-  /** For all of this run; null: that is not wanted. */
+  /** The file for a continuous recording (`--record`), or null for none. */
   readonly file: string | null;
   readonly version: string;
   readonly log: Tracer;
 };
 
 export type Recording = {
-  /** The same machine, recorded. */
+  /** The state machine, wrapped so that every step is recorded. */
   readonly machine: Machine;
-  /** The process ends: a field for the log that says where the recording is. */
+  /** Writes a recording after a crash, and returns a log field with its path. */
   readonly crashed: (ended: Ended) => { readonly recording?: string };
-  /** Writes one, and tells the log where. */
+  /** Writes a recording and logs its path. */
   readonly save: () => void;
 };
 
@@ -47,7 +47,7 @@ export function openRecording({ machine, node, folder, file, version, log }: Rec
     });
   }
 
-  /** The file; null when the log has heard why there is none. */
+  /** Writes a recording and returns its path. On failure, logs the reason and returns null. */
   function write(why: "crashed" | "signal", ended: Ended | null): string | null {
     try {
       const parts = recorder.parts(ended);
@@ -77,7 +77,9 @@ export function openRecording({ machine, node, folder, file, version, log }: Rec
   };
 }
 
-/** The same text each time for one bug: an assertion has a place of its own in no stack, but its own words. */
+/**
+ * Returns a stable signature for a crash. It includes the message, because all failed assertions share one location.
+ */
 function failureOf({ error, at }: Ended): string {
   return `${error} (${at})`.slice(0, FAILURE_LENGTH_MAX);
 }

@@ -1,22 +1,22 @@
-/** A recording that goes into a file as it is made, for as long as the disk takes it. */
+/** Streams a recording to a file as it is produced (`--record`). It stops if the disk fails or cannot keep up. */
 import { openSync, readSync, statSync, write, writeSync } from "node:fs";
 import { closeQuietly, errnoOf } from "../os-error.ts";
 import { FILE_MODE } from "./files.ts";
 import { type About, END, headOf, partOf } from "./format.ts";
 import type { Sink } from "./recorder.ts";
 
-const WAITING_BYTES_MAX = 8 * 1024 * 1024; // for a disk that is slower than the server
+const WAITING_BYTES_MAX = 8 * 1024 * 1024; // Write buffer for a disk that is slower than the server.
 const FIRST = "ciruela recording";
 
 export type Stream = Sink & {
-  /** Writes the rest at once. */
+  /** Synchronously writes the remaining data and closes the file. */
   end(): void;
 };
 
 /**
- * A file that is there is replaced when it is a recording, and else left alone.
+ * Opens the file. An existing recording is overwritten, but any other existing file is left alone.
  *
- * @param failed  told once, in words, why nothing more is written
+ * @param failed  called once, with a message that explains why writing has stopped
  */
 export function openStream(file: string, about: About, failed: (why: string) => void): Stream | null {
   let fd: number;
@@ -36,7 +36,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
   let isBusy = false;
   let isOpen = true;
 
-  /** Not while a write runs: its number may be another file's then. */
+  /** Defers the close while a write is in flight, because the descriptor number could be reused for another file. */
   function close(): void {
     isOpen = false;
     waiting = [];
@@ -48,7 +48,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
     failed(`${file} is incomplete: ${why}`);
   }
 
-  /** One write at a time, each at its place: the last one may be done again at the end. */
+  /** Writes one buffer at a time, at an explicit offset, so that `end` can safely repeat a write that is in flight. */
   function push(): void {
     const [bytes] = waiting;
     if (isBusy || !isOpen || bytes === undefined) return;
@@ -91,7 +91,7 @@ export function openStream(file: string, about: About, failed: (why: string) => 
   };
 }
 
-/** Why this file is not replaced. */
+/** Returns the reason why `file` must not be overwritten, or null if it may be. */
 function troubleOf(file: string): string | null {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found === undefined || (found.isFile() && found.size === 0)) return null;

@@ -1,12 +1,13 @@
 /**
- * Certificates that servers of a cluster make themselves. Programs of ciruela look at the public key alone, which is the cluster's,
- * so a wrong clock ends no cluster. All other fields are for browsers, which refuse some certificates without a way to go on:
+ * Generates the self-signed certificates of a cluster's servers. Ciruela itself checks only the public key, which is
+ * the cluster's, so a wrong clock cannot break a cluster. All other fields are for browsers, which reject some
+ * certificates with no way to override:
  *
- *   Chrome   one with an empty list of extensions (RFC 5280, section 4.1)
- *   Firefox  a second one with the same issuer and serial number (section 4.1.2.2)
- *   Safari   one without a DNS name or the usage serverAuth, or for more than 825 days (Apple, article 103769)
+ *   Chrome   an empty list of extensions (RFC 5280, section 4.1)
+ *   Firefox  a second certificate with the same issuer and serial number (section 4.1.2.2)
+ *   Safari   no DNS name, no serverAuth usage, or a lifetime over 825 days (Apple, article 103769)
  *
- * Any host that reaches the port gets the certificate, so it has no name of the cluster or the server.
+ * Any host that can reach the port receives the certificate, so it must not name the cluster or the server.
  */
 // oxlint-disable-next-line import/no-unassigned-import -- the library beside it asks for the global `Reflect.getMetadata`
 import "reflect-metadata";
@@ -21,27 +22,31 @@ import {
 import type { ClusterKey } from "./cluster-key.ts";
 
 const CURVE = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
-/** No host has this name (RFC 6761, section 6.4). */
+/** A reserved name that no real host can have (RFC 6761, section 6.4). */
 const DNS_NAME = "ciruela.invalid";
 const DAY_MS = 86_400_000;
 const LIFE_MS = 365 * DAY_MS;
 
 export type Certificate = {
-  /** PEM, with those that issued it. */
+  /** The certificate and its issuers, in PEM format. */
   readonly chain: string;
   readonly privateKey: string;
 };
 
-/** @param wall  milliseconds since 1970 */
+/**
+ * Generates a self-signed certificate for a cluster key. `wall` is the current time in milliseconds since the Unix
+ * epoch.
+ */
 export async function certificateOf(key: ClusterKey, wall = Date.now()): Promise<Certificate> {
   const pkcs8 = key.privateKey.export({ type: "pkcs8", format: "der" });
   const spki = createPublicKey(key.privateKey).export({ type: "spki", format: "der" });
   const { subtle } = webcrypto;
-  const serial = `4${randomBytes(16).toString("hex").slice(1)}`; // positive, and always of 16 bytes
-  // Yesterday's midnight: the clock of a browser may be behind.
+  const serial = `4${randomBytes(16).toString("hex").slice(1)}`; // Always positive and exactly 16 bytes long.
+  // Start the validity period at midnight yesterday, in case a browser's clock is behind.
   const from = (Math.floor(wall / DAY_MS) - 1) * DAY_MS;
   const certificate = await X509CertificateGenerator.createSelfSigned({
-    // Browsers search issuers by name, and would take the certificate of another cluster for the issuer of this one.
+    // Use a unique name. Browsers look up issuers by name, and would mistake another cluster's certificate for this
+    // one's issuer.
     name: `CN=${DNS_NAME}, OU=${serial}`,
     serialNumber: serial,
     notBefore: new Date(from),

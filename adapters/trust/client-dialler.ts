@@ -1,9 +1,10 @@
 /**
- * TLS sessions of a client to servers. It believes the keys of `--cluster`, and otherwise those that it met at a host before; at the
- * first connection to a host, as ssh does, it takes the key that it meets, and says so.
+ * Opens a client's TLS sessions to servers. The client trusts the cluster keys given with `--cluster`, or else those
+ * that it has seen at that host before. On the first connection it trusts the key that it sees and notifies the user,
+ * as ssh does.
  *
- *   plain -> 426: TLS alone -> session -> believed -> 401: wants a proof -> session with a proof -> open
- *                                      \-> refused                       \-> 401 again: no key of this user may use it
+ *   plaintext -> 426: TLS only -> session -> trusted -> 401: proof required -> session with a proof -> open
+ *                                         \-> rejected                      \-> 401 again: none of the user's keys is allowed
  */
 import type { Address } from "../../kernel/ids.ts";
 import type { KeyId } from "../../kernel/security.ts";
@@ -17,9 +18,12 @@ import { FIRST_KEY_NAME, serverNameOf } from "./server-name.ts";
 import { createSessionProver } from "./session-prover.ts";
 
 export type TrustNews =
-  /** The first connection to a cluster; `why`: its key cannot be kept. */
+  /** The first connection to a cluster. `why` is the reason its key could not be saved, or null. */
   | { readonly kind: "new_cluster"; readonly host: string; readonly key: KeyId; readonly why: string | null }
-  /** The server is not believed. `expected`: by `--cluster`, by the file of known clusters, or by the servers met in this run. */
+  /**
+   * The server's key is not trusted. `expected` names the source of our keys: `--cluster`, `known_clusters`, or this
+   * command.
+   */
   | {
       readonly kind: "other_cluster";
       readonly host: string;
@@ -33,20 +37,23 @@ export type Refused = Exclude<TrustNews["kind"], "new_cluster">;
 
 export type ClientTrust = {
   readonly known: KnownClusters;
-  /** Of `--cluster`; null without it. */
+  /** The keys given with `--cluster`, or null without that option. */
   readonly named: readonly KeyId[] | null;
-  /** All hosts of this run are of one cluster, also those that its servers name. */
+  /** True if all hosts that this command contacts, including those that servers name, must belong to one cluster. */
   readonly isOneCluster: boolean;
-  /** How the user or a server has written the host of an address. */
+  /** Returns the host name of an address as the user or a server wrote it. */
   readonly hostOf: (address: Address) => string;
-  /** @param mayAsk  false: only those that need no passphrase */
+  /** Loads the user's keys. If `mayAsk` is false, keys that need a passphrase are skipped. */
   readonly keys: (mayAsk: boolean) => Promise<readonly SigningKey[]>;
-  /** Each once for a host. */
+  /** Receives each kind of notice at most once per host. */
   readonly tell: (news: TrustNews) => void;
-  /** Each time: why an address that runs cannot be used; null when it can, or does not answer. */
+  /**
+   * Called on each attempt, with the reason why a running server cannot be used. Null if it can be used or did not
+   * respond.
+   */
   readonly tried?: (address: Address, refused: Refused | null) => void;
   readonly warn?: (warning: AgentWarning) => void;
-  /** The user cannot go on: an agent refuses to sign, or a key cannot be read. */
+  /** Called on a fatal key error: an SSH agent refuses to sign, or a key cannot be read. */
   readonly failed: (error: unknown) => void;
 };
 
@@ -56,9 +63,9 @@ export function createClientDialler(trust: ClientTrust): Dialler {
   const met = new Set<KeyId>();
   const shown = new Map<Address, KeyId>();
   const closed = new Set<Address>();
-  /** These servers want a proof by all keys, also by those with a passphrase. */
+  /** Servers that require a proof with all of the user's keys, including those that need a passphrase. */
   const wantProof = new Set<Address>();
-  /** Sessions without such a proof whose answers are not known. */
+  /** Number of sessions per server that were opened without the full proof and have not been rejected yet. */
   const unproved = new Map<Address, number>();
   const told = new Set<string>();
 
@@ -68,7 +75,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     told.add(about);
   }
 
-  /** Keys that a server may show, and where they are from; null at the first connection to a cluster. */
+  /** Returns the keys that a host may present and their source, or null on the first connection to a cluster. */
   function expectedAt(host: string): readonly ["named" | "known" | "met", readonly KeyId[]] | null {
     if (named !== null) return ["named", named];
     const before = known.keysOf(host);
@@ -81,7 +88,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     const expected = expectedAt(host);
     if (expected === null && known.problem !== null)
       return ofKeys(Promise.reject(new KeysWrong(printProblem(known.problem))));
-    // A server shows the key that is asked for if it has that, so each line of the host gets its turn.
+    // A server presents the key that we request if it has it, so try each of the host's `known_clusters` lines in turn.
     const firsts =
       expected?.[0] === "known"
         ? known.linesOf(host).flatMap((keys) => keys[0] ?? [])
@@ -113,7 +120,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     return connected;
   }
 
-  /** What has to do with keys, whose errors end the command. */
+  /** Awaits an operation on the user's keys, and reports any error as fatal to the command. */
   async function ofKeys<T>(work: Promise<T>): Promise<T> {
     try {
       return await work;
@@ -147,23 +154,23 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     acceptsKeys(address, fingerprints) {
       tried(address, null);
       const host = hostOf(address);
-      // Other lines of the host may be of other clusters.
+      // Use only lines that match the presented key, since the host's other lines may belong to other clusters.
       const own = known.withOthers([shown.get(address) ?? []].flat());
       const fitting = known.linesOf(host).filter((line) => line.some((key) => own.has(key)));
       const before = [...new Set(fitting.flat())];
       const cluster = known.withOthers(before);
-      // A key of another cluster would make one of the two.
+      // Ignore keys of other known clusters, because accepting one would merge the two clusters.
       const keys = (parseFingerprints(fingerprints) ?? []).filter(
         (key) => cluster.has(key) || !(known.has(key) || known.isReplaced(key)),
       );
-      // Of a server that is believed. What it accepts no more is forgotten.
+      // Update the saved keys only for a trusted server. Keys that it no longer accepts are forgotten.
       const isBelieved = keys.some((key) => cluster.has(key) && met.has(key));
       const isSame = keys.length === before.length && keys.every((key) => before.includes(key));
       if (isBelieved && !isSame) known.keep(host, keys, before);
     },
     async open(address, localAddress) {
       const isWanted = wantProof.has(address);
-      // Before the session: a server does not wait until a user has written a passphrase.
+      // Load the keys before connecting, because a server will not wait while the user types a passphrase.
       const all = isWanted ? await ofKeys(trust.keys(true)) : null;
       const connected = await connect(address, localAddress);
       if (!isWanted) unproved.set(address, (unproved.get(address) ?? 0) + 1);

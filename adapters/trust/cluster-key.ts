@@ -1,10 +1,11 @@
 /**
- * `cluster.key`: the secrets that the servers of a closed cluster share, one a line, the one for sending first.
+ * Parses and generates `cluster.key`, which holds the secrets that a cluster's servers share, one per line. The first
+ * is used for sending.
  *
  *   ciruela-cluster-key-1 BASE64 [comment]
  *
- * From each secret follow a P-256 key pair, whose public part has the fingerprint that clients know, and the keys of datagrams
- * and proofs.
+ * From each secret we derive a P-256 key pair, whose public fingerprint identifies the cluster to clients, and the
+ * symmetric keys for datagrams and proofs.
  */
 import {
   createECDH,
@@ -23,7 +24,7 @@ import { decodeText, fenceProblem } from "../config/text-file.ts";
 export type ClusterKey = {
   readonly id: KeyId;
   readonly secret: Buffer;
-  /** P-256. */
+  /** The P-256 private key that is derived from the secret. */
   readonly privateKey: KeyObject;
 };
 
@@ -32,22 +33,24 @@ export type ClusterKeys = { readonly keys: readonly ClusterKey[]; readonly probl
 const TYPE = "ciruela-cluster-key-1";
 const SECRET_BYTES = 32;
 const LINE = /^([^\s]+)[ \t]+([A-Za-z0-9+/]{43}=)(?:[ \t].*)?$/;
-/** The current key, the next one, and two more for an operator who lost count. */
+/** The current key, the next one, and two spare slots for an operator who has lost track of a rotation. */
 export const CLUSTER_KEYS_MAX = 4;
-/** Order of the group of P-256 (FIPS 186-5). */
+/** The order of the P-256 group (FIPS 186-5). */
 const P256_ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
 
 export function printClusterKey(secret: Uint8Array = randomBytes(SECRET_BYTES), comment = ""): string {
   return `${TYPE} ${Buffer.from(secret).toString("base64")}${comment === "" ? "" : ` ${comment}`}\n`;
 }
 
-/** With its fingerprint as the comment, so that an operator can tell the lines of a rotation apart. */
+/**
+ * Generates a key line with its fingerprint as the comment, so that an operator can tell keys apart during a rotation.
+ */
 export function newClusterKey(): { readonly line: string; readonly id: KeyId } {
   const { secret, id } = clusterKeyOf(randomBytes(SECRET_BYTES));
   return { line: printClusterKey(secret, id), id };
 }
 
-/** A file with a wrong line has no keys: half a list would part the cluster. */
+/** Parses the file. Any invalid line yields no keys at all, because a partial list could partition the cluster. */
 export function parseClusterKeys(file: string, bytes: Uint8Array): ClusterKeys {
   const text = decodeText(file, bytes);
   if (typeof text !== "string") return { keys: [], problems: [text] };
@@ -87,17 +90,19 @@ export function clusterKeyOf(secret: Buffer): ClusterKey {
   return { id: fingerprintOf(publicPart), secret, privateKey };
 }
 
-/** @param publicPart  DER of its SubjectPublicKeyInfo, as certificates have it */
+/** Returns the fingerprint of a public key, given as DER-encoded SubjectPublicKeyInfo as in a certificate. */
 export function fingerprintOf(publicPart: Uint8Array): KeyId {
   return `SHA256:${createHash("sha256").update(publicPart).digest("base64").replace("=", "")}` as KeyId;
 }
 
-/** A key for one purpose, which says nothing of the secret or of the keys for others. */
+/** Derives a key for one purpose with HKDF. It reveals nothing about the secret or the keys for other purposes. */
 export function derivedKey(secret: Buffer, purpose: string, salt: Uint8Array = Buffer.alloc(0)): Buffer {
   return Buffer.from(hkdfSync("sha256", secret, salt, `ciruela ${purpose} 1`, SECRET_BYTES));
 }
 
-/** With 16 bytes more than the order has, so that no number is likelier than another (FIPS 186-5, A.2.1). */
+/**
+ * Derives the P-256 private key. Uses 16 more bytes than the group order has, to avoid modulo bias (FIPS 186-5, A.2.1).
+ */
 function pairOf(secret: Buffer): KeyObject {
   const random = Buffer.from(hkdfSync("sha256", secret, Buffer.alloc(0), "ciruela certificate 1", 48));
   const number = (BigInt(`0x${random.toString("hex")}`) % (P256_ORDER - 1n)) + 1n;

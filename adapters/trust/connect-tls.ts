@@ -1,6 +1,6 @@
 /**
- * Opens TLS sessions to servers. Which server it is follows from the public key of its certificate alone: authority, names and
- * dates are not looked at.
+ * Opens TLS sessions to servers. A server is identified only by the public key in its certificate; the issuer, names
+ * and dates are ignored.
  */
 import { X509Certificate } from "node:crypto";
 import { connect } from "node:net";
@@ -11,19 +11,19 @@ import { splitAddress } from "../net/address.ts";
 import { startTimeout } from "../net/timeout.ts";
 import { fingerprintOf } from "./cluster-key.ts";
 
-/** Of connection and handshake together: two retransmissions of a lost SYN. */
+/** Covers both the TCP and TLS handshakes, and allows for two retransmissions of a lost SYN. */
 const HANDSHAKE_MS = 3_000;
 export const TLS_VERSION: SecureVersion = "TLSv1.3";
-/** The fastest one first, where a processor has instructions for AES. */
+/** Cipher suites, fastest first on a CPU with AES instructions. */
 export const TLS_CIPHERS = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
 
-/** Node would read the certificates of all authorities first, which takes longer than the whole handshake. */
+/** An empty CA list. Otherwise Node loads all root certificates, which takes longer than the whole handshake. */
 export const NO_AUTHORITIES: string[] = [];
 
-/** The cause of an error: a program has answered, and begins no session. */
+/** Error cause for a server that accepted the connection but closed it during the TLS handshake. */
 export const NO_SESSION = "no_session";
 
-/** The cause of an error: nothing has answered in time. */
+/** Error cause for a handshake that timed out. */
 const NO_ANSWER = "no_answer";
 
 export function isUnanswered(error: unknown): boolean {
@@ -32,18 +32,18 @@ export function isUnanswered(error: unknown): boolean {
 
 export type Connected = {
   readonly socket: TLSSocket;
-  /** Fingerprint of the server's public key, whose private part it has. */
+  /** Fingerprint of the server's public key. The handshake has proved that it holds the private key. */
   readonly server: KeyId;
 };
 
 export type ConnectOptions = {
   readonly address: Address;
   readonly localAddress: string | undefined;
-  /** Of the key whose certificate the server is to show; without it the server chooses. */
+  /** The SNI name of the key whose certificate we want. If absent, the server chooses. */
   readonly serverName?: string | undefined;
 };
 
-/** Rejects when there is no session in time. The caller looks at `server` before it says anything. */
+/** Connects, or rejects if the handshake fails or times out. The caller must check `server` before sending anything. */
 export async function connectTls({ address, localAddress, serverName }: ConnectOptions): Promise<Connected> {
   const { host, port } = splitAddress(address);
   const raw = connect({ host, port, noDelay: true, ...(localAddress === undefined ? {} : { localAddress }) });
@@ -71,7 +71,7 @@ export async function connectTls({ address, localAddress, serverName }: ConnectO
       cancelTimeout();
       socket.off("close", closed);
       socket.off("error", failed);
-      socket.on("error", () => socket.destroy()); // until its user listens
+      socket.on("error", () => socket.destroy()); // Needed until the caller adds its own error listener.
       opened({ socket, server: keyOf(socket) });
     });
     socket.once("close", cancelTimeout);

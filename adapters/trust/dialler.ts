@@ -1,37 +1,43 @@
-/** How a program opens TLS sessions: a server to its peers, or a client to servers. Each decides which server it believes. */
+/**
+ * The interface for opening TLS sessions. Servers and clients each have an implementation, which decides which servers
+ * to trust.
+ */
 import type { IncomingMessage } from "node:http";
 import type { TLSSocket } from "node:tls";
 import type { Address } from "../../kernel/ids.ts";
 import type { Proof } from "../../kernel/security.ts";
 
-/** In answers to proven clients: `SHA256:...`, each key of the cluster that the server accepts, separated by blanks. */
+/**
+ * Response header for authenticated clients: the space-separated fingerprints of all cluster keys that the server
+ * accepts.
+ */
 export const CLUSTERS_HEADER = "ciruela-clusters";
 
 export type Session = {
   readonly socket: TLSSocket;
-  /** What the server at the other end has proved. */
+  /** The identity that the remote server has proved. */
   readonly proved: Proof | null;
-  /** The header `ciruela-proof` for requests of this session; null when this side proves nothing. */
+  /** The `ciruela-proof` header for requests in this session, or null if this side does not authenticate. */
   readonly proof: string | null;
 };
 
 export type Dialler = {
-  /** @param asked  the kernel wants TLS */
+  /** Returns true if a connection to this address should use TLS. `asked` is true if the kernel has requested it. */
   wantsTls(address: Address, asked: boolean): boolean;
-  /** A server has answered a request in plain that it speaks TLS alone. True: try again, with TLS. */
+  /** Called when a server rejects a plaintext request because it requires TLS. Returns true to retry with TLS. */
   plainRefused(address: Address): boolean;
-  /** A server has answered 401 within a session: it wants a proof, or another one. True: try again, in another session. */
+  /** Called when a server responds with 401 over TLS. Returns true to retry in a new session with a different proof. */
   proofRefused?(address: Address): boolean;
-  /** The header `ciruela-clusters` of an answer within a session: fingerprints of all keys that this server accepts. */
+  /** Called with the `ciruela-clusters` header of a TLS response, which lists all keys that the server accepts. */
   acceptsKeys?(address: Address, fingerprints: string): void;
   /**
-   * Rejects when there is no session within the time of a handshake, or when the server is not believed. A user may be asked for a
-   * passphrase meanwhile, so that other times begin with the session.
+   * Opens a session. Rejects if the handshake times out or the server is not trusted. This may prompt the user for a
+   * passphrase, so callers must start their own timeouts only once it resolves.
    */
   open(address: Address, localAddress: string | undefined): Promise<Session>;
 };
 
-/** Whether a refused request is sent again, with TLS or with another proof. */
+/** Returns true if a rejected request should be retried, with TLS or with a different proof. */
 export function isToRepeat(
   dialler: Dialler,
   address: Address,
@@ -42,7 +48,10 @@ export function isToRepeat(
   return status === 401 && isSecure && dialler.proofRefused?.(address) === true;
 }
 
-/** Of an answer within a session: another computer on the way could add a key to one in plain. */
+/**
+ * Passes a response's cluster keys to the dialler. Use only over TLS, since an attacker could add a key to a plaintext
+ * response.
+ */
 export function hearKeys(dialler: Dialler | undefined, address: Address, { headers }: IncomingMessage): void {
   const keys = headers[CLUSTERS_HEADER];
   if (typeof keys === "string") dialler?.acceptsKeys?.(address, keys);

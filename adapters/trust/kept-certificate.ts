@@ -1,7 +1,7 @@
 /**
- * The certificate that a server makes for its first cluster key. A browser remembers its user's consent for exactly one certificate,
- * so it stays in the database until the key changes or its year ends. The file has no secret. If the disk does not take it, browsers
- * warn again after a restart.
+ * Stores the self-signed certificate for the server's first cluster key. A browser remembers a security exception for
+ * one exact certificate, so we keep it in the database until the key changes or it expires after a year. The file
+ * contains no secret. If it cannot be saved, browsers warn again after a restart.
  */
 import { X509Certificate } from "node:crypto";
 import { readOwn, replaceOwn } from "../disk/database-file.ts";
@@ -9,13 +9,13 @@ import { type Certificate, certificateOf, withKey } from "./certificate.ts";
 import type { ClusterKey } from "./cluster-key.ts";
 
 const NAME = "certificate.pem";
-/** The next one is made so long before the end: the clock of a browser may be ahead. */
+/** Renew this long before expiry, in case a browser's clock is ahead. */
 const EARLY_MS = 3_600_000;
 
 export type KeptCertificate = {
-  /** The same object as long as the certificate stays. */
+  /** Returns the certificate for a key. The same object is returned until it is renewed. */
   of(key: ClusterKey): Promise<Certificate>;
-  /** PEM of the one that was given last. */
+  /** Returns the PEM of the most recently returned certificate. */
   shown(): string | null;
 };
 
@@ -27,8 +27,10 @@ type Dated = {
 };
 
 /**
- * @param db  the folder of the database; null keeps the certificate in memory alone
- * @param wall  milliseconds since 1970
+ * Creates the certificate store.
+ *
+ * @param db  the database directory, or null to keep the certificate only in memory
+ * @param wall  returns milliseconds since the Unix epoch
  */
 export function keepCertificate(db: string | null, wall: () => number): KeptCertificate {
   const saved = db === null ? "" : readSaved(db);
@@ -41,7 +43,7 @@ export function keepCertificate(db: string | null, wall: () => number): KeptCert
     const now = wall();
     if (known?.key === key.id && known.from <= now && now < known.to - EARLY_MS) return known;
     const { chain } = await certificateOf(key, now);
-    // No session waits for the disk, which may be frozen.
+    // Save in the background, so that no handshake waits for a disk that may be frozen.
     if (db !== null) saving = saving.then(() => replaceOwn(db, NAME, chain)).catch(() => {});
     return datedOf(new X509Certificate(chain), key);
   }
@@ -63,7 +65,7 @@ function datedOf(own: X509Certificate, key: ClusterKey): Dated {
   return { key: key.id, certificate: withKey(own.toString(), key), from, to };
 }
 
-/** Null for a text that is damaged, or has the certificate of another key. */
+/** Parses the saved certificate. Returns null if it is corrupt or belongs to a different key. */
 function savedFor(text: string, key: ClusterKey): Dated | null {
   try {
     const own = new X509Certificate(text);
@@ -77,6 +79,6 @@ function readSaved(db: string): string {
   try {
     return readOwn(db, NAME);
   } catch {
-    return ""; // a new one is made
+    return ""; // A new certificate will be generated.
   }
 }

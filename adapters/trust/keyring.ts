@@ -1,4 +1,7 @@
-/** What a server believes and proves with, as it is now. Ports ask for it each time, so a changed file needs no restart. */
+/**
+ * Holds a server's current security mode, cluster keys, tokens and certificate. Adapters read it on every use, so that
+ * a changed file takes effect without a restart.
+ */
 import type { SecurityMode } from "../../kernel/security.ts";
 import type { Certificate } from "./certificate.ts";
 import type { ClusterKey } from "./cluster-key.ts";
@@ -6,13 +9,16 @@ import type { NamedToken } from "./page-token.ts";
 
 export type Trusted = {
   readonly mode: SecurityMode;
-  /** As in `Security`. */
+  /** Set while a new server waits to adopt the security mode of its peers. See `Security`. */
   readonly follows?: true;
-  /** All are accepted, the first one is used for sending. Empty only in mode `open`. */
+  /** All these keys are accepted, and the first is used for sending. Empty only in `open` mode. */
   readonly keys: readonly ClusterKey[];
-  /** Named page tokens. */
+  /** The named tokens that grant access to the status pages. */
   readonly tokens?: readonly NamedToken[];
-  /** Of the operator, for browsers and others that know an authority; programs of ciruela get the cluster's own. */
+  /**
+   * The operator's CA-signed certificate, for browsers. Ciruela clients and servers always get the cluster key's
+   * certificate.
+   */
   readonly certificate: Certificate | null;
 };
 
@@ -21,7 +27,7 @@ export const TRUSTS_ALL: Trusted = { mode: "open", keys: [], certificate: null }
 export type Keyring = {
   now(): Trusted;
   replace(next: Trusted): void;
-  /** Called after each change. */
+  /** Registers a listener that is called after each change. */
   changed(listener: () => void): void;
 };
 

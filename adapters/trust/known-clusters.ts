@@ -1,12 +1,14 @@
 /**
- * Clusters that a client has met, in `known_clusters`: a line for each host with the keys that it accepts, in the order in
- * which the client has learnt them. A key that a server has dropped for a later one is believed at no host any more, and a note keeps that.
+ * Reads and updates `known_clusters`, the client's equivalent of ssh's `known_hosts`. Each line lists a host and the
+ * cluster keys that it accepts, in the order in which we learnt them. Once a server has dropped a key in favour of a
+ * later one, we trust it at no host, and record that in a comment.
  *
  *   node1.example.org:24783 SHA256:... SHA256:...
  *   # replaced SHA256:OLD by SHA256:NEW
  *
- * Keys in one line belong to one cluster, so that all its hosts are known by any of them. People write lines, too: with several hosts,
- * in any form that a command line or ssh's known_hosts has, or without a port, which means every port. Any line of a host may fit.
+ * The keys on one line belong to one cluster, so any of them identifies all of its hosts. Users also write lines by
+ * hand: with several hosts, in any notation of the command line or `known_hosts`, or without a port, which matches
+ * every port. A server is trusted if any line for its host matches.
  */
 import { randomBytes } from "node:crypto";
 import { chmodSync, mkdirSync, renameSync } from "node:fs";
@@ -21,25 +23,29 @@ import { errnoOf, removeQuietly } from "../os-error.ts";
 import { writeUtf8 } from "../utf8-file.ts";
 
 export type KnownClusters = {
-  /** Null without a home directory. */
+  /** Path of the file, or null if there is no home directory. */
   readonly file: string | null;
-  /** A fingerprint of the file whose host cannot be read: it may be meant for any host without a line. */
+  /** Set if the file has a fingerprint with an unreadable host, which could be meant for any host that has no line. */
   readonly problem: Problem | null;
-  /** The keys of each line of a host; a damaged line has none. */
+  /** Returns the keys on each line for a host. A corrupt line has none. */
   linesOf(host: string): readonly (readonly KeyId[])[];
-  /** Those of all its lines; null for an unknown host. */
+  /** Returns the keys on all lines for a host, or null if the host is unknown. */
   keysOf(host: string): readonly KeyId[] | null;
-  /** Whether a host with this key is known. */
+  /** Returns true if any known host has this key. */
   has(key: KeyId): boolean;
-  /** Those, and all others of their clusters. */
+  /** Returns the given keys and all other keys of the same clusters. */
   withOthers(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
-  /** Those, and the keys that have come after them: a script that names a key follows a rotation, and never goes back. */
+  /**
+   * Returns the given keys and their successors, so that a script with a pinned key follows a rotation but never goes
+   * back.
+   */
   withLater(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
   isReplaced(key: KeyId): boolean;
   /**
-   * Keeps the keys of a host, in the place of those that it had `before`. Other hosts with one of these are of the same cluster, and
-   * get the new ones, too: a client may meet them only after a rotation.
-   * Returns why the file cannot be written, or null.
+   * Saves a host's keys, replacing the keys in `before`. Other hosts that have one of the old keys belong to the same
+   * cluster and are updated too, because the client may not contact them until after a rotation.
+   *
+   * @returns the reason why the file could not be written, or null
    */
   keep(host: string, keys: readonly KeyId[], before?: readonly KeyId[]): string | null;
 };
@@ -50,7 +56,7 @@ const FINGERPRINT = /^SHA256:[A-Za-z0-9+/]{43}$/;
 const REPLACED = /^# replaced (SHA256:\S{43}) by (SHA256:\S{43})/;
 const LINES_MAX = 10_000;
 
-/** Fingerprints in a text, separated by blanks or commas; null if anything else is in it. */
+/** Parses fingerprints separated by spaces or commas. Returns null if the text contains anything else. */
 export function parseFingerprints(text: string): readonly KeyId[] | null {
   const words = text.split(/[\s,]+/).filter((word) => word !== "");
   return words.length > 0 && words.every((word) => FINGERPRINT.test(word)) ? (words as KeyId[]) : null;
@@ -59,7 +65,7 @@ export function parseFingerprints(text: string): readonly KeyId[] | null {
 export function knownClustersFile(environment: Environment): string | null {
   const home = environment["HOME"] ?? "";
   const config = environment["XDG_CONFIG_HOME"] ?? "";
-  // The XDG Base Directory Specification says to ignore a relative path.
+  // The XDG Base Directory Specification requires us to ignore a relative path.
   if (config.startsWith("/")) return join(config, "ciruela", "known_clusters");
   return home === "" ? null : join(home, ".config", "ciruela", "known_clusters");
 }
@@ -67,9 +73,9 @@ export function knownClustersFile(environment: Environment): string | null {
 export function readKnownClusters(file: string | null): KnownClusters {
   const first = readLines(file);
   let { lines } = first;
-  const own = new Map<string, readonly KeyId[]>(); // of this run, also where the file cannot be written
+  const own = new Map<string, readonly KeyId[]>(); // Keys learnt by this process, even if the file is not writable.
   const all = (): readonly (readonly KeyId[])[] => [...own.values(), ...lines.map(({ keys }) => keys)];
-  const notes: string[] = []; // the same
+  const notes: string[] = []; // The `# replaced` lines that this process has added.
   const replaced = (): readonly (readonly KeyId[])[] =>
     [...notes, ...lines.map(({ text }) => text)].map(
       (text) => (REPLACED.exec(text)?.slice(1) ?? []) as KeyId[],
@@ -106,7 +112,7 @@ export function readKnownClusters(file: string | null): KnownClusters {
     isReplaced: (key) => replaced().some(([old]) => old === key),
     keep(host, accepted, before = []) {
       const keys = [...new Set([...before.filter((key) => accepted.includes(key)), ...accepted])];
-      // A server that lacks a later key is only behind.
+      // Only keys older than the server's first key are retired. A server that is missing a later key is merely behind.
       const [next] = keys;
       const ended = next === undefined ? [] : before.slice(0, Math.max(0, before.indexOf(next)));
       const withNew = (known: readonly KeyId[]): readonly KeyId[] =>
@@ -118,7 +124,7 @@ export function readKnownClusters(file: string | null): KnownClusters {
       for (const [other, known] of own) own.set(other, withNew(known));
       own.set(host, keys);
       if (file === null) return "there is no home directory";
-      const again = readLines(file); // another client may have written it meanwhile
+      const again = readLines(file); // Another client may have changed the file meanwhile.
       ({ lines } = again);
       if (again.unreadable !== null) return again.unreadable;
       const wanted = parseHost(host);
@@ -133,19 +139,19 @@ export function readKnownClusters(file: string | null): KnownClusters {
   };
 }
 
-/** A port of 0 is every port. */
+/** A host in `known_clusters`. Port 0 matches every port. */
 type Host = { readonly name: string; readonly port: number };
 type Line = {
   readonly text: string;
-  /** With each as it is written. */
+  /** The hosts on this line, each with its original spelling. */
   readonly hosts: readonly (Host & { readonly word: string })[];
   readonly keys: readonly KeyId[];
-  /** Has a fingerprint, and does not begin with its hosts. */
+  /** True if the line has a fingerprint but does not start with valid hosts. */
   readonly isUnclear: boolean;
 };
 type Lines = {
   readonly lines: readonly Line[];
-  /** Why the file must not be written. */
+  /** The error from reading the file, if any. An unreadable file must not be overwritten. */
   readonly unreadable: string | null;
   readonly problem: Problem | null;
 };
@@ -192,18 +198,18 @@ function isOf({ hosts }: Line, host: Host | null): boolean {
   return hosts.some(({ name, port }) => name === host?.name && (port === 0 || port === host.port));
 }
 
-/** Whether it counts for more than one server. */
+/** Returns true if a line applies to more than one server. */
 function isShared({ hosts }: Line): boolean {
   return hosts.length > 1 || hosts[0]?.port === 0;
 }
 
-/** The text of a line stays as it is, unless its keys are others. */
+/** Formats a line with new keys. If the keys are unchanged, the original text is preserved. */
 function withKeys({ text, hosts, keys: before, isUnclear }: Line, keys: readonly KeyId[]): string {
   if (isUnclear || (keys.length === before.length && keys.every((key) => before.includes(key)))) return text;
   return [hosts.map(({ word }) => word).join(","), ...keys, ...(/#.*/s.exec(text) ?? [])].join(" ");
 }
 
-/** All or nothing, and never half a line. */
+/** Replaces the file atomically. Returns an error code, or null on success. */
 function write(file: string, lines: readonly string[]): string | null {
   const aside = `${file}.${randomBytes(4).toString("hex")}.tmp`;
   try {

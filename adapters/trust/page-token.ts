@@ -1,18 +1,18 @@
 /**
- * What browsers and monitoring show to read pages of a closed cluster. Each cluster key has a token, the same on all servers. Named
- * tokens are random, and a server knows only their digests.
+ * Bearer tokens with which browsers and monitoring systems read the status pages of a closed cluster. Each cluster key
+ * has a derived token, which is the same on all servers. Named tokens are random, and servers store only their digests.
  */
 import { createHash, randomBytes, timingSafeEqual } from "node:crypto";
 import { type ClusterKey, derivedKey } from "./cluster-key.ts";
 
-/** `pages`: all of them. `metrics`: `/metrics` alone. */
+/** A `pages` token grants access to all status pages, and a `metrics` token only to `/metrics`. */
 export const TOKEN_KINDS = ["pages", "metrics"] as const;
 export type TokenKind = (typeof TOKEN_KINDS)[number];
 
 export type NamedToken = {
   readonly name: string;
   readonly kind: TokenKind;
-  /** `SHA256:` and 43 characters of Base64. */
+  /** The token's hash: `SHA256:` followed by 43 Base64 characters. */
   readonly digest: string;
 };
 
@@ -30,7 +30,7 @@ export function digestOfToken(token: string): string {
   return `SHA256:${createHash("sha256").update(token).digest("base64").replace("=", "")}`;
 }
 
-/** Null: it opens nothing. */
+/** Returns the kind of access that a token grants, or null if the token is unknown. */
 export function kindOfToken(
   { keys, tokens = [] }: { readonly keys: readonly ClusterKey[]; readonly tokens?: readonly NamedToken[] },
   token: string,

@@ -1,4 +1,4 @@
-/** TLS sessions of a server to its peers. Both sides prove that they have one of the cluster's keys. */
+/** Opens a server's TLS sessions to its peers. Both sides prove that they hold one of the cluster's keys. */
 import type { Dialler } from "./dialler.ts";
 import { connectTls } from "./connect-tls.ts";
 import type { Keyring } from "./keyring.ts";
@@ -11,7 +11,7 @@ export function createPeerDialler(keyring: Keyring): Dialler {
   const watch = createSessionWatch(keyring);
   return {
     wantsTls: (_, asked) => hasKey() && (asked || keyring.now().mode === "closed"),
-    // A new server takes nothing from a closed one before it is closed itself.
+    // A new server must not fetch anything from a closed peer until it has switched to closed mode itself.
     plainRefused: () => hasKey() && keyring.now().follows !== true,
     async open(address, localAddress) {
       const [first] = keyring.now().keys;
@@ -21,7 +21,7 @@ export function createPeerDialler(keyring: Keyring): Dialler {
         localAddress,
         serverName: serverNameOf(first.id),
       });
-      // During a rotation a server may show another key than the one that was asked for.
+      // During a key rotation, the peer may present a different key from the one that we requested.
       const shared = keyring.now().keys.find(({ id }) => id === server);
       if (shared === undefined) {
         socket.destroy();

@@ -1,4 +1,6 @@
-/** Checks what the sender of a request over TLS claims in the header `ciruela-proof`. */
+/**
+ * Verifies the `ciruela-proof` header of a request over TLS, which claims possession of a cluster key or of SSH keys.
+ */
 import type { TLSSocket } from "node:tls";
 import type { Proof } from "../../kernel/security.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
@@ -6,7 +8,7 @@ import type { Verifier } from "../port.ts";
 import type { Keyring } from "./keyring.ts";
 import { type ClaimedSignature, holdsMac, materialOf, parseProof, proofPayload } from "./proof.ts";
 
-/** Null: the sender has proved nothing. */
+/** Calls `done` with the verified identity, or with null if the proof is missing or invalid. */
 export type ProofCheck = (
   session: TLSSocket,
   header: string | undefined,

@@ -1,11 +1,12 @@
 /**
- * Proofs within a TLS session, in the header `ciruela-proof` of a request:
+ * Builds and parses the `ciruela-proof` request header, which proves possession of a key within a TLS session:
  *
- *   cluster FINGERPRINT MAC              the sender has this key of the cluster
- *   ssh-ed25519 KEY SIGNATURE[, ...]     the user has these SSH keys
+ *   cluster FINGERPRINT MAC              the sender holds this cluster key
+ *   ssh-ed25519 KEY SIGNATURE[, ...]     the user holds these SSH keys
  *
- * Both are made over the session's exported keying material (RFC 8446, section 7.5), which no other session has and the other
- * side cannot choose: a proof cannot be used again, and is never an upload.
+ * Both forms are computed over the session's exported keying material (RFC 8446, section 7.5), which is unique to the
+ * session and which the other side cannot choose. A proof therefore cannot be replayed, and can never double as an
+ * upload signature.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import type { TLSSocket } from "node:tls";
@@ -16,7 +17,7 @@ import { type ClusterKey, derivedKey } from "./cluster-key.ts";
 export const PROOF_HEADER = "ciruela-proof";
 const LABEL = "EXPORTER-ciruela-proof";
 const MATERIAL_BYTES = 32;
-/** What an SSH key signs begins with this text: no payload of an upload does. */
+/** Domain separation: every signed proof starts with this prefix, and no upload payload does. */
 const PREFIX = Buffer.from("ciruela proof of a client 1\n");
 export const SIGNATURES_MAX = 16;
 const HEADER_LENGTH_MAX = 4_096;
@@ -36,7 +37,7 @@ export function clusterProof(key: ClusterKey, material: Uint8Array): string {
   return `cluster ${key.id} ${macOf(key, material).toString("base64")}`;
 }
 
-/** What a user's keys sign for one session. */
+/** Returns the bytes that a user's keys sign for one session. */
 export function proofPayload(material: Uint8Array): Uint8Array {
   return Buffer.concat([PREFIX, material]);
 }
@@ -53,7 +54,7 @@ export function userProof(
     .join(", ");
 }
 
-/** Null for a header that claims nothing. */
+/** Parses the header without verifying it. Returns null if it is missing or malformed. */
 export function parseProof(text: string | undefined): Claimed | null {
   if (text === undefined || text.length > HEADER_LENGTH_MAX) return null;
   const [, key, mac] = CLUSTER.exec(text) ?? [];

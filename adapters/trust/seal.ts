@@ -1,17 +1,17 @@
 /**
- * Datagrams between servers of one cluster, authenticated and encrypted:
+ * Authenticated encryption ("sealing") of datagrams between the servers of a cluster:
  *
- *   1 | salt of the sender's run, 16 bytes | count, 6 bytes | AES-256-GCM of the packet | tag, 16 bytes
+ *   1 | sender's salt, 16 bytes | counter, 6 bytes | AES-256-GCM of the packet | tag, 16 bytes
  *
- * Each run of a program has a key of its own, so that no pair of key and count is used twice. Whether a datagram is new is for
- * the kernel to decide, which gets run and count.
+ * Each process picks a random salt and derives its own key from it, so that no key and nonce pair is ever reused.
+ * Replay detection is left to the kernel, which receives the salt (as `run`) and the counter.
  */
 import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
 import { type KeyId, type Seal, SEAL_BYTES } from "../../kernel/security.ts";
 import { BoundedMap } from "../bounded-map.ts";
 import { type ClusterKey, derivedKey } from "./cluster-key.ts";
 
-/** The first byte of a sealed datagram. A packet in plain is a CBOR array, which never begins with it. */
+/** The first byte of a sealed datagram. A plaintext packet is a CBOR array, which never starts with this byte. */
 const FORMAT = 1;
 const SALT_BYTES = 16;
 const COUNT_BYTES = 6;
@@ -19,7 +19,7 @@ const HEAD_BYTES = 1 + SALT_BYTES + COUNT_BYTES;
 const TAG_BYTES = 16;
 const NONCE_BYTES = 12;
 const CIPHER = "aes-256-gcm";
-/** As many as a cluster has servers at most, each with one run more. */
+/** Size of the derived-key cache: two incarnations of every server in the largest supported cluster. */
 const RUNS_MAX = 20_000;
 
 type RunKey = { readonly id: KeyId; readonly derived: Buffer };
@@ -28,7 +28,7 @@ export type Opened = { readonly seal: Seal; readonly bytes: Uint8Array };
 
 export type Sealer = {
   seal(bytes: Uint8Array): Uint8Array;
-  /** Null: changed on its way, or sealed with another key. */
+  /** Decrypts a datagram. Returns null if it was modified in transit or sealed with an unknown key. */
   open(bytes: Uint8Array): Opened | null;
 };
 
@@ -36,7 +36,7 @@ export function isSealed(bytes: Uint8Array): boolean {
   return bytes[0] === FORMAT && bytes.length > SEAL_BYTES;
 }
 
-/** @param keys  as they are now: the first one seals */
+/** Creates a sealer. `keys` returns the current cluster keys, of which the first is used to encrypt. */
 export function createSealer(keys: () => readonly ClusterKey[]): Sealer {
   const salt = randomBytes(SALT_BYTES);
   const own = new Map<KeyId, Buffer>();

@@ -1,12 +1,15 @@
 /**
- * The name by which a program of ciruela asks for the certificate of one cluster key (RFC 6066, section 3): `HEX.ciruela`, the
- * first half of the key's fingerprint. A server whose file has several keys so shows the one that the program knows.
+ * The SNI name (RFC 6066, section 3) with which a ciruela client or peer requests the certificate of one cluster key:
+ * `HEX.ciruela`, where HEX is the first half of the key's fingerprint. A server with several keys can then present the
+ * one that the caller knows.
  */
 import type { KeyId } from "../../kernel/security.ts";
 
 const SUFFIX = ".ciruela";
 const HEX_DIGITS = 32;
-/** Of a client that knows no key yet: the server shows the certificate of its first key, and not the operator's own one. */
+/**
+ * Sent by a client that knows no key yet. The server presents its first cluster key's certificate, not the operator's.
+ */
 export const FIRST_KEY_NAME = `first${SUFFIX}`;
 
 export function serverNameOf(key: KeyId): string {
@@ -14,7 +17,7 @@ export function serverNameOf(key: KeyId): string {
   return digest.slice(0, HEX_DIGITS) + SUFFIX;
 }
 
-/** Whether the other side looks at the public key alone, and not at names or dates. */
+/** Returns true if the SNI name comes from ciruela, which checks only the public key and not names or dates. */
 export function isKeyName(serverName: string): boolean {
   return serverName.endsWith(SUFFIX);
 }

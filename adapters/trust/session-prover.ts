@@ -1,18 +1,19 @@
 /**
- * Signs the proof of the user's keys for each TLS session of a client.
+ * Signs the proof of the user's keys for each of a client's TLS sessions.
  *
- * A server closes a session that sends no request within `PROOF_MS`, and an ssh-agent may prompt its user for each signature. So
- * requests to the agent take turns, and each gets a fresh session. One late signature is retried, because an agent that had to be
- * unlocked signs at once afterwards. A second one in a row ends the command.
+ * A server closes a session that sends no request within `PROOF_MS`, and an ssh-agent may prompt its user for each
+ * signature. Requests to the agent are therefore serialised, and each gets a fresh session. One late signature is
+ * retried, because an agent that had to be unlocked signs at once afterwards. A second late signature in a row fails
+ * the command.
  */
 import { KeysWrong, type SigningKey } from "../keys/private.ts";
 import { type AgentWarning, createKeySigner } from "../keys/sign.ts";
 import type { Connected } from "./connect-tls.ts";
 import { materialOf, proofPayload, SIGNATURES_MAX, userProof } from "./proof.ts";
 
-/** The time that a server waits for the first request of a session. */
+/** How long a server waits for the first request in a session. */
 const PROOF_MS = 5_000;
-/** A session that has waited longer for its turn is replaced, so that the user has most of `PROOF_MS` to answer. */
+/** A session that has been queued for longer is replaced, so that the user has most of `PROOF_MS` to confirm. */
 const QUEUED_MS_MAX = 500;
 const LATE_SIGNATURES_MAX = 2;
 const LIMIT = `a closed cluster waits only ${PROOF_MS / 1_000} s for it`;
@@ -20,17 +21,20 @@ const LIMIT = `a closed cluster waits only ${PROOF_MS / 1_000} s for it`;
 export type ProvedSession = { readonly connected: Connected; readonly proof: string | null };
 
 export type SessionProver = {
-  /** Takes over the session: it is closed if this rejects, or if `reconnect` has replaced it. */
+  /** Signs a proof, and takes ownership of the session: it is closed if this rejects or if `reconnect` replaces it. */
   prove(
     connected: Connected,
     keys: readonly SigningKey[],
     reconnect: () => Promise<Connected>,
   ): Promise<ProvedSession>;
-  /** A server has refused a proof, perhaps because a key was skipped. */
+  /** Called when a server rejects a proof. Keys that were skipped are tried again next time. */
   proofRefused(): void;
 };
 
-/** @param failed  receives errors of keys, which end the command; errors of `reconnect` only reject */
+/**
+ * Creates the prover. `failed` receives key errors, which are fatal to the command; errors from `reconnect` only
+ * reject.
+ */
 export function createSessionProver(
   warn: (warning: AgentWarning) => void,
   failed: (error: unknown) => void,
@@ -38,7 +42,7 @@ export function createSessionProver(
   const signer = createKeySigner(warn);
   let queue: Promise<unknown> = Promise.resolve();
   let lateSignatures = 0;
-  /** Sessions in the queue fail with the last error of the keys, instead of prompting the user again. */
+  /** The last key error. Queued sessions fail with it instead of prompting the user again. */
   let failure: { readonly error: unknown } | null = null;
 
   function fail({ socket }: Connected, error: unknown): never {
@@ -57,7 +61,7 @@ export function createSessionProver(
     }
   }
 
-  /** Null if the signature came too late; the session is then closed. */
+  /** Signs a proof. If the signature comes too late, closes the session and returns null. */
   async function signInTime(
     connected: Connected,
     keys: readonly SigningKey[],
@@ -92,7 +96,7 @@ export function createSessionProver(
         while (proved === null) proved = await signInTime(await reconnect(), keys);
         return proved;
       });
-      queue = turn.catch(() => {}); // the caller handles it
+      queue = turn.catch(() => {}); // The caller handles the rejection.
       return turn;
     },
     proofRefused: () => signer.retrySkipped(),

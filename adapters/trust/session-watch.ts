@@ -1,10 +1,10 @@
-/** TLS sessions stay for the next request. Each ends as soon as the key or token that has opened it is removed. */
+/** Closes a kept-alive TLS session as soon as the key or token that authenticated it is revoked. */
 import type { Duplex } from "node:stream";
 import type { Keyring, Trusted } from "./keyring.ts";
 
 type Counts = (trusted: Trusted) => boolean;
 
-/** @param counts  whether the last proof of this session still counts */
+/** Registers a session. `counts` returns true while the session's most recent credentials are still valid. */
 export type SessionWatch = (session: Duplex, counts: Counts) => void;
 
 export function createSessionWatch(keyring: Keyring): SessionWatch {

@@ -1,6 +1,7 @@
 /**
- * The accepting side of TLS sessions. A program that asks for the name of a cluster key gets the certificate of that key; others,
- * such as browsers, get the one of the operator, or else that of the first key. Changed keys count for the next session.
+ * Accepts TLS sessions. A caller that requests a cluster key by its SNI name gets that key's certificate. Others, such
+ * as browsers, get the operator's certificate if there is one, and the first key's otherwise. Key changes apply to new
+ * sessions.
  */
 import type { Socket } from "node:net";
 import { createSecureContext, createServer, type Server, type TLSSocket } from "node:tls";
@@ -11,10 +12,10 @@ import type { KeptCertificate } from "./kept-certificate.ts";
 import type { Keyring, Trusted } from "./keyring.ts";
 import { isKeyName, serverNameOf } from "./server-name.ts";
 
-const HANDSHAKE_MS = 5_000; // more than any dialler of ours waits
+const HANDSHAKE_MS = 5_000; // Longer than the handshake timeout of our own clients.
 
 export type TlsServer = {
-  /** Makes a session of a connection whose bytes are still unread, or ends it. */
+  /** Starts a TLS handshake on a connection whose bytes are still unread, or closes it if we have no key. */
   accept(raw: Socket): void;
 };
 
@@ -25,7 +26,7 @@ export function createTlsServer(
 ): TlsServer {
   let last: { trusted: Trusted; first: Certificate; server: Promise<Server> } | null = null;
 
-  /** Null without a key. */
+  /** Returns the TLS server for the current credentials, or null if there is no cluster key. */
   async function current(): Promise<Server | null> {
     const trusted = keyring.now();
     const [key] = trusted.keys;
@@ -47,7 +48,7 @@ export function createTlsServer(
   };
 }
 
-/** @param first  of the first key */
+/** Creates a TLS server for a set of credentials. `first` is the certificate of the first cluster key. */
 async function serverOf(
   { keys, certificate }: Trusted,
   first: Certificate,
@@ -58,12 +59,12 @@ async function serverOf(
     keys.map(({ id }, at) => [serverNameOf(id), createSecureContext(settingsOf(certificates[at] ?? first))]),
   );
   const [firstContext] = contexts.values();
-  // It listens nowhere: connections are given to it.
+  // This server never listens on a port. We pass connections to it directly.
   const server = createServer(
     {
       ...settingsOf(certificate ?? first),
       handshakeTimeout: HANDSHAKE_MS,
-      // A dialler whose first key is not known here may have another one of ours.
+      // If the requested key is unknown, present our first key, which the caller may also know.
       SNICallback: (name, done) =>
         done(null, isKeyName(name) ? (contexts.get(name) ?? firstContext) : undefined),
     },

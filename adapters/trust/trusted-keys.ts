@@ -1,9 +1,10 @@
 /**
- * The keys whose versions a user builds on, in `trusted_keys`: hosts of a cluster, a directory, and a line as in authorized_keys.
+ * Reads and updates `trusted_keys`, which lists the signers whose versions the user is willing to build on. Each line
+ * has a cluster's hosts, a virtual directory, and a key in the format of `authorized_keys`.
  *
  *   node1.example.org,*.prod.example.org /site ssh-ed25519 AAAA... ci@build
  *
- * A line that cannot be read gives no trust, and the others still count.
+ * An invalid line grants no trust, and does not affect the other lines.
  */
 import { mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -18,10 +19,10 @@ import { errnoOf } from "../os-error.ts";
 import { writeUtf8 } from "../utf8-file.ts";
 import { type KnownClusters, knownClustersFile } from "./known-clusters.ts";
 
-/** A path in a cluster, as the user has named both. */
+/** A virtual path in a cluster, both as the user specified them. */
 export type Scope = {
   readonly entryPoints: readonly string[];
-  /** Of hosts that are named without one. */
+  /** The default port for entry points that do not specify one. */
   readonly port: number;
   readonly path: VPath;
 };
@@ -35,13 +36,15 @@ const FIELDS = /^[ \t]*([^ \t]+)[ \t]+([^ \t]+)(?=[ \t]+[^ \t])/;
 const HOST = /^(?:\[([^\]]+)\]|([a-z0-9*._-]+))(?::([0-9]{1,5}))?$/;
 const COMMENT_MAX = 100;
 
-/** Null without a home directory. */
+/** Returns the path of `trusted_keys`, or null if there is no home directory. */
 export function trustedKeysFile(environment: Parameters<typeof knownClustersFile>[0]): string | null {
   const beside = knownClustersFile(environment);
   return beside === null ? null : join(dirname(beside), "trusted_keys");
 }
 
-/** @param known  hosts that have proved one cluster key stand for each other */
+/**
+ * Returns the keys that are trusted for `scope`. Hosts that share a cluster key in `known` are treated as equivalent.
+ */
 export function readTrustedKeys(file: string | null, scope: Scope, known: () => KnownClusters): Trusted {
   const read = file === null ? null : readTextFile(file);
   if (file === null || read === null || read.kind === "missing") return NONE;
@@ -50,14 +53,14 @@ export function readTrustedKeys(file: string | null, scope: Scope, known: () => 
   if (foreign !== null) return { ...NONE, problems: [foreign] };
   const isOurs = isOfCluster(scope, known());
   const problems: Problem[] = [];
-  // Each key stays at its line and column, where its errors are told.
+  // Blank out everything except the keys, so that parse errors keep their original line and column.
   const lines = linesOf(read.bytes.toString("latin1").replace(/^\u00ef\u00bb\u00bf/, "")).map((line, at) => {
     if (/^[ \t]*(#|$)/.test(line)) return "";
     const head = headOf(line);
     if (typeof head !== "string") {
       const key = line.slice(head.length).padStart(line.length);
       if (isWithin(scope.path, head.directory) && head.hosts.some(isOurs)) return key;
-      problems.push(...joinedKeys(file, at + 1, key)); // the second one may be meant for this cluster
+      problems.push(...joinedKeys(file, at + 1, key)); // Two joined lines: the second may be meant for this cluster.
       return "";
     }
     const blank = strangeBlank(file, at + 1, 0, textOf(line));
@@ -70,7 +73,7 @@ export function readTrustedKeys(file: string | null, scope: Scope, known: () => 
   return { ...found, problems: [...problems, ...found.problems, ...found.warnings] };
 }
 
-/** The hosts and the directory at the start of a line; or the error in them. */
+/** Parses the hosts and the directory at the start of a line. Returns an error message if they are invalid. */
 function headOf(
   line: string,
 ): { readonly hosts: readonly Host[]; readonly directory: string; readonly length: number } | string {
@@ -107,7 +110,7 @@ function hostsOf({ entryPoints }: Scope): readonly Host[] {
   return entryPoints.flatMap((text) => parseHost(text) ?? []);
 }
 
-/** Without a port a host of the file stands for all of its ports. */
+/** Returns a predicate for the hosts that belong to the scope's cluster. A host without a port matches every port. */
 function isOfCluster(scope: Scope, known: KnownClusters): (host: Host) => boolean {
   const named = hostsOf(scope);
   const keysOf = (host: Host) => known.keysOf(printHost(host, scope.port)) ?? [];
@@ -119,7 +122,7 @@ function isOfCluster(scope: Scope, known: KnownClusters): (host: Host) => boolea
     (cluster.size > 0 && keysOf(host).some((key) => cluster.has(key)));
 }
 
-/** `*` stands for any letters, as in the configuration of ssh. */
+/** Matches a host name against a pattern in which `*` stands for any characters, as in ssh_config. */
 function matches(pattern: string, name: string): boolean {
   const [first = "", ...parts] = pattern.split("*");
   const last = parts.pop();
@@ -133,15 +136,18 @@ function matches(pattern: string, name: string): boolean {
   return name.startsWith(first) && name.endsWith(last) && at <= name.length - last.length;
 }
 
-/** Servers give keys to a whole configured directory, such as `/site`, and so does this line. */
+/**
+ * Formats a line that trusts a key for a whole base directory such as `/site`, which is also how servers grant keys.
+ */
 export function trustedLine(scope: Scope, key: PublicKey): string {
   const hosts = hostsOf(scope).map((host) => printHost(host, scope.port));
   return `${hosts.join(",")} /${keyOf(scope.path)} ${printPublicKey(key)}`;
 }
 
 /**
- * Returns why the file cannot be written, or null.
- * @param comment  by the word of a server, so that it must not begin another line
+ * Appends a trusted key. Returns the reason why the file could not be written, or null.
+ *
+ * @param comment  comes from a server, so it is sanitised to keep it from injecting another line
  */
 export function addTrustedKey(
   file: string | null,

@@ -1,9 +1,12 @@
-/** Lays out the files that the container image adds to its base, in the folder that is named. `Containerfile` runs it. */
+/**
+ * Lays out the files that the container image adds to its base image, in the directory given as the argument.
+ * `Containerfile` runs this script.
+ */
 import { chmodSync, chownSync, cpSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { layOut, licences } from "../layout.ts";
 
-/** User and group of the server in the image: the port that it listens on. */
+/** The server's user and group ID in the image, chosen to match its port number. */
 const OWNER = 24_783;
 const OWNED = ["srv/ciruela", "srv/ciruela/site", "var/lib/ciruela"];
 

@@ -1,6 +1,7 @@
 /**
- * Makes `ciruela_VERSION_ARCHITECTURE.deb` in the current folder: the programs with the Node that runs this, the unit, manual
- * pages, completions, and a configuration to fill in. Needs `dpkg-deb` and `ldd`, and neither a compiler nor debhelper.
+ * Builds `ciruela_VERSION_ARCHITECTURE.deb`, by default in the current directory. It contains the executables, the
+ * Node.js that runs this script, the systemd unit, manual pages, completions and a configuration template. Requires
+ * `dpkg-deb` and `ldd`, but no compiler or debhelper.
  */
 import { execFileSync } from "node:child_process";
 import {
@@ -29,9 +30,11 @@ const COMPLETIONS = {
   zsh: "usr/share/zsh/vendor-completions/_ciruela",
   fish: "usr/share/fish/vendor_completions.d/ciruela.fish",
 };
-/** These shells load a file by the name of the command, and one script completes both programs. */
+/**
+ * These shells load completions by command name, so the server needs a symlink to the script that covers both commands.
+ */
 const SERVER_COMPLETIONS = [COMPLETIONS.bash, COMPLETIONS.fish];
-/** Where Debian's Python finds modules of all its versions. */
+/** Every Python 3 version on Debian searches this directory. */
 const PYTHON_READER = "usr/lib/python3/dist-packages/ciruela_reader.py";
 const SCRIPTS = ["config", "postinst", "prerm", "postrm"];
 const { DEBFULLNAME = "The Ciruela authors", DEBEMAIL = "ciruela@maintainer.invalid" } = process.env;
@@ -73,7 +76,7 @@ function buildPackage(folder: string): string {
     for (const path of SERVER_COMPLETIONS)
       symlinkSync(basename(path), join(root, path.replace(/ciruela(?=[^/]*$)/, "ciruela-server")));
     put(PYTHON_READER, readFileSync("readers/ciruela_reader.py"));
-    // Help texts and messages refer to pages in docs/, and those pages link to the top-level ones.
+    // Help texts and messages refer to pages in docs/, and those pages link to the top-level documents.
     for (const page of ["CHANGELOG.md", "SECURITY.md", ...filesIn(".", "docs")])
       put(`usr/share/doc/ciruela/${page}`, readFileSync(page));
     put("usr/share/doc/ciruela/copyright", licences(process.execPath));
@@ -106,7 +109,7 @@ function buildPackage(folder: string): string {
   }
 }
 
-/** For Debian a version with `~` comes before the same without it, as `-alpha` does elsewhere. */
+/** Converts a pre-release version such as `1.0-alpha` to `1.0~alpha`, which Debian sorts before `1.0`. */
 export function debianVersion(version: string): string {
   return version.replace("-", "~");
 }

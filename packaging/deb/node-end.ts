@@ -1,6 +1,9 @@
-/** The package carries the Node that has built it, and `apt upgrade` never renews that one. */
+/**
+ * Warns if the bundled Node.js is past its end of life. The package contains the Node.js that built it, and
+ * `apt upgrade` never updates that copy.
+ */
 
-/** The last day with security fixes, by major version: the schedule of nodejs/Release. */
+/** The last day of security support for each major version, from the schedule in nodejs/Release. */
 const ENDS: Readonly<Record<string, string>> = {
   20: "2026-04-30",
   21: "2024-06-01",
@@ -11,7 +14,7 @@ const ENDS: Readonly<Record<string, string>> = {
   26: "2029-04-30",
 };
 
-/** Null for a Node that still gets fixes, or is newer than this table. */
+/** Returns a warning, or null if this version is still supported or is newer than the table. */
 export function warningOfNode(version: string, now: Date): string | null {
   const [major = ""] = version.split(".");
   const end = ENDS[major];

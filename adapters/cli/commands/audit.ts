@@ -1,4 +1,4 @@
-/** `ciruela audit`: compares the image of every server at a path with the expected one. */
+/** `ciruela audit`: downloads the index of a path from every server and compares it with the expected version. */
 import { existsSync, renameSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { InvalidArgumentError } from "commander";
@@ -45,16 +45,21 @@ import { lineOf, objectOf } from "../steps/look.ts";
 import { failed, MAY_NOT_READ, patientSurvey, read, readingSentence } from "../steps/read.ts";
 import type { Trust } from "../steps/trust.ts";
 
-const AT_ONCE = 8; // servers; each may send an index of some megabytes
-const SERVER_MS = 10_000; // that a server lists another image than it sends for longer is a finding
-/** Servers that differ may be about to agree: so long after one look follows the next. */
+const AT_ONCE = 8; // Maximum number of servers to read from concurrently. Each may send an index of several megabytes.
+/** Time limit for reading one server. A server that still sends a different image than it lists is then reported. */
+const SERVER_MS = 10_000;
+/** Delays before repeating the audit when servers differ, since they may be about to converge. */
 const AGAIN_MS = [2_000, 4_000];
-const LINES_MAX = 1_000; // entries of one image that differ, for people; programs get all
+/** Maximum number of differing entries printed for each server in text output. JSON output lists them all. */
+const LINES_MAX = 1_000;
 
 type Audited = { readonly server: Seen; readonly reading: Reading };
 type Expected = Expectation & { readonly name: string };
 type Row = Audited & { readonly finding: Finding | null };
-/** `expected`: null when none is named and no server has sent a sound index. */
+/**
+ * The comparison of all servers with one expected version, which is null if none was specified and no server sent a
+ * valid index.
+ */
 type Compared = { readonly expected: Expected | null; readonly rows: readonly Row[] };
 
 const OPTIONS = {
@@ -158,13 +163,13 @@ async function audit(command: AuditCommand, voice: Voice, trust: Trust): Promise
   return isForKeys ? SYSEXIT.refused : SYSEXIT.again;
 }
 
-/** Nothing is known of what the server has. */
+/** Returns true if the read failed without revealing anything about the server's version. */
 function isSilent(reading: Reading): boolean {
   return findingOf(NOTHING, reading)?.kind === "silent";
 }
 
 const STATUS_OF = { source: SYSEXIT.noInput, other_cluster: SYSEXIT.unreachable } as const;
-/** No server has sent a sound index, and none is named: there is nothing to compare with. */
+/** Placeholder for the expected version when the user specified none and no server sent a valid index. */
 const NOTHING: Expectation = { image: "0".repeat(64) as ImageId, index: null };
 
 function detailOf(readings: readonly Reading[]): string {
@@ -172,7 +177,7 @@ function detailOf(readings: readonly Reading[]): string {
   return first ?? "no address";
 }
 
-/** What is named, in the order of the help. */
+/** Loads the expected versions that the options specify, in the order in which `--help` lists those options. */
 async function expectationsOf(
   command: AuditCommand,
   trust: Trust,
@@ -203,7 +208,7 @@ async function expectationsOf(
   return accepted(out);
 }
 
-/** For an image that is known by its id alone, takes the index that a server has sent for it. */
+/** If only the ID of the expected image is known, fills in its index from a server that has that image. */
 function complete(expected: Expected, readings: readonly Reading[]): Expected {
   if (expected.index !== null) return expected;
   const holder = readings.find((each) => each.ok && each.index.image === expected.image);
@@ -231,7 +236,7 @@ async function readAll(command: AuditCommand, trust: Trust): Promise<readonly Au
   return out.toSorted((a, b) => (a.server.address < b.server.address ? -1 : 1));
 }
 
-/** Null: the server is worth a question. */
+/** Returns a failed read result if the server denied access, or null if its index should be requested. */
 function readingOfDenied({ denial, isConfigured }: Seen): Reading | null {
   if (denial === null) return null;
   return {
@@ -241,7 +246,9 @@ function readingOfDenied({ denial, isConfigured }: Seen): Reading | null {
   };
 }
 
-/** Each server beside each thing that is expected; with none named, what the newest signature says. */
+/**
+ * Compares every server with every expected version. If none was specified, expects the most recently signed version.
+ */
 function compare(named: readonly Expected[], audited: readonly Audited[]): readonly Compared[] {
   const readings = audited.map(({ reading }) => reading);
   const servers = audited.map(({ server }) => server);
@@ -257,7 +264,7 @@ function compare(named: readonly Expected[], audited: readonly Audited[]): reado
   return [compared(among === null ? null : { ...among, name: "the most recently signed version" }, null)];
 }
 
-/** The entries of one image are told once, for the first server that has sent it. */
+/** Prints the expected version, followed by the result for each server. */
 function tellCompared({ expected, rows }: Compared, voice: Voice): void {
   if (expected !== null)
     voice.note(
@@ -286,7 +293,7 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, v
   const detail = finding !== null && "detail" in finding ? finding.detail : standing;
   const image = reading.ok ? reading.index.image : null;
   const said = reading.ok ? `  ${originSentence("sent", reading.index.image, reading.origin)}` : "";
-  const reasons = finding === null ? problems.filter(isCutOff) : problems; // a server that does not answer says none
+  const reasons = finding === null ? problems.filter(isCutOff) : problems; // An unreachable server reports no problems.
   const isSilent = finding?.kind === "silent";
   const unknown =
     denial === null ? contactWords(server.answered ? "slow" : "unreachable", address) : denialWords(denial);
@@ -294,7 +301,7 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, v
     isSilent && server.answered && server.relayedBy === undefined
       ? unknown
       : (silenceSentence(server) ?? unknown);
-  // Of a server without an answer the other words say more.
+  // For an unreachable server, omit the read error, because the connectivity message below is more informative.
   const about = isSilent && !server.answered ? "" : printable(detail);
   const why = [
     about,
@@ -325,7 +332,10 @@ function tellRow({ server, reading, finding }: Row, expected: Expected | null, v
     voice.note(`  and ${differences.length - LINES_MAX} more (use --json to list them all)`);
 }
 
-/** The index is written when nothing differs; one that is there has been compared with. */
+/**
+ * Saves the index to the `--remember` file after a clean audit. An existing file was already compared, so it is left
+ * unchanged.
+ */
 function remember({ remember: file }: AuditCommand, readings: readonly Reading[], voice: Voice): number {
   const sound = readings.find((each) => each.ok);
   if (file === null || existsSync(file) || sound?.ok !== true) return SYSEXIT.ok;

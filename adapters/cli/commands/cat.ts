@@ -1,4 +1,4 @@
-/** `ciruela cat`: one file of an image, on stdout. */
+/** `ciruela cat`: writes one file of a deployed image to stdout. */
 import { refused } from "../../../kernel/result.ts";
 import { command } from "../command.ts";
 import { SYSEXIT } from "../exit.ts";

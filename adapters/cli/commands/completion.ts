@@ -1,4 +1,7 @@
-/** `ciruela completion SHELL`: a script for both programs, from the tables of `--help`. */
+/**
+ * `ciruela completion SHELL`: prints a completion script for `ciruela` and `ciruela-server`, generated from their
+ * `--help` definitions.
+ */
 import { Argument } from "commander";
 import { accepted } from "../../../kernel/result.ts";
 import { describeServer } from "../../config/server-options.ts";

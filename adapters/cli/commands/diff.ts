@@ -1,4 +1,4 @@
-/** `ciruela diff`: what differs between two versions of a directory. */
+/** `ciruela diff`: lists the entries that differ between two versions of a path. */
 import { predecessorIn } from "../../../kernel/client/releases.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
 import { command } from "../command.ts";

@@ -1,4 +1,7 @@
-/** `ciruela edit`: changes one file of an image in an editor. A text that could not be uploaded is kept. */
+/**
+ * `ciruela edit`: opens one file of a deployed image in the user's editor and uploads the result. If the upload fails,
+ * the edited file is kept so that no work is lost.
+ */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { isPipe } from "../../keys/piped.ts";
@@ -29,7 +32,8 @@ import {
 } from "../steps/change-file.ts";
 import { agrees, differenceOf, edit, isTerminal } from "../steps/editor.ts";
 
-const SOON_MS = 3_000; // an editor with a window of its own may return before that is closed
+/** If the editor exits this quickly without changes, it has probably opened a window and not waited for it to close. */
+const SOON_MS = 3_000;
 const WINDOW = " If the editor opens its own window, make it wait, as in `EDITOR='code --wait'`.";
 
 export default command({
@@ -73,9 +77,11 @@ export default command({
 });
 
 function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
-  /** The contents that the servers have: at first those that the editor was given. */
+  /**
+   * The file's contents on the servers, as last downloaded. Used to detect whether the user has edited the local copy.
+   */
   let fetched: Uint8Array | null = null;
-  let isEditing = false; // an editor that still runs may be about to write
+  let isEditing = false; // A running editor may still save, so its file must be kept.
   return {
     mustExist: true,
     asks,
@@ -119,12 +125,15 @@ function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
   };
 }
 
-/** The copy for the editor, under its own name. Other files that the editor writes beside it are not uploaded. */
+/**
+ * Returns the path of the copy that the editor opens. It has its own directory, so that backup and swap files are not
+ * uploaded.
+ */
 function copyAt({ folder, name }: Place): string {
   return join(folder, "edited", basename(name));
 }
 
-/** Whether the user's text is in the temporary file only. */
+/** Returns true if the temporary file contains edits that the servers do not have. */
 function differs(file: string, fetched: Uint8Array | null): boolean {
   try {
     return fetched !== null && Buffer.compare(readFileSync(file), fetched) !== 0;
@@ -133,12 +142,13 @@ function differs(file: string, fetched: Uint8Array | null): boolean {
   }
 }
 
-/** Where the user's text is, and the command that uploads it. */
+/** Builds a message that gives the location of the user's edits and a `put-file` command that uploads them. */
 function keptSentence(command: FileCommand, place: Place): string {
   const file = copyAt(place);
   const { port, identityFiles, identityVariables, path, confirm, clusters, trustedKeys } = command;
   const options = [
-    ...identityFiles.filter((each) => !isPipe(each)).flatMap((each) => ["-i", each]), // a pipe is empty by then
+    // A pipe cannot be read a second time.
+    ...identityFiles.filter((each) => !isPipe(each)).flatMap((each) => ["-i", each]),
     ...identityVariables.flatMap((each) => ["-k", each]),
     ...(trustedKeys === null || isPipe(trustedKeys) ? [] : ["--trusted-keys", trustedKeys]),
     ...(confirm === null ? [] : ["--confirm", String(confirm)]),

@@ -1,4 +1,4 @@
-/** `ciruela get`: a whole image as a new local directory. */
+/** `ciruela get`: downloads a whole image into a new local directory. */
 import { randomBytes } from "node:crypto";
 import { existsSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
@@ -61,7 +61,7 @@ export default command({
   }),
 });
 
-/** Null when the directory can be created. */
+/** Returns the reason why the output directory cannot be created, or null if it can be. */
 function wrongTarget(output: string): string | null {
   if (beginsNowhere(output))
     return "cannot be created: the working directory was removed; change to another directory";

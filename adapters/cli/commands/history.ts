@@ -1,4 +1,4 @@
-/** `ciruela history`: the versions that servers have of a directory. */
+/** `ciruela history`: lists the current and retained versions of a path. */
 import { predecessorIn, RELEASE_END_MS } from "../../../kernel/client/releases.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
@@ -52,7 +52,10 @@ async function history(
   if (!found.ok) return failedVersions(voice, path, found);
   const versions = acceptedIn(found.value.versions, trust);
   const indexes = new Map<ImageId, Promise<PackedIndex | null>>();
-  /** Null when no server sends it: it may have been dropped meanwhile. */
+  /**
+   * Downloads a version's index once and caches it. Resolves to null if no server sends it, for example because it was
+   * just deleted.
+   */
   const known = (version: ShownVersion): Promise<PackedIndex | null> => {
     const index =
       indexes.get(version.image) ??
@@ -92,14 +95,20 @@ async function history(
   return SYSEXIT.ok;
 }
 
-/** The first deployment of a version that was deployed again later. The last signature of a canary rollout is not a second deployment. */
+/**
+ * Returns the first deployment of a version that was later redeployed, or null. The final signature of a canary rollout
+ * does not count as a redeployment.
+ */
 function originalOf({ first, key, timestamp }: ShownVersion): Signed | null {
   return first === null || (first.key === key && timestamp - first.timestamp <= RELEASE_END_MS)
     ? null
     : first;
 }
 
-/** Unreachable servers count towards the total. For a kept version, servers that are too old to keep a history do not. */
+/**
+ * Returns how many servers have the version, and out of how many. The total includes unreachable servers. For a
+ * retained version, it excludes servers that are too old to keep a history.
+ */
 function serversOf(
   { isPresent, shownBy, holders }: ShownVersion,
   { servers, telling, silent }: Versions,

@@ -1,4 +1,4 @@
-/** `ciruela ls`: the entries of an image. */
+/** `ciruela ls`: lists the files, directories and symbolic links of a deployed image. */
 import { entryOf } from "../../../kernel/index/view.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
 import { command } from "../command.ts";

@@ -1,4 +1,7 @@
-/** `ciruela mount`: a directory of a cluster as a file system. Each of its words has its work in `../mount/`. */
+/**
+ * `ciruela mount`: mounts a deployed directory as a FUSE file system. This file only parses the command line; the
+ * subcommands are implemented in `../mount/`.
+ */
 import { InvalidArgumentError } from "commander";
 import type { ClusterJob } from "../../../kernel/client/uploader.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
@@ -21,7 +24,7 @@ import {
   duration,
 } from "../words/options.ts";
 
-/** When enough servers have the changes: as of other uploads without options. */
+/** Success criteria for uploading a mount's changes. They match the option defaults of the other upload commands. */
 const ENOUGH = {
   earlyMs: 30_000,
   earlyShare: 750,
@@ -30,7 +33,7 @@ const ENOUGH = {
   confirm: null,
   progressMs: null,
 };
-const REDO_MAX = 10; // each reads the index and uploads once more
+const REDO_MAX = 10; // Maximum number of `--redo` attempts. Each one downloads the index and uploads again.
 const OPTIONS = {
   ...accessOptions("sign changes and authenticate to closed clusters with"),
   dir: optional("-d, --dir <PATH>", "path on the servers, such as /site/current"),
@@ -93,7 +96,7 @@ export default command({
   parse,
   async run(command, run) {
     const { wanted } = command;
-    // A signal takes the directory away, and its changes are uploaded first.
+    // A signal unmounts the directory and may still upload its changes, so the command determines the exit status.
     run.manner.endsWellAtStop = true;
     run.manner.tellsUploads = wanted.kind === "commit" || wanted.kind === "end";
     if (wanted.kind === "begin") return (await import("../mount/begin.ts")).begin(command, wanted, run);
@@ -109,7 +112,9 @@ function size(text: string): number {
   throw new InvalidArgumentError(`Expected a size in bytes, such as 500Mi or 4Gi.`);
 }
 
-/** @param words  the directory and hosts; or what is to be done with a mount, and its directory */
+/**
+ * Parses the positional arguments: either a mount point followed by hosts, or a subcommand followed by a mount point.
+ */
 function parse(values: Values<typeof OPTIONS>, words: readonly string[]) {
   const { dir, write, follow, cacheBytes, accessMs, isShared, isForeground, isCommitOnly } = values;
   const [first, ...others] = words.filter((word) => word !== "--");

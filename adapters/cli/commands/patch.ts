@@ -1,8 +1,10 @@
 /**
- * `ciruela patch`: reads and verifies the index of a directory, makes the changes in it, and uploads the result as one
- * conditional replace. Of the files only those of `put` are on this machine.
+ * `ciruela patch`: changes several files of a deployed image atomically.
  *
- *   read -> changed -> staged -> uploading <-> watching the servers -> made | superseded (-> read, with --redo)
+ * The command downloads and verifies the index, applies the changes to it, and uploads the result as one conditional
+ * replace. The client needs only the files that `--put` adds.
+ *
+ *   read -> changed -> staged -> uploading <-> polling the servers -> deployed | superseded (-> read, with --redo)
  */
 import { buffer } from "node:stream/consumers";
 import { Option } from "commander";
@@ -57,12 +59,15 @@ import { isOfWriting, leaveAfter, makeTemporary, temporarySentence } from "../st
 import { scopeOf, trustOf } from "../steps/trust.ts";
 import { areAllOld, copyFromVersion } from "../steps/version-blocks.ts";
 
-const NAMES_MAX = 100; // as of a source that is uploaded
+const NAMES_MAX = 100; // Maximum number of private file names in a warning, the same limit as for a directory upload.
 
 type Base = Extract<ForChange, { ok: true }>;
 type Written = readonly { readonly name: string; readonly text: string }[];
 
-/** All add to one list, so that the changes stay in the order in which they are written. */
+/**
+ * The change options, such as `--put` and `--remove`. They all append to one list, which preserves their command-line
+ * order.
+ */
 const WRITTEN: Row<Written> = {
   options: Object.entries(DIRECTIVES).map(([name, [form, about]]) =>
     new Option(`--${name} <${form}>`, `${about}; can be repeated`).argParser((text, before?: Written) => [
@@ -138,7 +143,10 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
   let expanded = first.value;
   let left = command.redo;
   let scans = 1;
-  /** Null when the local files were listed again, for another try. */
+  /**
+   * Scans the local files again after one has changed. Returns null if the attempt can be retried, or else an exit
+   * status.
+   */
   const rescan = async (changed: Buffer): Promise<number | null> => {
     const refusal = await awaitRescan(changed, scans++, voice);
     if (refusal !== null) return voice.fail("source_changed", refusal, SYSEXIT.local);
@@ -180,7 +188,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
     const made = makeTemporary("ciruela-patch-");
     if (!made.ok) return voice.fail(made.code, made.detail, SYSEXIT.local);
     const folder = made.value;
-    /** Null when the change has to be made again. */
+    /** Stages and uploads the patch once. Returns the exit status, or null if the patch must be applied again. */
     const attempt = async (): Promise<number | null> => {
       const staged = await stagePuts(edited.value, expanded, folder, scans);
       if (!staged.ok) {
@@ -216,7 +224,8 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
         return voice.fail("superseded", `${message}: run the command again, or use --redo`, SYSEXIT.again, {
           winner: ended.by,
         });
-      // Only the word of each server is lacking: a rename must not be made twice.
+      // The winning version already contains our edits, so retry only to get confirmations. A rename must not be
+      // applied twice.
       if (ended.isIn === true) expanded = { ...expanded, edits: [], entries: new Map() };
       left -= 1;
       voice.note(
@@ -231,7 +240,7 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
   }
 }
 
-/** All changes in their order, or why they cannot be read. */
+/** Returns the changes from the command line followed by those in the `--changes` file, or an error message. */
 async function changesOf({ changes, changesFile }: PatchCommand): Promise<readonly Change[] | string> {
   if (changesFile === null) return changes;
   const name = `--changes ${quoted(changesFile)}`;
@@ -269,7 +278,10 @@ async function dryRun({ index }: Base, { base }: Edited, folder: string, voice: 
   return SYSEXIT.ok;
 }
 
-/** Servers of 0.6.12 request a file that is renamed, copied or made executable from the client. Null: it has what they request. */
+/**
+ * Stages renamed, copied and newly executable files, because 0.6.12 servers request them from the client. Returns null
+ * on success.
+ */
 async function stageForOld(
   command: PatchCommand,
   { index, text, entryPoints }: Base,
@@ -292,7 +304,10 @@ async function stageForOld(
   }
 }
 
-/** Names the path instead of the temporary folder that is uploaded, with the local files that are not uploaded. */
+/**
+ * Rewrites scan reports to name the destination path instead of the temporary directory, and adds the skipped and
+ * private local files.
+ */
 function ofPatch(report: Report, source: string, { skipped, closed }: Expanded): Report {
   if (report.type === "scan") return { ...report, source };
   const odd = { skipped, closed: closed.slice(0, NAMES_MAX), closedCount: closed.length };

@@ -1,4 +1,4 @@
-/** `ciruela put-file`: adds one local file to an image, or replaces one. */
+/** `ciruela put-file`: adds one local file to a deployed image, or replaces an existing file. */
 import { chmodSync, statSync } from "node:fs";
 import type { Report } from "../../../kernel/report.ts";
 import { errnoOf } from "../../os-error.ts";
@@ -60,13 +60,17 @@ export default command({
     return changeFile(command, voice, keys, {
       mustExist: false,
       asks: false,
-      prepare: async ({ staged }, before) => (before === null ? take(local, staged, voice) : null), // a pipe gives it once
+      // Copy the source only on the first attempt, because it may be a pipe that cannot be read again.
+      prepare: async ({ staged }, before) => (before === null ? take(local, staged, voice) : null),
       shown: (report) => ofFile(report, local),
     });
   }),
 });
 
-/** Copies the local file with its executable bit, again if it changes meanwhile; returns why that failed, or null. */
+/**
+ * Copies the local file and its executable bit, retrying if the file changes during the copy. Returns a failure, or
+ * null on success.
+ */
 async function take(local: string, staged: string, voice: Voice): Promise<Changed | null> {
   try {
     for (let attempt = 1; ; attempt++) {
@@ -84,18 +88,21 @@ async function take(local: string, staged: string, voice: Voice): Promise<Change
   }
 }
 
-/** Names the user's file instead of the temporary folder, and takes its mode for the warning. */
+/** If the user's file is not world-readable, adds it to the scan report so that the private-file warning names it. */
 function ofFile(report: Report, local: string): Report {
   if (report.type !== "scanned") return report;
   try {
     if (!isClosed(statSync(local))) return report;
   } catch {
-    return report; // its content is already copied
+    return report; // The file is already copied, so only the warning is lost.
   }
   return { ...report, source: local, closed: [local], closedCount: 1 };
 }
 
-/** Why the local file cannot be used, or null. `/dev/stdin` and `<(command)` can. */
+/**
+ * Returns the reason why the source file cannot be used, or null. Pipes such as `/dev/stdin` and `<(command)` are
+ * allowed.
+ */
 function wrongLocal(file: string): string | null {
   try {
     return statSync(file).isDirectory() ? `--source ${quoted(file)} is a directory: specify a file` : null;

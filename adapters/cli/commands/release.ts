@@ -1,4 +1,7 @@
-/** `ciruela release`: takes back a version that not all servers show yet, or releases one again. */
+/**
+ * `ciruela release`: cancels a version that is not yet live on every server (`stop`), or redeploys a rejected or
+ * cancelled version (`retry`).
+ */
 import { againIn, beforeIn, newestIn, takenBackBy, wayBackFrom } from "../../../kernel/client/releases.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
@@ -171,7 +174,8 @@ async function retry(
     );
   const refusal = refusedIn(command, found, target.image, voice);
   if (refusal !== null) return refusal;
-  const present = found.versions.find(({ isPresent }) => isPresent) ?? null; // of a first version there is none
+  // There is no current version if the path's first deployment failed.
+  const present = found.versions.find(({ isPresent }) => isPresent) ?? null;
   const where = target === present && found.behind.length > 0 ? `, for ${namesOf(found.behind)}` : "";
   const sentence = `${printable(path)}: retrying ${target.image}, ${signedSentence(target)}${where}`;
   const plan: Plan = { sentence, operation: { kind: "redeploy", path, target } };
@@ -183,7 +187,7 @@ async function retry(
     });
   announce(voice, plan);
   const job: UploadJob = {
-    source: "" as RootName, // nothing is read
+    source: "" as RootName, // No local files are read.
     path,
     mode: "replace",
     oldImage: present?.image ?? null,

@@ -1,6 +1,6 @@
 /**
- * `ciruela rollback`: an older version takes the place of the present one. While a newer version is still on its way to some servers, that
- * is the one to go back from.
+ * `ciruela rollback`: makes an earlier version current again by re-signing it. If a newer version is still being
+ * deployed, the command rolls back from that version.
  */
 import {
   beforeIn,
@@ -146,14 +146,18 @@ async function rollback(
   if (dryRun) return tellDifference(command, newest, from ?? null, target, { sentence, operation }, voice);
   announce(voice, { sentence, operation });
   if (isStop) return signAgain(command, target.image, { signedAt: wayBackFrom(newest) }, voice, keys);
-  // The same once more: the command waits for it, and what it takes back stays so.
+  // The target is already being deployed. Reuse its timestamp, so that we only wait for it and any version it cancels
+  // stays cancelled.
   if (isSame && isOnItsWay)
     return signAgain(command, target.image, { signedAt: newest.timestamp }, voice, keys);
   const way = { oldImage: newest.image, newest: newest.timestamp };
   return signAgain(command, target.image, way, voice, keys);
 }
 
-/** Whether `current` was first deployed before `replaced`, which means that its latest deployment undid `replaced`. */
+/**
+ * Returns true if `current` was first deployed before `replaced`, which means that its latest deployment undid
+ * `replaced`.
+ */
 function wasRestoredAfter(current: ShownVersion, replaced: ShownVersion): boolean {
   return current.first !== null && current.first.timestamp < replaced.timestamp;
 }
@@ -164,7 +168,8 @@ function defaultTargetOf(found: Situation): ShownVersion | null {
   return (
     comingBackIn(found, Date.now()) ??
     rollbackTargetIn(found, newest, acceptedIn(found.versions, found.trust)) ??
-    rollbackTargetIn(found, newest) // untrusted: the caller refuses it and names its key
+    // Fall back to an untrusted version, so that the caller can reject it and name its signing key.
+    rollbackTargetIn(found, newest)
   );
 }
 

@@ -1,4 +1,4 @@
-/** `ciruela status`: which image each server has, and why a server lacks the newest one. */
+/** `ciruela status`: shows which version each server has, and why a server is missing the newest one. */
 import { affectsCurrentVersion, type Hold, type Surveyed } from "../../../kernel/client/survey.ts";
 import { contactWords } from "../../../kernel/contact.ts";
 import { parseVPath } from "../../../kernel/ids.ts";
@@ -76,7 +76,10 @@ function parse({ dir }: Values<typeof OPTIONS>, hosts: readonly string[]) {
   return allOf({ entryPoints: entryPointsOf(hosts), path: checked });
 }
 
-/** A line for each image of a server, or one that it has none, with the reasons why it lacks the newest one. */
+/**
+ * Prints one line for each image on a server, or a single line if it has none. Lines for outdated images include the
+ * reasons.
+ */
 function tellServer(server: Seen, newest: ReadonlyMap<string, string>, voice: Voice): void {
   const { answered, holdings, problems, denial, relayedBy } = server;
   const itself = objectOfServer(server);
@@ -113,7 +116,7 @@ function tellServer(server: Seen, newest: ReadonlyMap<string, string>, voice: Vo
       path,
       image,
       state,
-      since, // the older name of the same time
+      since, // Older name of `signed`, kept for compatibility.
       signed: since === "" ? null : since,
       ...(hold === undefined ? {} : { waits: waitsOf(hold) }),
       ...reasonsOf(told),
@@ -121,7 +124,9 @@ function tellServer(server: Seen, newest: ReadonlyMap<string, string>, voice: Vo
   }
 }
 
-/** Why a version does not show, although the server has it. */
+/**
+ * Explains why a downloaded version is not live yet: its check hook is running, or it is waiting for canary servers.
+ */
 function holdSentence(hold: Hold | undefined): string {
   if (hold === undefined) return "";
   const { waitsFor, step, steps, isChecked } = hold;
@@ -134,7 +139,7 @@ function waitsOf({ waitsFor, step, steps, isChecked }: Hold): Part<"waits"> {
   return { check: isChecked, servers: waitsFor, step, steps };
 }
 
-/** By path, the newest time of signing that any server lists. */
+/** Returns, for each path, the latest signature time that any server reports. */
 function newestOf(servers: readonly Surveyed[]): ReadonlyMap<string, string> {
   const newest = new Map<string, string>();
   for (const { path, since } of servers.flatMap(({ holdings }) => holdings))

@@ -1,4 +1,4 @@
-/** `ciruela sync`: uploads local directories to clusters. */
+/** `ciruela sync`: deploys local directories to one or more clusters. */
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import type { VPath } from "../../../kernel/ids.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
@@ -82,7 +82,10 @@ export default command({
   },
 });
 
-/** The uploads are in the order append, append-weak, replace, and within each as written. */
+/**
+ * Parses the uploads and hosts. Uploads are ordered `--append`, `--append-weak`, `--replace`, and by position within
+ * each group.
+ */
 function parse(values: Values<typeof OPTIONS>, hosts: readonly string[]) {
   const uploads = new Map<VPath, UploadJob>();
   for (const mode of ["append", "append_weak", "replace"] as const)

@@ -1,4 +1,7 @@
-/** `ciruela upload`, deprecated since 0.6.12: uploads one directory to several `HOST:/PATH`. */
+/**
+ * `ciruela upload`: uploads one directory to several `HOST:/PATH` destinations. Deprecated since 0.6.12 in favour of
+ * `ciruela sync`.
+ */
 import type { ClusterJob, UploadJob, UploadMode } from "../../../kernel/client/uploader.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
@@ -20,7 +23,8 @@ const OPTIONS = {
     "-x, --no-fail-on-conflict",
     "if the destination already has a different version, keep it and succeed",
   ),
-  // For the help alone: the program reads its own options also behind the command.
+  // These two entries only appear in `--help`. The top-level parser handles global options, even after the command
+  // name.
   shownPort: optional("--port <N>", "same as --port before the command"),
   shownThreads: optional("--disk-threads <N>", "same as --disk-threads before the command"),
 };
@@ -56,7 +60,7 @@ export default command({
   }),
 });
 
-/** Each part is an upload to all hosts that were named with one path. */
+/** Groups the `HOST:/PATH` arguments by path, and creates one upload job for each path and its hosts. */
 function parse({ directory, replace, failOnConflict }: Values<typeof OPTIONS>, words: readonly string[]) {
   if (directory === null) return refused("destination", "no directory given: add -d DIR");
   const mode: UploadMode = replace ? "replace" : failOnConflict ? "append" : "append_weak";

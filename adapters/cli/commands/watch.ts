@@ -1,6 +1,7 @@
 /**
- * `ciruela watch`: runs a command for each version of a directory that stays, or prints a line. One version is dealt with at a time;
- * of those that come meanwhile the last one follows.
+ * `ciruela watch`: runs a command, or prints a line, for each new version of a local directory or a path on a cluster.
+ *
+ * Versions are handled one at a time. If several arrive while the command is running, only the latest is handled next.
  */
 import { type Stats, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
@@ -25,10 +26,10 @@ import { MAY_NOT_READ, readingSentence } from "../steps/read.ts";
 import { runCommand } from "../steps/run-command.ts";
 import { isLater, type There } from "../steps/version-there.ts";
 
-/** Between two questions; and more where the answer is long. */
+/** Minimum interval between polls. The interval grows in proportion to the server's response time. */
 const ASK_MS = 1_000;
 const REST_FACTOR = 20;
-/** Where an argument of the command names the directory. */
+/** Placeholder in the user's command that is replaced by the watched path. */
 const PLACEHOLDER = "{}";
 const [STDOUT, STDERR] = [1, 2];
 
@@ -38,7 +39,7 @@ type Arrived = {
   readonly members: Members<"version">;
   readonly environment: Readonly<Record<string, string>>;
 };
-/** Returns a status where the client has to end. */
+/** Handles a new version. Resolves to an exit status if the client must exit, or to null to keep watching. */
 type Deal = (arrived: Arrived) => Promise<number | null>;
 
 const OPTIONS = {
@@ -83,7 +84,10 @@ export default command({
   },
 });
 
-/** `run`: a program and its arguments, behind the first `--`; empty: a line is printed for each version. */
+/**
+ * Splits the arguments at the first `--` into hosts and the command to run. Without a command, each version is only
+ * printed.
+ */
 function parse({ dir }: Values<typeof OPTIONS>, words: readonly string[]) {
   const end = words.includes("--") ? words.indexOf("--") : words.length;
   return allOf({ watched: watchedBy(dir, words.slice(0, end)), run: accepted(words.slice(end + 1)) });
@@ -102,10 +106,12 @@ function watchedBy(dir: string, hosts: readonly string[]): Result<Watched, Troub
   return path.ok ? accepted({ kind: "path", path: path.value, entryPoints: cluster.entryPoints }) : path;
 }
 
-/** The exit status. Ends when it is stopped, after a command that still runs. */
+/** Watches until stopped, waits for any running command to finish, and returns the exit status. */
 function watch(command: WatchCommand, voice: Voice, stop: AbortSignal): Promise<number> {
   const { watched } = command;
-  let isFirst = !command.onlyNew; // later no user looks on, and the command may come back
+  // A command that cannot be started is fatal only the first time. Later, no user is watching and the error may be
+  // temporary.
+  let isFirst = !command.onlyNew;
   const deal: Deal = (arrived) => {
     const mayEnd = isFirst;
     isFirst = false;
@@ -183,7 +189,10 @@ function watchDirectory(
   });
 }
 
-/** Falls back to the current time, so that an error of the disk does not end the watch. */
+/**
+ * Returns the version's modification time, or the current time if `stat` fails, so that a disk error does not end the
+ * watch.
+ */
 function modifiedAt({ path }: Version): Date {
   try {
     return statSync(path).mtime;
@@ -192,7 +201,7 @@ function modifiedAt({ path }: Version): Date {
   }
 }
 
-/** Why no version can come to a directory of this machine; null where one can. */
+/** Returns the reason why a local directory cannot be watched, or null if it can be. */
 function wrongIn(directory: string): string | null {
   const hint = "to watch a path on a cluster, add one of its servers as HOST";
   try {
@@ -244,7 +253,7 @@ async function watchPath(
       }
     }
     before = answer.kind;
-    await setTimeout(restMs, undefined, { signal: stop }).catch(() => {}); // ends early when it is stopped
+    await setTimeout(restMs, undefined, { signal: stop }).catch(() => {}); // The sleep is aborted when the watch stops.
   }
   return SYSEXIT.ok;
 }
@@ -269,7 +278,10 @@ function arrivedAt(
   };
 }
 
-/** At the start a mistake of the user is likelier than one that ends by itself. */
+/**
+ * Returns an exit status if the first poll failed. A failure at start-up is more likely a user error than a temporary
+ * outage.
+ */
 function failureOf(
   { kind }: Answer,
   path: VPath,

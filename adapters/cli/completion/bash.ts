@@ -1,4 +1,6 @@
-/** For bash 4 and newer, with or without the package bash-completion. */
+/**
+ * Generates the completion script for bash 4 and later. The script works with or without the bash-completion package.
+ */
 import type { OptionRow, Table, Value } from "../words/option-table.ts";
 
 export function bashCompletion(programs: readonly Table[]): string {
@@ -42,7 +44,10 @@ function functionOf(program: string): string {
   return `_${program.replaceAll("-", "_")}`;
 }
 
-/** Three questions about a command, of which the program itself has the empty name. */
+/**
+ * Generates three shell functions that look up a command's options, option values and arguments. The empty command name
+ * selects the program itself.
+ */
 function tablesOf(program: Table): string {
   const own = `_${functionOf(program.name)}`;
   const tables = [{ ...program, name: "" }, ...program.commands];

@@ -1,4 +1,4 @@
-/** For fish 3, as `completions/ciruela.fish`. */
+/** Generates the completion script for fish 3, to be installed as `completions/ciruela.fish`. */
 import { unreachable } from "../../../kernel/assert.ts";
 import type { OptionRow, Table, Value } from "../words/option-table.ts";
 

@@ -1,4 +1,7 @@
-/** For zsh 5, as a file `_ciruela` in `$fpath`, or by `source <(ciruela completion zsh)`. */
+/**
+ * Generates the completion script for zsh 5. Install it as `_ciruela` in `$fpath`, or run
+ * `source <(ciruela completion zsh)`.
+ */
 import { unreachable } from "../../../kernel/assert.ts";
 import type { OptionRow, Table, Value } from "../words/option-table.ts";
 
@@ -57,7 +60,10 @@ function argumentsOf(
   return `${indent}_arguments ${flags}-s${specs.map((spec) => ` \\\n${indent}  ${spec}`).join("")}\n`;
 }
 
-/** How often an option may stand is left open: the program judges. */
+/**
+ * Builds the zsh `_arguments` spec for an option. Every option is marked as repeatable, and validation is left to the
+ * program.
+ */
 function specOf({ short, long, form, value, about }: OptionRow): string {
   const message = `[${about.replace(/[[\]\\:]/g, "\\$&")}]`;
   const action = form === null || value === null ? "" : `:${form.replaceAll(":", "\\:")}:${actionOf(value)}`;

@@ -1,4 +1,4 @@
-/** After a commit that was interrupted: the process of the mount watches whether its upload reaches the servers. */
+/** Lets the mount process find out whether the upload of an interrupted commit reached the servers. */
 import { setTimeout } from "node:timers/promises";
 import { isOnHalf } from "../../../kernel/client/settle.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
@@ -7,13 +7,15 @@ import { type AskOptions, createVersionQuestion } from "../steps/ask-version.ts"
 import { survey } from "../steps/read.ts";
 
 const ASK_MS = 1_000;
-/** Servers that have all of it are done by then. */
+/** How long to poll. A server that has received every block will have committed the image by then. */
 const WATCH_MS = 120_000;
 const SILENT = { kind: "silent" } as const;
 
 /**
- * Where another upload follows soon, servers may not have the image any more when the next commit asks for it.
- * @param base  the version that the changes were made in
+ * Polls the cluster and records when an uploaded image is live on at least half of the servers. The next commit cannot
+ * always find that out itself, because another upload may have replaced the image by then.
+ *
+ * @param base the version on which the changes are based
  */
 export async function noteArrival(
   path: VPath,
@@ -26,7 +28,7 @@ export async function noteArrival(
   const { ask } = createVersionQuestion(path, options);
   for (const until = performance.now() + WATCH_MS; performance.now() < until; ) {
     if (gone.aborted || !sent.isOpen(base)) return;
-    const answer = await ask().catch(() => SILENT); // a key is refused: the next commit says so
+    const answer = await ask().catch(() => SILENT); // Ignore key errors here, because the next commit reports them.
     if (answer.kind === "version" && sent.has(base, answer.version.image)) {
       const { image } = answer.version;
       const all = await survey(path, { ...options, deadlineMs: WATCH_MS }).catch(() => []);

@@ -1,4 +1,7 @@
-/** `ciruela mount -d PATH DIR HOST...`: finds the version that is shown, and that no other process has the directory. */
+/**
+ * Starts `ciruela mount -d PATH DIR HOST...`: locks the mount point against other processes and opens the version to be
+ * mounted.
+ */
 import { setTimeout } from "node:timers/promises";
 import { runInBackground } from "../../mount/background.ts";
 import type { MountRecord } from "../../mount/folder.ts";
@@ -27,7 +30,7 @@ import { versionsOf } from "./versions.ts";
 import { trustOf } from "../steps/trust.ts";
 import { serversBeside } from "../steps/servers-beside.ts";
 
-/** For a mount that was taken away just now, and may still upload. */
+/** How long to wait for the lock, which a mount that was just unmounted holds until it has uploaded its changes. */
 const LOCK_MS = 10_000;
 const LOCK_AGAIN_MS = 100;
 
@@ -64,7 +67,7 @@ async function openFirst(command: MountCommand, wanted: Begin, place: Place, run
   const versions = versionsOf(command, wanted.path, trust.value, wanted);
   const first = await (kept === null ? versions.newest() : versions.known(kept.record.image, kept.text));
   if (!first.ok) return failed(voice, wanted.path, first);
-  // A version that is opened by its id has no signatures: the record of its changes has them.
+  // A version that is opened by image ID comes without signatures, so take them from the saved mount record.
   const signed =
     kept === null
       ? signedOf(first.value, command)
@@ -81,7 +84,7 @@ async function openFirst(command: MountCommand, wanted: Begin, place: Place, run
   return show(first.value, signed, { command, others, wanted, run, place, ...reaching });
 }
 
-/** Null when this process has it; else why not. */
+/** Acquires the lock on the mount's state directory. Returns null on success, or else the reason for the failure. */
 async function lock({ directory, folder }: Place): Promise<string | null> {
   const until = performance.now() + LOCK_MS;
   while (!folder.lock()) {
@@ -96,7 +99,7 @@ async function lock({ directory, folder }: Place): Promise<string | null> {
   return null;
 }
 
-/** Whether the mount is in the namespace of this process. */
+/** Returns true if the directory is mounted in this process's mount namespace. */
 function isSeen(directory: string): boolean {
   const written = directory.replace(
     /[ \t\n\\]/g,

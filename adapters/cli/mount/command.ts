@@ -1,13 +1,13 @@
-/** The command line of `ciruela mount`, decided. */
+/** Types for the parsed command line of `ciruela mount`. */
 import type { VPath } from "../../../kernel/ids.ts";
 import type { ClusterOptions } from "../words/options.ts";
 
 export const VERBS = ["status", "commit", "discard", "end"] as const;
 
 export type MountCommand = ClusterOptions & {
-  /** Of uploads. */
+  /** Maximum number of times to reapply the changes if another deployment comes first. */
   readonly redo: number;
-  /** Also an upload without files. */
+  /** Allows a commit that leaves the image without any files. */
   readonly allowEmpty: boolean;
   readonly wanted: MountWanted;
 };
@@ -18,11 +18,11 @@ export type MountWanted =
       readonly directory: string;
       readonly way: "pinned" | "follow" | "write";
       readonly cacheBytes: number;
-      /** Of one access to a file. */
+      /** Timeout for a single file access. */
       readonly accessMs: number;
       readonly isShared: boolean;
       readonly isForeground: boolean;
-      /** Changes are uploaded by `ciruela mount commit` alone. */
+      /** If true, only `ciruela mount commit` uploads changes, and unmounting does not. */
       readonly isCommitOnly: boolean;
     }
   | OfMount<(typeof VERBS)[number]>

@@ -1,4 +1,6 @@
-/** What becomes of the changes when a directory is not mounted any more: they are uploaded, or stay here with a reason. */
+/**
+ * Handles local changes after a directory is unmounted: uploads them, or keeps them on this machine and records why.
+ */
 import type { KeptWhy } from "../../mount/folder.ts";
 import { isStopping } from "../../mount/stopping.ts";
 import type { Tree } from "../../mount/tree/tree.ts";
@@ -11,7 +13,7 @@ import { keysFor, type Shown } from "./run.ts";
 import { uploadChanges } from "./upload.ts";
 import { settleTree } from "./versions.ts";
 
-/** The exit status. */
+/** Uploads or keeps the changes of an unmounted tree, and returns the exit status. */
 export async function endOf(
   tree: Tree,
   version: Version,
@@ -22,7 +24,7 @@ export async function endOf(
   const { folder } = place;
   if (!tree.isChanged && !folder.sent.isOpen(version.index.image)) {
     versions.times.keep(version, tree.times);
-    tree.discard(); // times that were set
+    tree.discard(); // Drop any timestamps that were set locally.
     return SYSEXIT.ok;
   }
   const { isCommitOnly, isForeground, path } = wanted;
@@ -58,7 +60,8 @@ export async function endOf(
     try {
       await settleTree(tree, version.index.image, image, folder, versions, noteOf);
     } catch {
-      tree.discard(); // later mounts have the times of the servers
+      // The local file times could not be saved, so later mounts will use the servers' modification times.
+      tree.discard();
     }
   }
   return status;

@@ -1,4 +1,7 @@
-/** Moves a mount on to each newer version, as long as there is a mount. */
+/**
+ * Implements `ciruela mount --follow`: polls the cluster and switches the mount to each newer version until it is
+ * unmounted.
+ */
 import { setTimeout } from "node:timers/promises";
 import type { ReadingCode } from "../../../kernel/client/reader.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
@@ -13,18 +16,18 @@ export type Following = {
   readonly path: VPath;
   readonly newest: () => Promise<Result<Version, ReadingCode>>;
   readonly voice: Voice;
-  /** Shows it. */
+  /** Switches the mount to the given version. */
   readonly next: (version: Version) => Promise<void>;
   readonly gone: Promise<void>;
 };
 
 export type Follower = {
-  /** Asks now, and returns when a newer version is shown, or when there is none. */
+  /** Polls immediately. Resolves once the mount serves the newer version, or once it is clear that there is none. */
   catchUp(): Promise<void>;
 };
 
 const ASK_MS = 1_000;
-const REST_FACTOR = 20; // between two questions, where the answers are long
+const REST_FACTOR = 20; // The delay between polls is at least this multiple of the time that the last poll took.
 
 export function follow(first: Version, { command, path, newest, voice, next, gone }: Following): Follower {
   const { port, clusters } = command;
@@ -49,7 +52,7 @@ export function follow(first: Version, { command, path, newest, voice, next, gon
     }
   }
 
-  /** Once at a time, for all that wait for it. */
+  /** Starts a poll unless one is already in flight, so that concurrent callers share a single request. */
   const catchUp = (): Promise<void> => {
     looking ??= look().finally(() => (looking = null));
     return looking;
@@ -60,7 +63,7 @@ export function follow(first: Version, { command, path, newest, voice, next, gon
       const askedAt = performance.now();
       await catchUp();
       const restMs = Math.max(ASK_MS, (performance.now() - askedAt) * REST_FACTOR);
-      await setTimeout(restMs, undefined, { signal: ended.signal }).catch(() => {}); // ends early with the mount
+      await setTimeout(restMs, undefined, { signal: ended.signal }).catch(() => {}); // The sleep is aborted on unmount.
     }
   }
 

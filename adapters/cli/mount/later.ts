@@ -1,4 +1,9 @@
-/** `ciruela mount commit`, `discard` and `end`: with the process of the mount, or without it when only changes are left. */
+/**
+ * Implements `ciruela mount commit`, `discard` and `end`.
+ *
+ * If the mount process is running, these commands coordinate with it over its control socket. Otherwise they work
+ * directly on the changes that it left in the state directory.
+ */
 import { setTimeout } from "node:timers/promises";
 import type { ImageId } from "../../../kernel/ids.ts";
 import { BUSY, type Demand, ENDED, type Reply, type Talk, talkTo } from "../../mount/control.ts";
@@ -22,15 +27,19 @@ import { leaveAfter } from "../steps/temporary.ts";
 
 const LOCK_AGAIN_MS = 100;
 const DONE: Reply = { trouble: null };
-const TOLD_MS = 1_000; // most end sooner
-const ACCESS_MS = 30_000; // of blocks that the servers have to give
+const TOLD_MS = 1_000; // Delay before printing that we are waiting for an upload. Most uploads finish sooner.
+const ACCESS_MS = 30_000; // Timeout for fetching a block from the servers.
 const LOOK = "check with `ciruela history`, and use `ciruela rollback` to undo it";
 const SENT_BEFORE = `an upload of these changes had already started, and the servers may still activate it: ${LOOK}`;
 const UPLOADED_BY_END = `the directory was just unmounted, which uploaded any changes to the servers: ${LOOK}`;
 
 type Later = Extract<MountWanted, { kind: "commit" | "discard" | "end" }>;
 
-/** @param wasThere  the mount has ended since the command began */
+/**
+ * Runs a subcommand, and restarts it if the directory is unmounted or remounted in the meantime.
+ *
+ * @param wasThere true if the directory was unmounted after this command started
+ */
 export async function perform(
   command: MountCommand,
   wanted: Later,
@@ -41,7 +50,10 @@ export async function perform(
   return status === ENDED ? perform(command, wanted, run, true) : status;
 }
 
-/** `ENDED`: the directory was unmounted meanwhile, or mounted again, and the command begins anew. */
+/**
+ * Runs a subcommand once. Returns `ENDED` if the directory was unmounted or remounted meanwhile, so that the caller
+ * restarts it.
+ */
 async function attempt(
   command: MountCommand,
   { kind, directory: written }: Later,
@@ -96,7 +108,8 @@ async function attempt(
       return run.voice.fail("no_mount", `${quoted(directory)}: ${trouble}`, SYSEXIT.local);
     await talk.closed;
     if (!isWritable) return status;
-    // What programs have changed since is uploaded by the process of the mount, which has no terminal to say that it failed.
+    // The mount process uploads any changes made since our commit. It has no terminal to report a failure, so wait and
+    // check here.
     if ((await waitForUpload(folder, written, run)) === "mounted") {
       run.voice.note(`${quoted(written)} was mounted again in the meantime`);
       return status;
@@ -111,8 +124,8 @@ async function attempt(
 }
 
 /**
- * After an unmount its process uploads the changes: until it has ended, no other one does. Returns whether there was one, or that a new
- * mount has the folder by now.
+ * Waits for the process of an unmounted directory to finish uploading, because only one process may upload the changes.
+ * Returns "yes" if it had to wait, "no" if not, and "mounted" if the directory has been mounted again.
  */
 async function waitForUpload(
   folder: MountFolder,
@@ -159,9 +172,9 @@ async function discard(
 
 type Turn = {
   readonly talk: Talk | null;
-  /** For another command that uploads the changes. */
+  /** If true, wait for another command that is uploading the changes, instead of failing. */
   readonly waits: boolean;
-  /** The command shares the lock of the mount. */
+  /** True if this command shares the state directory's lock with the mount process. */
   readonly isJoined: boolean;
 };
 
@@ -178,7 +191,8 @@ async function commit(
   };
   const first = await changesIn(folder);
   if (first === null) return unchanged();
-  // A closed cluster gives blocks only to a known key, and no program waits while the user types its passphrase.
+  // Load the keys before blocking writes, so that applications do not wait for a passphrase prompt. A closed cluster
+  // also needs the keys to serve blocks.
   const keys = await keysFor(command, run);
   if (typeof keys === "number") return keys;
   const allowEmpty =
@@ -195,7 +209,7 @@ async function commit(
   const { record, text, index } = kept;
   const { cacheBytes = 0 } = record;
   const versions = versionsOf(command, record.path, NO_TRUST, { accessMs: ACCESS_MS, cacheBytes });
-  // Its blocks are needed where a change has covered a part of one.
+  // Open the base version, which supplies the rest of any block that was only partly overwritten.
   const opened = await versions.known(index.image, text);
   if (!opened.ok) return failed(run.voice, record.path, opened);
   const version = opened.value;
@@ -213,7 +227,8 @@ async function commit(
     return status;
   }
   const { trouble } = await talk.ask({ ask: "settle", image: image ?? index.image });
-  // The process of the mount was killed. Unless it had gone on with the new version, no program has written since the hold.
+  // The mount process was killed. Unless it had already switched to the new version, nothing was written since we
+  // blocked writes, so clean up here.
   if (trouble === ENDED && isJoined && image !== null && folder.read()?.record.image !== image)
     await settleLeft(kept, version, image, folder, versions);
   else if (trouble !== null && trouble !== ENDED)
@@ -222,7 +237,7 @@ async function commit(
   return status;
 }
 
-/** As soon as no other command uploads the changes. */
+/** Sends a request to the mount process, retrying while another command is uploading the changes. */
 async function askAfterOthers(talk: Talk, demand: Demand): Promise<Reply> {
   for (;;) {
     const reply = await talk.ask(demand);
@@ -231,7 +246,10 @@ async function askAfterOthers(talk: Talk, demand: Demand): Promise<Reply> {
   }
 }
 
-/** Before programs have to wait: whether the user wants an upload without files. */
+/**
+ * Asks the user to confirm a commit that would remove every file. This runs before writes are blocked, so applications
+ * do not wait.
+ */
 async function agreesToLoss(
   { index, record, draft }: Kept,
   directory: string,
@@ -242,7 +260,10 @@ async function agreesToLoss(
   return agrees(`${lossSentence(directory, record.path, loss)}. Upload it anyway?`);
 }
 
-/** Changes without a mount are uploaded: nothing is left of them but the times of their files, for later mounts. */
+/**
+ * Removes the state directory after its changes were uploaded without a running mount. Only the file times are saved,
+ * for later mounts.
+ */
 async function settleLeft(
   { index }: Kept,
   version: Version,
@@ -257,7 +278,7 @@ async function settleLeft(
       tree.close();
     }
   } catch {
-    // They have the times of the servers then.
+    // The local file times could not be saved, so later mounts will use the servers' modification times.
   }
   folder.remove();
 }

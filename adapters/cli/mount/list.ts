@@ -1,4 +1,7 @@
-/** `ciruela mount list`, and `status`: what is mounted, and what was changed there. */
+/**
+ * Implements `ciruela mount list` and `ciruela mount status`, which show the user's mounts and their uncommitted
+ * changes.
+ */
 import { type Difference, differencesBetween } from "../../../kernel/index/difference.ts";
 import { changedTree } from "../../mount/changed-tree.ts";
 import { allFolders } from "../../mount/folder.ts";
@@ -19,7 +22,7 @@ export async function list({ voice }: Run): Promise<number> {
     if (found === null) continue;
     const mounted = await isMounted(folder);
     const isChanged = changes !== null;
-    if (!mounted && !isChanged) continue; // its process was killed
+    if (!mounted && !isChanged) continue; // Skip stale state left by a killed mount process.
     const { directory, path, image, signedMs, isWritable } = found.record;
     const why = isChanged ? folder.whyKept() : null;
     const gone = (): string => (folder.isLocked() ? "unmounted, uploading" : "not mounted");
@@ -43,7 +46,7 @@ export async function list({ voice }: Run): Promise<number> {
   return SYSEXIT.ok;
 }
 
-/** Against the version that is mounted: no server is asked. */
+/** Prints the local changes relative to the mounted version, without contacting any server. */
 export async function status(written: string, { voice }: Run): Promise<number> {
   const place = placeFor(written, voice);
   if (typeof place === "number") return place;

@@ -1,4 +1,7 @@
-/** What `ciruela mount` needs to know of a mount, whichever of its words is meant. */
+/**
+ * Helpers shared by all `ciruela mount` subcommands: loading keys, locating a mount's state directory, and saving and
+ * restoring its options.
+ */
 import { resolve } from "node:path";
 import type { SigningKey } from "../../keys/private.ts";
 import { isBackground } from "../../mount/background.ts";
@@ -13,31 +16,40 @@ import type { Voice } from "../output/voice.ts";
 import type { MountCommand, MountWanted } from "./command.ts";
 import type { Versions } from "./versions.ts";
 
-/** Gathered once: at the end of a mount there may be no terminal any more to ask for a passphrase. */
+/**
+ * The signing keys are loaded once and cached, because there may be no terminal for a passphrase prompt at unmount
+ * time.
+ */
 let gathered: ReturnType<typeof signingKeys> | null = null;
 
-/** Keys that sign the changes; or the exit status. Closed clusters can be reached from then on. */
+/**
+ * Loads the keys that sign changes and sets up access to closed clusters. Returns the keys, or an exit status on
+ * failure.
+ */
 export async function keysFor(command: MountCommand, run: Run): Promise<readonly SigningKey[] | number> {
   const { keys, problems } = await (gathered ??= signingKeys(command, run.voice));
   if (problems.length > 0) return run.voice.fail("keys", problems.join("; "), SYSEXIT.config);
   return (await openToRead(command, run, keys)) ?? keys;
 }
 
-/** Whether a second process speaks to the user, and this one only waits for it. */
+/**
+ * Returns true if this process should start the mount in a background process and only wait for that process to report.
+ */
 export function isBegunElsewhere({ wanted }: MountCommand): boolean {
   return wanted.kind === "begin" && !wanted.isForeground && !isBackground();
 }
 
+/** A mount point, and the directory that stores the mount's record and local changes. */
 export type Place = { readonly directory: string; readonly folder: MountFolder };
 
 export type Begin = Extract<MountWanted, { kind: "begin" }>;
 
-/** A mount that has begun. */
+/** The state of a running mount. */
 export type Shown = {
   readonly command: MountCommand;
-  /** Servers that the user has not named. */
+  /** Fallback servers of the same cluster, which the user did not specify. */
   readonly others: readonly string[];
-  /** The command with those, too. */
+  /** The mount command with the fallback servers added to its hosts. */
   readonly uploading: MountCommand;
   readonly wanted: Begin;
   readonly run: Run;
@@ -45,7 +57,7 @@ export type Shown = {
   readonly versions: Versions;
 };
 
-/** Where the directory is, and what is remembered of it; or the exit status. */
+/** Resolves a mount point and finds its state directory. Returns an exit status on failure. */
 export function placeFor(written: string, voice: Voice): Place | number {
   let directory: string;
   try {
@@ -65,7 +77,7 @@ export function placeFor(written: string, voice: Voice): Place | number {
   );
 }
 
-/** Whether the process of the mount answers. */
+/** Returns true if the mount process accepts a connection on its control socket. */
 export async function isMounted({ path }: MountFolder): Promise<boolean> {
   const talk = await talkTo(path);
   talk?.close();
@@ -82,7 +94,7 @@ export function failState(voice: Voice, { path }: MountFolder, error: unknown): 
   return voice.fail("local_disk", `${quoted(path)} cannot be written (${errno}): ${todo}`, SYSEXIT.local);
 }
 
-/** With files by their whole names: the process of a mount leaves the working directory. */
+/** Makes the file paths in the options absolute, because the mount process changes its working directory. */
 export function located(command: MountCommand): MountCommand {
   const { cluster, identityFiles, trustedKeys } = command;
   return {
@@ -93,7 +105,7 @@ export function located(command: MountCommand): MountCommand {
   };
 }
 
-/** What a later command needs to upload as the mount would. */
+/** Builds the mount record, which stores the options that a later command needs to upload the mount's changes. */
 export function recordOf(
   { clusters, port, redo, cluster, identityFiles, identityVariables, trustedKeys }: MountCommand,
   { isCommitOnly, cacheBytes }: Pick<MountRecord, "isCommitOnly" | "cacheBytes">,
@@ -106,7 +118,7 @@ export function recordOf(
   return { format: 1, ...own, isCommitOnly, cacheBytes, ...asked, ...keys, pid: process.pid };
 }
 
-/** They answer when the servers do not that the user has named. */
+/** Adds fallback servers to the command's hosts, for use when the hosts that the user specified do not respond. */
 export function withOthers(command: MountCommand, others: readonly string[]): MountCommand {
   const clusters = command.clusters.map(({ name, entryPoints }) => ({
     name,
@@ -115,7 +127,9 @@ export function withOthers(command: MountCommand, others: readonly string[]): Mo
   return { ...command, clusters };
 }
 
-/** With what the mount was begun with, where the user does not say otherwise now. */
+/**
+ * Restores the options saved in the mount record. Key and trust options on the current command line take precedence.
+ */
 export function recalled(command: MountCommand, record: MountRecord): MountCommand {
   const { identityFiles, identityVariables } = command;
   const isNamed = identityFiles.length + identityVariables.length > 0;

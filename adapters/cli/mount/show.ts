@@ -1,7 +1,7 @@
 /**
- * A version at a directory of this machine, until it is unmounted.
+ * Serves a version at a local mount point until it is unmounted.
  *
- *   attached -> told, and alone from then on -> gone -> changes uploaded, or kept (`end.ts`)
+ *   mount -> report success and detach from the terminal -> unmount -> upload or keep the changes (`end.ts`)
  */
 import type { ImageId } from "../../../kernel/ids.ts";
 import { goOnAlone } from "../../mount/background.ts";
@@ -52,7 +52,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     try {
       room?.renew(version.text.length);
     } catch {
-      // Programs can write again as soon as the disk has room.
+      // The disk is full, so the reserved space cannot be restored. Writes will succeed again once space is freed.
     }
   };
   const settle = async (image: ImageId): Promise<Outdated> => {
@@ -63,12 +63,12 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
   const discard = async (isAwaited: () => boolean): Promise<Discarded | null> => {
     const found = await newestSoon(versions);
     const next = found.ok ? { ...found, times: await versions.times.of(found.value) } : found;
-    // After Ctrl-C the user goes on with the changes.
+    // The discard command was interrupted, for example by Ctrl-C, so the user still expects the changes to exist.
     if (!isAwaited()) {
       if (next.ok) next.value.close();
       return null;
     }
-    takeRoom(folder.path); // a full disk is a reason to drop them
+    takeRoom(folder.path); // Free the reserved space first, because a full disk is a likely reason to discard changes.
     if (!next.ok) {
       const outdated = tree.discard();
       folder.sent.clear();
@@ -90,7 +90,8 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     const { image } = version.index;
     const asking = { port: command.port, entryPoints: command.clusters[0]?.entryPoints ?? [] };
     noteArrival(path, asking, folder.sent, image, ended.signal).catch((error: unknown) => {
-      if (osErrorName(error) === null) throw error; // otherwise the next commit asks the servers
+      // An OS error is harmless here, because the next commit queries the servers itself.
+      if (osErrorName(error) === null) throw error;
     });
   };
   let follower: Follower | null = null;
@@ -139,7 +140,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
       try {
         noteOf(version)();
       } catch {
-        // On a full disk `mount list` names the version before.
+        // If the disk is full, the record is not updated and `ciruela mount list` shows the previous version.
       }
       await renew(tree.show({ version: opened, times }));
     };

@@ -1,4 +1,7 @@
-/** Whether a key that the user trusts has signed the version of a mount. A commit may come days later, and from another process. */
+/**
+ * Checks that a trusted key signed the mounted version. A commit may run days later in another process, so the
+ * signatures are stored in the mount record.
+ */
 import type { MountRecord } from "../../mount/folder.ts";
 import type { Version } from "../../mount/version.ts";
 import type { Voice } from "../output/voice.ts";
@@ -9,13 +12,19 @@ import { scopeOf, type Trust } from "../steps/trust.ts";
 
 export type Signed = Pick<MountRecord, "signedMs" | "unproved">;
 
-/** What the record keeps of a version that a server has shown. */
+/**
+ * Extracts the signature data to store in the mount record. Signatures are omitted if `--trusted-keys` has already
+ * verified them.
+ */
 export function signedOf({ origin }: Version, { trustedKeys }: Pick<MountCommand, "trustedKeys">): Signed {
   const signatures = origin.signatures.map((each) => Buffer.from(each).toString("base64"));
   return { signedMs: origin.timestamp, unproved: trustedKeys === null ? signatures : undefined };
 }
 
-/** As `refusalOf`. */
+/**
+ * Checks the signer of the mounted version. Returns an error message if a commit must not build on that version, or
+ * else null.
+ */
 export async function refusalOfMounted(
   command: MountCommand,
   { path, image, signedMs: timestamp, unproved }: Signed & Pick<MountRecord, "path" | "image">,

@@ -1,4 +1,4 @@
-/** Changes of a mount that were left on this machine, and their upload. */
+/** Reads a mount's uncommitted changes from its state directory, and uploads them. */
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import type { SigningKey } from "../../keys/private.ts";
@@ -25,7 +25,10 @@ export type Kept = {
   readonly draft: Draft;
 };
 
-/** Changes that were not uploaded; null where there are none. `damaged`: there may be some, and the disk has lost what belongs to them. */
+/**
+ * Returns the uncommitted changes, or null if there are none. Returns "damaged" if there may be changes but their files
+ * are missing or corrupt.
+ */
 export async function changesIn(folder: MountFolder): Promise<Kept | "damaged" | null> {
   const found = folder.read();
   if (found?.record.isWritable === false) return null;
@@ -33,7 +36,8 @@ export async function changesIn(folder: MountFolder): Promise<Kept | "damaged" |
     if (found === null) return (readJournal(folder.changes)?.changes.length ?? 0) > 0 ? "damaged" : null;
     const index = await indexOfText(found.text);
     const draft = readDraft(index, folder.changes);
-    // Changes that were undone after they were sent may be on the servers.
+    // Even an unchanged tree needs a commit if changes were uploaded and then undone locally, since the servers may
+    // have them.
     return draft.isChanged || folder.sent.isOpen(index.image) ? { ...found, index, draft } : null;
   } catch {
     return "damaged";
@@ -46,13 +50,19 @@ export function failDamaged(voice: Voice, written: string, folder: MountFolder):
   return voice.fail("changes_kept", what, SYSEXIT.local);
 }
 
-/** Where changes are that were not uploaded: without a mount the directory does not show them. */
+/**
+ * Builds a message that tells the user where to find uncommitted changes, which are visible only while the directory is
+ * mounted.
+ */
 export function keptSentence({ directory, folder }: Place, path: VPath): string {
   if (folder.isMounted()) return `your changes are kept in ${quoted(directory)}`;
   return `your changes are kept on this machine (to see them, mount ${path} at ${quoted(directory)} with --write)`;
 }
 
-/** `image`: that of the servers, which has the changes; null where there were none, or the upload has failed. */
+/**
+ * The result of a commit. `image` is the deployed image that contains the changes, or null if there were none or the
+ * upload failed.
+ */
 export type Uploaded = { readonly status: number; readonly image: ImageId | null };
 
 export async function uploadChanges(

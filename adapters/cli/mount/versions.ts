@@ -1,4 +1,4 @@
-/** Versions of a mounted directory, and how its tree goes on with another one. */
+/** Opens versions of a mounted path, and rebases the mounted tree onto a new version after a commit. */
 import { setTimeout } from "node:timers/promises";
 import type { ReadingCode } from "../../../kernel/client/reader.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
@@ -17,9 +17,9 @@ const SOON_MS = 10_000;
 
 export type Versions = {
   readonly newest: () => Promise<Result<Version, ReadingCode>>;
-  /** @param text  its index, with which no server is needed */
+  /** Opens a version by image ID. If the caller passes the index text, no server needs to be contacted. */
   readonly known: (image: ImageId, text?: Uint8Array) => Promise<Result<Version, ReadingCode>>;
-  /** Of files, as this machine and the servers have them. */
+  /** File modification times, combined from the local cache and the servers. */
   readonly times: KeptTimes;
 };
 
@@ -47,9 +47,10 @@ export function versionsOf(
   };
 }
 
-/** For what goes on without the newest version, too. */
+/** Opens the newest version with a short timeout, for callers that can continue without it. */
 export async function newestSoon({ newest }: Versions): ReturnType<Versions["newest"]> {
-  const opening = newest().catch(() => refused("unreachable")); // as when an agent has gone
+  // Treat an exception, for example after ssh-agent has exited, as an unreachable cluster.
+  const opening = newest().catch(() => refused("unreachable"));
   const opened = await Promise.race([opening, setTimeout(SOON_MS, null, { ref: false })]);
   if (opened !== null) return opened;
   void opening.then((late) => late.ok && late.value.close());
@@ -59,8 +60,10 @@ export async function newestSoon({ newest }: Versions): ReturnType<Versions["new
 export type Settled = { readonly version: Version; readonly outdated: Outdated };
 
 /**
- * The changes of a tree are in an image of the servers: it goes on with that, or stays as it is where this fails.
- * @param noteOf  makes the record of the mount that of a version, after the disk has room for it
+ * Rebases the tree onto `image`, the deployed version that contains its changes. On failure, the tree is left
+ * unchanged.
+ *
+ * @param noteOf reserves disk space for a version's mount record, and returns a function that activates the record
  */
 export async function settleTree(
   tree: Tree,
@@ -78,7 +81,8 @@ export async function settleTree(
   const note = noteOf(version);
   const times = await versions.times.of(version, Date.now());
   const outdated = tree.settle({ version, times }, own?.index ?? version.index);
-  note(); // later: changes are read with the version that they belong to
+  // Switch the record last, because the local changes must always be read together with the version they are based on.
+  note();
   sent.clear();
   versions.times.keep(version, tree.times);
   return { version, outdated };

@@ -1,4 +1,7 @@
-/** The plain lines of `lines.ts`, with a progress display below them. Used when stderr is a terminal and the concise format is off. */
+/**
+ * A reporter that prints the plain lines of `lines.ts` with progress bars below them. Used when stderr is a terminal
+ * and the concise format is off.
+ */
 import type { Report } from "../../../kernel/report.ts";
 import { createFacts, learn } from "./facts.ts";
 import { createLines, type LineOptions } from "./lines.ts";
@@ -7,7 +10,7 @@ import { drawScan, drawUploads, type Screen } from "./picture.ts";
 import type { Voice } from "./voice.ts";
 
 export type BarOptions = LineOptions & {
-  /** Returns the current size, because the user can resize the window. */
+  /** Returns the current terminal size, which changes when the user resizes the window. */
   readonly screen: () => Screen;
 };
 

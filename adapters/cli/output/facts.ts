@@ -1,4 +1,7 @@
-/** What the reports of a run have told so far, for each upload to each cluster; and the words of the last line. */
+/**
+ * Accumulates the uploader's reports into the current state of each upload to each cluster. All output formats render
+ * this state.
+ */
 import type { HookReport } from "../../../kernel/hook-report.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import type { EarlyRule, Missing, Report, ServerName, Why } from "../../../kernel/report.ts";
@@ -9,36 +12,38 @@ export type UploadFacts = {
   readonly image: ImageId;
   bytes: number;
   bytesTotal: number;
-  /** Percent of what is new that the servers have together. */
+  /** Percentage of the new data that the servers have between them, or null if that is not known yet. */
   held: number | null;
   bytesPerSecond: number;
   remainingMs: number | null;
-  /** Addresses, in the order of their answers. */
+  /** Addresses of the servers that accepted the upload, in the order in which they responded. */
   readonly accepted: Address[];
-  /** Address to reason. */
+  /** The reason code from each server that rejected the upload, keyed by address. */
   readonly rejected: Map<string, string>;
-  /** Name of a server to the reason of its giving up. */
+  /** The reason code from each server that aborted its download, keyed by server name. */
   readonly aborted: Map<string, string>;
-  /** By machine ID, the report with which a server aborted the download. */
+  /** The full report from each server that aborted its download, keyed by machine ID. */
   readonly abortReports: Map<string, Extract<Report, { type: "aborted" }>>;
-  /** Names of servers that hold all blocks. */
+  /** Names of the servers that have all blocks of the image. */
   received: readonly string[];
   waitingFor: readonly string[];
-  /** The same servers by address and host name, also those that lack the image and that the upload does not wait for. */
+  /** The servers that have the image, identified by machine ID, address and host name. */
   holders: readonly ServerName[];
+  /** Servers that do not have the image, including those that the upload does not wait for. */
   missing: readonly Missing[];
-  /** The holders that `--confirm` is still waiting for. */
+  /** Servers that have the image, but whose confirmation `--confirm` is still waiting for. */
   unconfirmed: readonly Missing[];
+  /** The early-success rules that the servers with the image do not satisfy yet. */
   unmet: readonly EarlyRule[];
-  /** Addresses of servers that say themselves that they hold it; how many servers these are. */
+  /** Addresses of the servers that confirmed, when queried, that they have the image. */
   readonly confirmed: string[];
-  /** By address in `confirmed`, the server that relayed the confirmation. */
+  /** The server that relayed each indirect confirmation, keyed by the address of the confirming server. */
   readonly relayed: Map<string, string>;
-  /** Addresses of servers that have all blocks, whether or not they show them. */
+  /** Addresses of the servers that have all blocks, whether or not the version is live on them yet. */
   readonly whole: Set<Address>;
   servers: number;
   safe: boolean;
-  /** By machine, what the hooks of servers have said. */
+  /** The hook results that each server reported, keyed by machine ID. */
   readonly hooks: Map<string, HookReport>;
   finished: {
     readonly ok: boolean;
@@ -50,9 +55,11 @@ export type UploadFacts = {
 
 export type Facts = {
   readonly uploads: Map<string, UploadFacts>;
-  /** Sources whose scan was reported, and entry points that could not be reached: told once. */
+  /**
+   * Keys of the messages that were already printed and must not repeat, such as a scan result or an unreachable host.
+   */
   readonly told: Set<string>;
-  /** Bytes of each image that was scanned: an upload begins before its first progress is told. */
+  /** The size in bytes of each scanned image, which is the upload's total until the first progress report arrives. */
   readonly sizes: Map<ImageId, number>;
 };
 
@@ -60,14 +67,14 @@ export function createFacts(): Facts {
   return { uploads: new Map(), told: new Set(), sizes: new Map() };
 }
 
-/** True the first time. */
+/** Returns true the first time it is called with a given key, so that the caller prints a message only once. */
 export function tellOnce(facts: Facts, what: string): boolean {
   if (facts.told.has(what)) return false;
   facts.told.add(what);
   return true;
 }
 
-/** The facts of the upload that a report is about, with the report counted; null for what is about no upload. */
+/** Applies a report to the state. Returns the upload that it concerns, or null if it does not concern an upload. */
 export function learn(facts: Facts, report: Report): UploadFacts | null {
   if (report.type === "scanned") facts.sizes.set(report.image, report.bytes);
   if (!("cluster" in report && "image" in report)) return null;
@@ -126,7 +133,10 @@ export function learn(facts: Facts, report: Report): UploadFacts | null {
   return upload;
 }
 
-/** The servers that a result names as missing. Once an upload has succeeded, a receipt without a confirmation is not a finding. */
+/**
+ * Returns the servers to list as missing. Unconfirmed servers are included only while the upload is running or after a
+ * timeout.
+ */
 export function outstandingOf({ missing, unconfirmed, finished }: UploadFacts): readonly Missing[] {
   return finished === null || finished.why === "deadline" ? [...missing, ...unconfirmed] : missing;
 }
@@ -137,7 +147,7 @@ function factsOf(
 ): UploadFacts {
   const name = `${cluster}\n${path}`;
   const known = facts.uploads.get(name);
-  if (known?.image === image) return known; // another one is made when a change is redone
+  if (known?.image === image) return known; // A different image means that `--redo` started a new upload.
   const upload: UploadFacts = {
     cluster,
     path,

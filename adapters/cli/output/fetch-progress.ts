@@ -1,4 +1,6 @@
-/** The progress of `get`: one line that is redrawn at a terminal, a line every 30 s in a pipe, or JSON objects. */
+/**
+ * Progress output of `ciruela get`: one redrawn line on a terminal, a new line every 30 s in a pipe, or JSON objects.
+ */
 import { isatty } from "node:tty";
 import type { Report } from "../../../kernel/report.ts";
 import { jsonObject } from "./objects.ts";
@@ -12,7 +14,7 @@ const STDERR = 2;
 
 export type FetchProgress = {
   report(report: Report): void;
-  /** Removes the line from the screen. */
+  /** Erases the progress line from the terminal. */
   end(): void;
 };
 

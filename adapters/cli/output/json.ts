@@ -1,4 +1,4 @@
-/** `--json`: one object per line on stdout, the last one of type `result`. */
+/** The reporter for `--json`, which prints one object per line on stdout. The last object has the type `result`. */
 import { unreachable } from "../../../kernel/assert.ts";
 import type { Report } from "../../../kernel/report.ts";
 import { EXIT } from "../exit.ts";
@@ -23,7 +23,7 @@ export type JsonOptions = {
   readonly version: string;
   readonly stdout: Output;
   readonly progressMs: number;
-  /** The last object lists the uploads. */
+  /** If true, the final result object lists the uploads. */
   readonly uploads: boolean;
 };
 
@@ -47,8 +47,9 @@ export function createJson({ version, stdout, progressMs, uploads }: JsonOptions
       learn(facts, report);
       if (report.type === "error")
         return trouble(report.code, sourceSentence(report), { source: report.source });
-      if (report.type === "finished" || report.type === "whole" || report.type === "hooks") return; // in the last line
-      if (report.type === "fetching") return; // of a reader
+      // These reports are summarised in the final result object instead of being printed separately.
+      if (report.type === "finished" || report.type === "whole" || report.type === "hooks") return;
+      if (report.type === "fetching") return; // `ciruela get` prints its own download progress.
       if (report.type === "slow_clock" && !tellOnce(facts, report.type)) return;
       if (report.type === "unreachable" && !tellOnce(facts, `${report.cluster} ${report.host}`)) return;
       say(objectOf(report, publicKeys));
@@ -59,7 +60,8 @@ export function createJson({ version, stdout, progressMs, uploads }: JsonOptions
     trouble,
     interrupted: (signal) => trouble("interrupted", interruptedSentences(facts, signal).join("\n")),
     result(status, elapsedMs) {
-      // A server that was refused is no failure where others have answered, or have taken the upload.
+      // Omit recorded errors if the command succeeded, for example because other servers responded or accepted the
+      // upload.
       const why = status === EXIT.ok ? null : failure;
       if (uploads) say(jsonObject("result", { version, ...resultOf(status, elapsedMs, facts), ...why }));
       else say(jsonObject("result of reading", { version, status, elapsed_ms: elapsedMs, ...why }));
@@ -67,7 +69,7 @@ export function createJson({ version, stdout, progressMs, uploads }: JsonOptions
   });
 }
 
-/** Reports that have a line of their own. */
+/** The report types that are printed as a JSON object of their own. */
 type Told = Exclude<Report, { type: "error" | "finished" | "fetching" | "hooks" | "whole" }>;
 
 function objectOf(report: Told, publicKeys: readonly string[]): JsonObject {

@@ -1,4 +1,7 @@
-/** For people, where nothing can be drawn over: a line at each event that matters, and one an interval. */
+/**
+ * The plain-text reporter, for output that cannot be redrawn. It prints a line for each significant event, and a
+ * progress line at a fixed interval.
+ */
 import { escaped } from "../../printable.ts";
 import { createFacts, learn, tellOnce } from "./facts.ts";
 import type { Output } from "./output.ts";
@@ -29,7 +32,7 @@ export type LineOptions = {
   readonly stdout: Output;
   readonly stderr: Output;
   readonly progressMs: number;
-  /** Since the start of the run. */
+  /** Returns the time since the command started. */
   readonly elapsedMs: () => number;
 };
 
@@ -84,7 +87,8 @@ export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: 
           if (upload === null) return;
           say(finishedSentence(upload));
           for (const sentence of missingSentences(upload)) say(sentence);
-          // A server that already serves the version ran its check when the version first arrived.
+          // Skip the note about check hooks when re-signing, because servers ran their check when the version first
+          // arrived.
           const unchecked = report.isSignedAgain ? null : uncheckedSentence(upload);
           if (unchecked !== null) say(unchecked);
           return;
@@ -93,12 +97,12 @@ export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: 
           return say(clocksSentence(report));
         case "error":
           return say(`error: ${sourceSentence(report)}`);
-        case "fetching": // of a reader
+        case "fetching": // `ciruela get` prints its own download progress.
         case "accepted":
         case "whole":
         case "hooks":
         case "confirmed":
-          return; // in the next line about the progress
+          return; // The next progress line includes these events.
         case "received":
           for (const sentence of hookSentences(report)) say(sentence);
           return;

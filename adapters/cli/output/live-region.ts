@@ -2,10 +2,13 @@
 import type { Output } from "./output.ts";
 
 export type LiveRegion = {
-  /** Replaces the lines. Each must fit the width of the terminal, because a wrapped line cannot be erased. */
+  /** Replaces the region's lines. Each must fit the width of the terminal, because a wrapped line cannot be erased. */
   show(lines: readonly string[]): void;
   erase(): void;
-  /** Wraps an output so that the region is erased before each write. Needed for stdout too, which may be the same terminal. */
+  /**
+   * Wraps an output so that the region is erased before each write. Stdout needs this too, as it may be the same
+   * terminal.
+   */
   above(output: Output): Output;
 };
 

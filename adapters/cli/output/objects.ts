@@ -1,11 +1,14 @@
 /**
- * The fields and types of every object that `--json` prints. A field that is not listed here is never printed, and a test compares these
- * tables with `docs/reference/json.md`. The names and meanings of fields are frozen, but new ones may be added.
+ * Schema of every object that `--json` prints.
+ *
+ * A field that is not listed here is never printed, and a test compares these tables with `docs/reference/json.md`. The
+ * names and meanings of fields are frozen, but new ones may be added. Some need explaining: "closed" lists private
+ * files, "taken_back" means cancelled, "present" means current, and "folder" is a mount's state directory.
  */
 import { byEvent } from "../../../kernel/hook-events.ts";
 import { jsonLine } from "../../printable.ts";
 
-/** What follows `?` is left out where it means nothing. */
+/** Fields that identify an upload. In all of these tables, a name that ends in `?` marks an optional field. */
 const SUBJECT = { cluster: "string", path: "string", image: "string" } as const;
 const SILENCE = { "since?": "string or null", "listed_as?": "string" } as const;
 const SERVER = { address: "string", hostname: "string or null", machine_id: "string or null" } as const;
@@ -15,7 +18,7 @@ const ORIGIN = { signed: "string or null", signers: "string[]", "arriving?": "st
 const RELAY = { "relayed_by?": "string" } as const;
 const PLACE = { "address?": "string or null", "hostname?": "string or null" } as const;
 
-/** Objects within objects. */
+/** Schemas of the objects that are nested inside other objects. */
 export const PARTS = {
   problem: { about: "string", what: "string" },
   hooks: { ...byEvent(() => "string or null" as const), how: "string", output: "string" },
@@ -67,7 +70,10 @@ export const PARTS = {
   },
 } as const;
 
-/** By `type`, and where commands print different objects of one type, by the command that prints it. */
+/**
+ * Schemas of the top-level objects, keyed by JSON type. A suffix such as "of status" selects a command-specific
+ * variant.
+ */
 export const OBJECTS = {
   scan: {
     done: "boolean",
@@ -299,7 +305,7 @@ export type Members<Name extends ObjectName> = MembersOf<(typeof OBJECTS)[Name]>
 export type Part<Name extends keyof typeof PARTS> = MembersOf<(typeof PARTS)[Name]>;
 
 declare const FROM_TABLE: unique symbol;
-/** Made by `jsonObject` alone. */
+/** An object that conforms to the schema. The brand ensures that only `jsonObject` can create one. */
 export type JsonObject = { readonly type: string; readonly [FROM_TABLE]: true };
 
 export function jsonObject<Name extends ObjectName>(name: Name, members: Members<Name>): JsonObject {
@@ -313,7 +319,7 @@ export function lineOfObject(object: JsonObject): string {
 
 type Table = Readonly<Record<string, string>>;
 
-/** Of some members those that a table has, also within lists of parts. */
+/** Copies only the fields that the schema lists, recursing into nested objects and arrays. */
 function picked(table: Table, members: object): object {
   const out: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(members) as [string, unknown][]) {

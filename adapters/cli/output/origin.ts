@@ -1,4 +1,4 @@
-/** Which server sent an index and which key has signed it, for people and for programs. */
+/** Formats the origin of a version, as text and as JSON: which server sent its index, and which key signed it. */
 import type { Origin, Reading } from "../../../kernel/client/reader.ts";
 import { printPublicKey } from "../../keys/public.ts";
 import type { Members } from "./objects.ts";
@@ -32,17 +32,20 @@ export function originObject({
   };
 }
 
-/** The time that a change has to be signed after, in milliseconds since 1970. */
+/** Returns the timestamp that a change's signature must exceed, in milliseconds since the Unix epoch. */
 export function newestOf({ timestamp, arriving }: Origin): number {
   return Math.max(timestamp ?? 0, arriving?.timestamp ?? 0);
 }
 
-/** A change waits for a newer version, so that neither of the two is lost. */
+/**
+ * Formats the notice that a change is waiting for a newer version to finish deploying, so that neither overwrites the
+ * other.
+ */
 export function awaitedSentence(path: string, image: string): string {
   return `${printable(path)}: the servers are downloading a newer version, ${image}: waiting to apply the change on top of it`;
 }
 
-/** Why a change was refused: one of it and the newer version would replace the other. */
+/** Formats the error for a change that was rejected because the servers are still downloading a newer version. */
 export function arrivingSentence(path: string, image: string): string {
   return `${printable(path)}: not changed: the servers are downloading a newer version, ${image}: run the command again when \`ciruela status\` shows it as complete`;
 }

@@ -1,17 +1,26 @@
 /**
- * Writes text to a descriptor at once, so that nothing is lost when the process ends. If the reader of a pipe has gone, the
- * writing ends and the upload goes on; a full disk is reported.
+ * Synchronous writer for stdout and stderr, so that no output is lost when the process exits.
+ *
+ * If the reader of a pipe exits, later output is dropped and the upload continues. Other errors, such as a full disk,
+ * are reported.
  */
 import { writeSync } from "node:fs";
 import { errnoOf } from "../../os-error.ts";
 
 const AGAIN_MS = 5;
-/** Of a pipe; of a socket that was closed with something unread in it. */
+/**
+ * Error codes that mean the reader has exited: EPIPE for a pipe, ECONNRESET for a socket that was closed with unread
+ * data.
+ */
 const READER_GONE = ["EPIPE", "ECONNRESET"];
 
 export type Output = { write(text: string | Uint8Array): void };
 
-/** @param failed  called once when nothing more can be written; null: because the reader has gone */
+/**
+ * Creates a writer for a file descriptor.
+ *
+ * @param failed called once when writing fails, with the error code, or with null if the reader has exited
+ */
 export function createOutput(fd: number, failed: (code: string | null) => void = () => {}): Output {
   let ended = false;
   return {
@@ -23,7 +32,7 @@ export function createOutput(fd: number, failed: (code: string | null) => void =
           rest = rest.subarray(writeSync(fd, rest));
         } catch (error) {
           const code = errnoOf(error);
-          // The other end of a pipe may have made it non-blocking: then this waits as a blocking one would.
+          // Another process may have made the pipe non-blocking. Sleep and retry, to emulate a blocking write.
           if (code === "EAGAIN") {
             Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, AGAIN_MS);
             continue;

@@ -1,4 +1,7 @@
-/** What a terminal shows of uploads that run: lines that fit its width, made of facts alone. */
+/**
+ * Renders progress bars and server states as lines that fit the terminal's width. The rendering depends only on the
+ * upload state and the screen size.
+ */
 import type { Address } from "../../../kernel/ids.ts";
 import { type Report, type ServerName, WAIT_CAUSES } from "../../../kernel/report.ts";
 import type { UploadFacts } from "./facts.ts";
@@ -17,7 +20,10 @@ export const RED = 31;
 
 type ServerNamer = (server: ServerName) => string;
 
-/** Two lines for an upload: its progress, and which servers have it. Uploads that do not fit the screen are counted. */
+/**
+ * Renders two lines for each running upload: a progress bar and the server states. Uploads that do not fit on the
+ * screen are only counted.
+ */
 export function drawUploads(
   uploads: readonly UploadFacts[],
   screen: Screen,
@@ -45,7 +51,7 @@ export function drawFetching(
   return drawLine(printable(path), bytes, bytesTotal, amountOf(bytes, bytesTotal), screen);
 }
 
-/** Of the terminal that stderr is. */
+/** Returns the current size and colour support of the terminal on stderr. */
 export function screenNow(): Screen {
   const { columns, rows } = process.stderr;
   const noColor = process.env["NO_COLOR"] ?? "";
@@ -70,9 +76,12 @@ function amountOf(bytes: number, total: number): string {
   return `${shareOf(bytes, total)}% ${formatPart(bytes, total)}`;
 }
 
-/** The numbers stay whole as long as they can; the name gives way first, then the bar. */
+/**
+ * Renders a name, a progress bar and figures. On a narrow terminal the name is truncated first, then the bar is
+ * dropped.
+ */
 function drawLine(name: string, bytes: number, total: number, numbers: string, screen: Screen): string {
-  const columns = screen.columns - 1; // the last column makes some terminals begin a line
+  const columns = screen.columns - 1; // Some terminals wrap when the last column is written.
   const left = columns - widthOf(numbers) - 2;
   const bar = Math.min(BAR_MAX, Math.floor(left / 2) - 2);
   if (bar < BAR_MIN) return fit(`${numbers} ${name}`, screen.columns);
@@ -99,7 +108,8 @@ function drawHosts(upload: UploadFacts, screen: Screen, name: ServerNamer): stri
   let room = screen.columns - 3;
   const parts: string[] = [];
   for (const [at, { about, names, color }] of filled.entries()) {
-    // Reserve space to count the later groups: an unreachable server matters more than the name of another holder.
+    // Reserve space for the counts of later groups, because an unreachable server matters more than another server's
+    // name.
     const later = filled
       .slice(at + 1)
       .reduce((sum, each) => sum + widthOf(`; ${each.about}: ${each.names.length}`), 0);
@@ -119,7 +129,10 @@ function rejectingServers({ rejected }: UploadFacts): readonly ServerName[] {
   }));
 }
 
-/** One group for each cause. Before the first progress report only the names of the servers are known. */
+/**
+ * Groups the outstanding servers by the cause of the wait. Before the first progress report, only their names are
+ * known.
+ */
 function waitingGroups(
   { missing, unconfirmed, waitingFor }: UploadFacts,
   name: ServerNamer,
@@ -135,7 +148,9 @@ function waitingGroups(
   }));
 }
 
-/** As many names as there is room for, then the number of the others; null when not even the number fits. */
+/**
+ * Lists as many names as fit in the width, followed by a count of the rest. Returns null if not even the count fits.
+ */
 function groupText(about: string, names: readonly string[], room: number): string | null {
   let best: string | null = null;
   for (let count = 0; count <= names.length; count++) {
@@ -153,7 +168,7 @@ export function paint(text: string, color: number, screen: Screen): string {
   return screen.color && text !== "" ? `\u001b[${color}m${text}\u001b[39m` : text;
 }
 
-/** Cut to less than so many columns. */
+/** Truncates text to fewer than `columns` terminal columns, marking the cut with a tilde. */
 export function fit(text: string, columns: number): string {
   if (widthOf(text) < columns) return text;
   let out = "";

@@ -1,17 +1,17 @@
 /**
- * Codes that the client prints as `reason`, with their meaning and what to do. `npm run manual` generates
+ * The codes that the client prints as `reason`, each with its meaning and remedy. `npm run manual` generates
  * `docs/reference/reasons.md` from these tables. The codes are frozen, but their texts may change.
  */
 import type { EditRefusal } from "../../../kernel/index/edit.ts";
 import type { ReadingCode } from "../../../kernel/client/reader.ts";
 
-/** Whether a script should run the same command again, after a pause. Without it: no, a person has to look first. */
+/** Whether a script should retry the command after a pause. If omitted, a person has to investigate first. */
 export type Again = "yes" | `by ${string}`;
 export type Words = readonly [means: string, todo: string, again?: Again];
 
 /**
- * Why a server has refused an upload or given it up. Servers of 0.6.12 know the first seven. A code that is missing here
- * is printed without words.
+ * Reasons why a server rejects or aborts an upload. Servers running 0.6.12 use only the first seven. A code that is not
+ * listed here is printed without an explanation.
  */
 export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
   no_config: [
@@ -154,7 +154,7 @@ export const UPLOAD_REASONS: Readonly<Record<string, Words>> = {
   ],
 };
 
-/** Why a source cannot be read. */
+/** Reasons why a local source directory cannot be read. */
 export const SOURCE_REASONS = {
   missing: [
     "a file or directory in the source was removed while it was being read",
@@ -208,7 +208,7 @@ export const SOURCE_REASONS = {
   queue_full: ["the client has too many queued disk requests", "deploy fewer directories at once"],
 } as const satisfies Readonly<Record<string, Words>>;
 
-/** Why an image cannot be read from the servers. */
+/** Reasons why an image cannot be read from the servers. */
 export const READING_REASONS: Readonly<Record<ReadingCode, Words>> = {
   unreachable: [
     "no server sent a usable response",
@@ -251,7 +251,7 @@ export const READING_REASONS: Readonly<Record<ReadingCode, Words>> = {
   stopped: ["the command was stopped before everything was read", "run it again", "yes"],
 };
 
-/** Why `patch` cannot make a change. */
+/** Reasons why `ciruela patch` cannot apply a change. */
 export const CHANGE_REASONS: Readonly<Record<EditRefusal, Words>> = {
   no_such_entry: ["the file or directory does not exist in this version", "list the files with `ciruela ls`"],
   already_there: ["the new path already exists", "remove it first"],
@@ -263,7 +263,7 @@ export const CHANGE_REASONS: Readonly<Record<EditRefusal, Words>> = {
   path_too_long: ["the new path is longer than an index can hold", "shorten it"],
 };
 
-/** Why a command ends, where no table above has the code: the message has the details. */
+/** Reasons for command failures that the tables above do not cover. The error message gives the details. */
 export const COMMAND_REASONS = {
   usage: ["the command line is invalid", "see the command's `--help`"],
   host: ["a host on the command line is invalid", "use HOST or HOST:PORT"],
@@ -346,7 +346,7 @@ export const COMMAND_REASONS = {
   bug: ["ciruela failed unexpectedly", "report the bug and include the message"],
 } as const satisfies Readonly<Record<string, Words>>;
 
-/** Of objects of type `warning`. */
+/** Reason codes of the JSON objects of type `warning`. */
 export const WARNING_REASONS = {
   slow_clock: ["the newest signature is ahead of this machine's clock", "synchronise the clocks"],
   clocks_differ: [
@@ -399,7 +399,7 @@ export const WARNING_REASONS = {
   ],
 } as const satisfies Readonly<Record<string, Words>>;
 
-/** A code of an `error` that the client itself has chosen. */
+/** An error code that originates in the client rather than on a server. */
 export type Reason =
   | keyof typeof SOURCE_REASONS
   | keyof typeof READING_REASONS
@@ -423,13 +423,13 @@ export function sentenceOf([means, todo]: Words): string {
   return `${means}; ${todo}`;
 }
 
-/** How an upload ended, as in `uploads` of the last object. The first words are those of 0.6.12, which scripts look for. */
+/** Descriptions of each way an upload can end. The first four texts come from 0.6.12, and scripts match them. */
 export const WHY_WORDS = {
   received: "received",
   rejected: "some hosts rejected the download",
   deadline: "deadline reached",
   unreachable: "no host can be reached",
-  // Not of 0.6.12:
+  // The remaining outcomes do not exist in 0.6.12.
   source: "the source no longer has all blocks",
   hook: "the servers have the version, but the `after` hook failed on at least one",
   may_not_read:
@@ -438,7 +438,7 @@ export const WHY_WORDS = {
     "a canary server has left the cluster, so the rollout cannot finish: deploy again, or run `ciruela release stop`",
 } as const;
 
-/** For the `reason` of an upload in the last object. */
+/** Retry advice for each upload outcome, as reported in the `reason` field of the final JSON object. */
 export const WHY_AGAIN: Readonly<Partial<Record<keyof typeof WHY_WORDS | "unfinished", Again>>> = {
   rejected: "by the codes in `rejected` and `aborted`",
   deadline: "yes",

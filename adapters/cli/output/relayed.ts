@@ -1,4 +1,4 @@
-/** Tells the user which responses were relayed. */
+/** Notifies the user when a server's response was relayed by another server. */
 import type { Surveyed } from "../../../kernel/client/survey.ts";
 import { jsonObject } from "./objects.ts";
 import type { WARNING_REASONS } from "./reasons.ts";
@@ -7,7 +7,7 @@ import { createServerNames } from "./terminal/server-names.ts";
 import { describeRelays } from "./terminal/server-state.ts";
 import type { Voice } from "./voice.ts";
 
-/** Prints one note for each relay. */
+/** Prints one note for each relay, listing the servers that were reached through it. */
 export function noteRelayed(servers: readonly Surveyed[], voice: Voice): void {
   if (voice.terminal !== undefined) {
     for (const line of describeRelays(servers, createServerNames(servers))) voice.note(line);

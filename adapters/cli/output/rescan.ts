@@ -1,4 +1,4 @@
-/** The warning that a source changed while it was read. */
+/** Formats the warning that a source directory changed during its scan and is being scanned again. */
 import { join } from "node:path";
 import type { Report } from "../../../kernel/report.ts";
 import { quoted } from "./text.ts";

@@ -1,7 +1,9 @@
 /**
- * Progress and results in sentences for people. Scripts look for some lines of 0.6.12, so these keep their form:
- * `Ciruela VERSION: read N private keys`, `Done ID. Indexed ...`, `Progress of`, `Upload to`, `Upload error: network error:`,
- * `fetched from` (the servers that have the image), `rejected by` and `N servers left` (`docs/compatibility.md`).
+ * Formats the progress and result messages of the plain-text output.
+ *
+ * Scripts match some lines that 0.6.12 printed, so these must keep their form (see `docs/compatibility.md`):
+ * `Ciruela VERSION: read N private keys`, `Done ID. Indexed ...`, `Progress of`, `Upload to`,
+ * `Upload error: network error:`, `fetched from` (the servers that have the image), `rejected by` and `N servers left`.
  */
 import { join } from "node:path";
 import { failedEvent } from "../../../kernel/hook-report.ts";
@@ -14,7 +16,10 @@ import { formatBytes, formatClock, formatElapsed, formatPart, printable, quoted 
 import { adviceOnRefusal } from "./unreachable.ts";
 
 const NAMES_MAX = 3;
-/** An --append-weak waits until the other upload has ended. */
+/**
+ * Rejection code for a path with another upload in progress. With `--append-weak`, the client waits for that upload to
+ * end.
+ */
 export const ARRIVES = "already_uploading_different_version";
 
 export const NO_KEY_WARNING =
@@ -44,7 +49,7 @@ export function scannedSentence(report: Extract<Report, { type: "scanned" }>, el
   return `Done ${image.slice(0, 8)}. Indexed ${counts} (${formatBytes(bytes)}) in ${formatElapsed(elapsedMs)}.`;
 }
 
-/** Files of a source that will not be on the servers as they are here. */
+/** Returns warnings about source files that are skipped, or whose permissions will differ on the servers. */
 export function sourceWarnings(report: Extract<Report, { type: "scanned" }>): readonly string[] {
   const { source, skipped, closed, closedCount, privileged = [] } = report;
   const warning = (
@@ -69,7 +74,7 @@ export function scanSentence({ source, bytes, bytesTotal }: Extract<Report, { ty
   return `Indexing ${quoted(source)}: ${formatPart(bytes, bytesTotal)}`;
 }
 
-/** One line for a server and an upload, with advice. */
+/** Formats one line that explains why a server rejected or aborted an upload, and what to do about it. */
 export function rejectedSentence(
   report: Extract<Report, { type: "rejected" | "aborted" }>,
   publicKeys: readonly string[],
@@ -95,7 +100,7 @@ export function rejectedSentence(
   return `${nameOf(report)}: ${verb} ${printable(host)}: ${reason}${file}${words === null ? "" : `: ${words}`}${tried}`;
 }
 
-/** What a hook has printed that did not succeed, line by line; nothing of others. */
+/** Formats the status and output of a failed hook, line by line. Returns no lines if no hook failed. */
 export function hookSentences(report: Extract<Report, { type: "received" | "aborted" }>): readonly string[] {
   const { hooks, host, address = null, hostname = null } = report;
   const event = hooks ? failedEvent(hooks) : null;
@@ -108,7 +113,10 @@ export function hookSentences(report: Extract<Report, { type: "received" | "abor
   ];
 }
 
-/** Servers that report no check, where others do. A server forgets at a restart that a version has passed. */
+/**
+ * Returns the servers that reported no passed check hook, provided that others did. A restart makes a server forget its
+ * check result.
+ */
 export function uncheckedServers({ holders, hooks }: UploadFacts): readonly ServerName[] {
   const isChecked = ({ machine }: (typeof holders)[number]): boolean =>
     machine !== null && hooks.get(machine)?.check === "passed";
@@ -122,7 +130,10 @@ export function uncheckedSentence(upload: UploadFacts): string | null {
   return `note: ${nameOf(upload)}: ${listOf(others.map(nameOfServer), ", ...")} ran no check hook, or ran it before a restart`;
 }
 
-/** Servers accept signatures from some minutes ahead, so either of the two clocks may be the wrong one. */
+/**
+ * Warns that the newest signature is dated in the future. Servers accept signatures a few minutes ahead, so either
+ * client's clock may be wrong.
+ */
 export function slowClockSentence(
   { behindMs, isDoubted }: Extract<Report, { type: "slow_clock" }>,
   now: number = Date.now(),
@@ -134,7 +145,10 @@ export function slowClockSentence(
   return `warning: ${ahead}: either this clock is slow, or the previous client's clock was fast; synchronise the clocks`;
 }
 
-/** Both times, and which clock is wrong, if the other servers decide it. */
+/**
+ * Warns of clock skew between this machine and a server, and names the wrong clock if the other servers agree on the
+ * time.
+ */
 export function clocksSentence(report: Extract<Report, { type: "clocks" }>): string {
   const { host: address, hostname, aheadMs, wall, wrong, agreeing } = report;
   const name = nameOfServer({ address, hostname });
@@ -148,14 +162,14 @@ export function clocksSentence(report: Extract<Report, { type: "clocks" }>): str
   return `warning: ${name}: ${times}; ${remedy}`;
 }
 
-/** In whole seconds of UTC. */
+/** Formats a time in UTC, truncated to whole seconds. */
 function timeOf(ms: number): string {
   return `${new Date(ms).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }
 
 const MISSING_MAX = 10;
 
-/** Printed at the end, also after a signal: each server that lacks the image, and why. */
+/** Lists each server that is missing the image, with the reason. Printed when an upload ends or is interrupted. */
 export function missingSentences(upload: UploadFacts): readonly string[] {
   const missing = outstandingOf(upload);
   const isRefused = isRefusedByAll(upload);
@@ -168,7 +182,7 @@ export function missingSentences(upload: UploadFacts): readonly string[] {
   ];
 }
 
-/** The upload has ended, and each server that has answered has refused it or given it up. */
+/** Returns true if the upload has failed and every server that responded rejected or aborted it. */
 function isRefusedByAll(upload: UploadFacts): boolean {
   const { finished, accepted, rejected, aborted, missing } = upload;
   if (finished === null || finished.ok || holdersOf(upload).length > 0 || upload.whole.size > 0) return false;
@@ -177,11 +191,12 @@ function isRefusedByAll(upload: UploadFacts): boolean {
   return rejected.size + aborted.size > 0 && accepted.every(hasGivenUp);
 }
 
-/** Names of servers that have the image, and of those from which the client still expects it. */
+/** Returns the names of the servers that have the image. */
 function holdersOf({ holders, received }: UploadFacts): readonly string[] {
   return holders.length === 0 ? received : holders.map(nameOfServer);
 }
 
+/** Returns the names of the servers from which the client still expects a receipt. */
 function expectedOf({ missing, waitingFor }: UploadFacts): readonly string[] {
   const open = missing.filter(({ refusal }) => refusal === null);
   return missing.length === 0 ? waitingFor : open.map(nameOfServer);
@@ -198,7 +213,7 @@ export function sourceSentence({
   code,
   detail,
 }: Omit<Extract<Report, { type: "error" }>, "type">): string {
-  // A mistyped path is another mistake than an entry that was removed while the source was read.
+  // A missing root is probably a typo, so it gets different advice from an entry that was removed during the scan.
   if (code === "missing" && detail.startsWith("root:"))
     return `${quoted(source)}: no such directory: check the path`;
   if (code === "changed_while_uploaded")
@@ -207,7 +222,10 @@ export function sourceSentence({
   return `${quoted(source)}: ${words} (${printable(code)}: ${printable(detail)})`;
 }
 
-/** The only line on stdout. Scripts match it, so it has the same words for one server. */
+/**
+ * Formats the only line that an upload prints on stdout. Scripts match it, so it says "servers" even for a single
+ * server.
+ */
 export function safeLine({ servers, image }: Extract<Report, { type: "safe" }>): string {
   return `safe to disconnect: ${servers} servers hold all blocks of ${image}`;
 }
@@ -217,13 +235,14 @@ export function progressSentence(upload: UploadFacts): string {
   const rate = bytesPerSecond > 0 ? `, ${formatBytes(bytesPerSecond)}/s` : "";
   const rest = remainingMs === null ? "" : `, ${formatClock(remainingMs)} left`;
   const amount = ` (${formatPart(bytes, bytesTotal)} sent${rate}${rest})`;
-  // Servers that reuse old files need little of the whole, so what was sent says less than what they have.
+  // Prefer the percentage that the servers have, because they reuse old files and the bytes sent understate the
+  // progress.
   const share =
     held === null ? `${shareOf(bytes, bytesTotal)}%` : `${held}% of the new data is on the servers`;
   return `Progress of ${nameOf(upload)}: ${share}${amount}${failuresOf(upload)}${waitingOf(upload)}${fewerFor(upload)}`;
 }
 
-/** Blocks that are sent a second time, to further servers, do not raise the share above 100. */
+/** Returns a whole percentage, capped at 100 because the same block may be sent to several servers. */
 export function shareOf(bytes: number, total: number): number {
   return total === 0 ? 100 : Math.min(100, Math.floor((bytes / total) * 100));
 }
@@ -235,21 +254,27 @@ export function finishedSentence(upload: UploadFacts): string {
   if (!finished.ok) {
     const { why } = finished;
     const words = why === "received" ? WHY_WORDS.rejected : WHY_WORDS[why];
-    // Scripts look for these words, also where the network was not the reason.
+    // Scripts written for 0.6.12 match "network error", so it is printed even for some failures unrelated to the
+    // network.
     const where = ["source", "hook", "may_not_read", "canary_left"].includes(why) ? "" : "network error: ";
     const holders = holdersOf(upload);
-    // `known` lacks a server that has refused at once, and the lines below name each one.
+    // The known-server count omits servers that rejected the upload immediately, so raise it to match the servers
+    // listed below.
     const all = Math.max(finished.known, holders.length + upload.missing.length);
     const left = isRefusedByAll(upload) ? "" : waitingOf(upload);
     return `Upload error: ${where}${words}. Overall progress: ${nameOf(upload)}: fetched from ${hostsOf(holders, all)}${confirmedBy(upload)}${failuresOf(upload)}${left}${time}${fewerFor(upload)}`;
   }
   if (received.length === 0) {
-    return `Upload to ${nameOf(upload)}: skipped, the destination keeps its image${failuresOf(upload)}${time}`; // append_weak
+    // With `--append-weak`, an upload succeeds without deploying anything if the path already has a version.
+    return `Upload to ${nameOf(upload)}: skipped, the destination keeps its image${failuresOf(upload)}${time}`;
   }
   return `Upload to ${nameOf(upload)}: fetched from ${hostsOf(holdersOf(upload), finished.known)}${confirmedBy(upload)}${failuresOf(upload)}${time}`;
 }
 
-/** Why an upload has failed, in one sentence: what a command of an operator has said comes before its consequences on other servers. */
+/**
+ * Explains a failed upload in one sentence. A failed hook takes precedence over the rejections that it caused on other
+ * servers.
+ */
 export function failureSentence({
   finished,
   hooks,
@@ -272,10 +297,11 @@ export function failureSentence({
   return words === null ? WHY_WORDS[finished?.why ?? "rejected"] : printable(words);
 }
 
-/** The state of each upload when a signal ends the client. */
+/** Describes the state of each upload when a signal interrupts the client. */
 export function interruptedSentences(facts: Facts, signal: string): readonly string[] {
   const uploads = [...facts.uploads.values()];
-  // A request may have left as soon as the image is known, and an image of blocks that servers have needs no more than that.
+  // The request may be sent as soon as the scan ends, and it is enough to deploy an image whose blocks the servers
+  // already have.
   const unanswered =
     "no server has accepted the upload yet, but one may have received it: see `ciruela status`";
   if (uploads.length === 0)
@@ -290,7 +316,7 @@ export function interruptedSentences(facts: Facts, signal: string): readonly str
       const verbs = one ? ["has", "replicates"] : ["have", "replicate"];
       return `${about} ${hostsOf(holdersOf(upload), received.length)} ${verbs[0]} all blocks of ${upload.image} and ${verbs[1]} them to the other servers`;
     }
-    // Their commands still run, or they wait for the servers that try the version first.
+    // These servers have all blocks, but are still running hooks or waiting for the canary servers.
     const whole = [...upload.whole].filter((address) => !upload.rejected.has(address));
     if (whole.length > 0) {
       const has = `${hostsOf(whole, whole.length)} ${whole.length === 1 ? "has" : "have"} all blocks of ${upload.image}`;
@@ -320,7 +346,10 @@ function waitingOf(upload: UploadFacts): string {
   return names.length === 0 ? "" : `, ${names.length} servers left: ${listOf(names, "[...]")}`;
 }
 
-/** A cluster of three needs all three by default: with one down, the upload cannot succeed. */
+/**
+ * Suggests lowering the `--early-*` thresholds for a stuck upload. By default, a three-server cluster needs all three
+ * servers.
+ */
 function fewerFor({ finished, waitingFor, unmet, bytesPerSecond }: UploadFacts): string {
   const isStuck =
     finished === null ? bytesPerSecond === 0 && waitingFor.length > 0 : finished.why === "deadline";
@@ -338,12 +367,12 @@ function listOf(names: readonly string[], more: string): string {
   return names.slice(0, NAMES_MAX).map(printable).join(", ") + (names.length > NAMES_MAX ? more : "");
 }
 
-/** Another client has made its change on top of ours. */
+/** Formats the note that our change was deployed and another client has since deployed on top of it. */
 export function followedSentence(path: string, winner: string): string {
   return `note: ${printable(path)}: the change was deployed, and another deployment has been made on top of it: the servers now have ${winner}`;
 }
 
-/** Another client has changed the directory first. */
+/** Formats the error for a change that lost the race against another client's change. */
 export function supersededSentence(path: string, winner: string): string {
   return `${printable(path)}: superseded: another change was deployed first, and the servers now have ${winner}`;
 }

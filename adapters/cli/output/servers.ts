@@ -1,4 +1,4 @@
-/** Servers of a cluster in words and as JSON: their names, why one does not answer, and why it lacks an image. */
+/** Describes servers as text and as JSON: their names, why a server is unreachable, and why it is missing an image. */
 import { unreachable } from "../../../kernel/assert.ts";
 import { contactWords } from "../../../kernel/contact.ts";
 import type { Missing, ServerName } from "../../../kernel/report.ts";
@@ -9,26 +9,26 @@ import type { Voice } from "./voice.ts";
 import { printable } from "./text.ts";
 import { denialWords, refusalAt } from "./unreachable.ts";
 
-/** Problems of one server that people read; its page /status/ has all. */
+/** Maximum number of problems printed for each server. The server's `/status/` endpoint lists them all. */
 const PROBLEMS_MAX = 3;
 const NAMES_MAX = 3;
 
-/** The same name in all lines of a command. */
+/** Formats a server as `hostname (address)`, so that every line of output names it the same way. */
 export function nameOfServer({ address, hostname }: Pick<ServerName, "address" | "hostname">): string {
   if (hostname === null) return address ?? "an unnamed server";
   return address === null ? printable(hostname) : `${printable(hostname)} (${address})`;
 }
 
 /**
- * Why a server lacks an image, and what to do, as far as the client knows.
+ * Formats a line that explains, as far as the client knows, why a server is missing an image and what to do.
  *
- * @param isRefused  all servers that were offered the image have refused it, or given it up
+ * @param isRefused true if every server that was offered the image rejected or aborted it
  */
 export function missingSentence(server: Missing, isRefused = false): string {
   return `missing: ${nameOfServer(server)}: ${explainServer(server, isRefused)}`;
 }
 
-/** The part of `missingSentence` that follows the name of the server. */
+/** Explains why a server is missing the image, without naming the server. */
 export function explainServer(server: Missing, isRefused = false): string {
   const { refusal, problems, share, cause } = server;
   const denial = refusalAt(server.address);
@@ -55,7 +55,9 @@ export function explainServer(server: Missing, isRefused = false): string {
   return why.length === 0 ? `it has not confirmed the version${unknown}` : why.join("; ");
 }
 
-/** Null for a cause that the server's share or silence describes. */
+/**
+ * Describes what the server is doing. Returns null if its download progress or connectivity already explains the wait.
+ */
 function activityOf({ cause, share = 0, waitsFor = [] }: Missing): string | null {
   switch (cause) {
     case "no_response":
@@ -121,7 +123,9 @@ const RELAY_OBSTACLES: Readonly<Record<RelayObstacle, string>> = {
     "it requires TLS, but the relay was contacted without it: specify the cluster key with --cluster",
 };
 
-/** What is wrong with the way to a server, by what the others know of it, and what to do; null when nothing is known. */
+/**
+ * Describes a server's connectivity problem as its peers see it, with a remedy. Returns null if no problem is known.
+ */
 export function silenceSentence({
   address,
   silence,
@@ -148,7 +152,10 @@ export function silenceObject({
   return isSilent ? { since: silence.since, listed_as: silence.name } : {};
 }
 
-/** One cause is a problem for each peer, or for each directory of a disk: the first one stands for the others. */
+/**
+ * Matches problems that one cause repeats for every peer or every directory on a disk. Only the first of each kind is
+ * printed.
+ */
 const REPEATED = /^(?:key of|space in|disk of|frozen disk) /;
 
 export function problemsSentence(problems: readonly Problem[]): string {
@@ -159,11 +166,14 @@ export function problemsSentence(problems: readonly Problem[]): string {
   return printable([...told, ...more].join("; "));
 }
 
-/** Servers of older versions do not report silent ones, so the list of servers may lack one. */
+/**
+ * Warns that the server list may be incomplete, because all responding servers are too old to report unreachable peers.
+ */
 export function tellUncounted(servers: readonly Surveyed[], voice: Voice): void {
   const answering = servers.filter(({ answered }) => answered);
   const older = answering.filter(({ namesSilent }) => !namesSilent);
-  if (older.length === 0 || older.length < answering.length) return; // one report is enough
+  // One server that reports unreachable peers is enough.
+  if (older.length === 0 || older.length < answering.length) return;
   const names = older.slice(0, NAMES_MAX).map(nameOfServer).join(", ");
   const all = older.length > NAMES_MAX ? `${names}, ...` : names;
   const message = `${all}: this release does not report unreachable peers, so a server that has been down since the others started is not listed`;
@@ -172,7 +182,7 @@ export function tellUncounted(servers: readonly Surveyed[], voice: Voice): void 
   voice.note(`note: ${message}`, jsonObject("warning", { reason, message, hosts }));
 }
 
-/** One line where some servers lack an addition to the protocol that others have: such a cluster is slower. */
+/** Prints a note if only some servers support a protocol extension, because such a cluster is slower. */
 export function tellFeatures(servers: readonly Surveyed[], voice: Voice): void {
   const answering = servers.filter(({ answered }) => answered);
   const names = [...new Set(answering.flatMap(({ features }) => features))].toSorted();

@@ -1,32 +1,36 @@
-/** What people read: text of strangers made harmless to a terminal, and amounts in their usual units. */
+/**
+ * Text formatting for terminal output: escapes untrusted text, quotes shell arguments, and formats sizes and durations.
+ */
 
 import { escapeBytes } from "../../../kernel/index/escape.ts";
 import { type ByteString, textOfByteString } from "../../../kernel/text.ts";
 import { formatBytes } from "../../format-bytes.ts";
 import { HARMFUL, escaped } from "../../printable.ts";
 
-const TEXT_MAX = 1_024; // characters of one foreign text that are still worth reading
+const TEXT_MAX = 1_024; // Maximum number of characters printed from one untrusted string.
 
-/** Foreign text within a line, cut when it is long. */
+/** Escapes control characters in untrusted text, and truncates the text if it is too long. */
 export function printable(text: string): string {
   const safe = escaped(text.slice(0, TEXT_MAX));
   return text.length > TEXT_MAX ? `${safe}...` : safe;
 }
 
-/** The same in quotes: an argument as it was written. */
+/** Escapes and truncates untrusted text, such as a command-line argument, and wraps it in double quotes. */
 export function quoted(text: string): string {
   const safe = escaped(text.slice(0, TEXT_MAX).replace(/["\\]/g, (character) => `\\${character}`));
   return text.length > TEXT_MAX ? `"${safe}..."` : `"${safe}"`;
 }
 
-/** A path of an image; one that is no text as an index spells it. */
+/** Decodes a path within an image as UTF-8. If it is not valid UTF-8, escapes its bytes as the index format does. */
 export function textOfPath(path: ByteString): string {
   return textOfByteString(path) ?? escapeBytes(path);
 }
 
 const PLAIN_WORD = /^[A-Za-z0-9_%+:,./@-]+$/;
 
-/** A word that can be pasted into a shell. Control characters need a shell that knows `$'\n'`. */
+/**
+ * Quotes an argument so that it can be pasted into a shell. Control characters require a shell that supports `$'\n'`.
+ */
 export function shellWord(text: string): string {
   if (PLAIN_WORD.test(text)) return text;
   if (text.search(HARMFUL) < 0) return `'${text.replaceAll("'", "'\\''")}'`;
@@ -51,18 +55,24 @@ export function shortId(image: string, others: readonly string[] = []): string {
 
 export { formatBytes };
 
-/** A part of a whole. More than the whole is told alone: blocks may go to several servers, and a file may grow while it is read. */
+/**
+ * Formats "X of Y" in byte units. The total is omitted once exceeded, which happens if blocks go to several servers or
+ * a file grows.
+ */
 export function formatPart(bytes: number, total: number): string {
   return bytes > total ? formatBytes(bytes) : `${formatBytes(bytes)} of ${formatBytes(total)}`;
 }
 
-/** As 0.6.12 writes it: `0.123s` below a second, one decimal below ten, then whole seconds. */
+/**
+ * Formats a duration as 0.6.12 does: three decimals below one second, one decimal below ten seconds, then whole
+ * seconds.
+ */
 export function formatElapsed(ms: number): string {
   if (ms < 1_000) return `${(ms / 1_000).toFixed(3)}s`;
   return ms < 10_000 ? `${(ms / 1_000).toFixed(1)}s` : `${Math.floor(ms / 1_000)}s`;
 }
 
-/** `0:07`, `12:00`, `3:00:00`. */
+/** Formats a duration in clock style, such as `0:07`, `12:00` or `3:00:00`. */
 export function formatClock(ms: number): string {
   const seconds = Math.ceil(ms / 1_000);
   const two = (value: number): string => String(value).padStart(2, "0");
@@ -71,11 +81,12 @@ export function formatClock(ms: number): string {
   return `${Math.floor(minutes / 60)}:${two(minutes % 60)}:${two(seconds % 60)}`;
 }
 
-/** East Asian wide characters and pictures take two columns, combining marks none. Source: Unicode annex 11. */
+/** Matches East Asian wide characters and emoji, which occupy two terminal columns (Unicode Standard Annex 11). */
 const WIDE =
   /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/u;
 const NONE = /\p{Mn}/u;
 
+/** Returns the number of terminal columns that the text occupies. Combining marks occupy none. */
 export function widthOf(text: string): number {
   let width = 0;
   for (const character of text) width += WIDE.test(character) ? 2 : NONE.test(character) ? 0 : 1;

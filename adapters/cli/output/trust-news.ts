@@ -1,4 +1,6 @@
-/** What a client says of clusters that speak TLS: the first connection, and servers that it does not believe. */
+/**
+ * Formats messages about TLS clusters: the first connection to a cluster, untrusted servers, and rejected user keys.
+ */
 import { unreachable } from "../../../kernel/assert.ts";
 import { printPublicKey } from "../../keys/public.ts";
 import type { TrustNews } from "../../trust/client-dialler.ts";
@@ -11,7 +13,7 @@ export type TrustReason =
 
 export type TrustLine = { readonly reason: TrustReason; readonly message: string; readonly host: string };
 
-/** @param file  with the known clusters */
+/** Builds the message for a TLS trust event. `file` is the path of the user's `known_clusters` file. */
 export function trustLine(news: TrustNews, file: string | null): TrustLine {
   const { host } = news;
   const known = quoted(file ?? "known_clusters");

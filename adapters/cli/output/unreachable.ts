@@ -1,6 +1,8 @@
 /**
- * What to do when no server could be used. A server that was refused for its key does run, so the usual advice would mislead. A
- * process runs one command, so the refusals are those of this run.
+ * Records TLS authentication failures for each server, so that error messages can give the right advice. Such a server
+ * is running, so the usual advice for an unreachable server would be misleading.
+ *
+ * A process runs a single command, so the records are global.
  */
 import type { ReadingCode } from "../../../kernel/client/reader.ts";
 import type { Address } from "../../../kernel/ids.ts";
@@ -14,12 +16,15 @@ const CAUSES = {
   may_not_read: "none of your keys may read this path",
 } as const;
 
-/** Why a server that runs tells this user nothing. */
+/** The reason why a running server cannot be used: it failed our TLS checks, or it denied this user access. */
 export type Denial = keyof typeof CAUSES;
 
 const refusals = new Map<string, Refused>();
 const pinMismatches = new Set<string>();
-/** By the last try at each address: a command that lives on may get in again, or the server may stop. */
+/**
+ * The authentication failure, if any, of the latest connection attempt to each address. A later attempt replaces or
+ * clears the entry.
+ */
 const lasting = new Map<Address, Refused>();
 
 export function noteTry(address: Address, refused: Refused | null): void {
@@ -31,23 +36,25 @@ export function refusalAt(address: Address | null): Refused | null {
   return address === null ? null : (lasting.get(address) ?? null);
 }
 
-/** Null where the last try at no server has ended so. */
+/**
+ * Describes an authentication failure from any server's latest connection attempt, or returns null if there is none.
+ */
 export function lastingRefusal(): string | null {
   const [refused] = lasting.values();
   return refused === undefined ? null : `a server ${denialWords(refused)}`;
 }
 
-/** Whether the user's keys are the cause, and not those of the server. */
+/** Returns true if access failed because of the user's keys rather than the server's. */
 export function isOfUser(denial: Denial | null): boolean {
   return denial === "key_not_allowed" || denial === "may_not_read";
 }
 
-/** What goes behind the name of the server. */
+/** Describes an access failure as a phrase that follows the server's name. */
 export function denialWords(denial: Denial): string {
   return `is running, but ${CAUSES[denial]}`;
 }
 
-/** As `--json` names it in errors. */
+/** Returns the reason code that `--json` errors use for an access failure. */
 export function reasonOfDenial(denial: Denial): Reason {
   return denial === "other_cluster" ? "other_cluster_key" : denial;
 }
@@ -57,12 +64,18 @@ export function noteRefusal(address: string, news: TrustNews): void {
   if ("expected" in news && news.expected === "known") pinMismatches.add(address);
 }
 
-/** Whether known_clusters has another key for this very host. A relayed response does not override that. */
+/**
+ * Returns true if `known_clusters` pins a different key for this exact host. A relayed response does not override the
+ * mismatch.
+ */
 export function contradictsPinnedKey(address: Address): boolean {
   return pinMismatches.has(address) && lasting.has(address);
 }
 
-/** Null where this server was not refused; without an address, where none was. */
+/**
+ * Returns advice if authentication failed with this server, or with any server if no address is given. Otherwise
+ * returns null.
+ */
 export function adviceOnRefusal(address?: string): string | null {
   const [kind] = address === undefined ? refusals.values() : [refusals.get(address)];
   if (kind === undefined) return null;

@@ -14,56 +14,66 @@ import type { Operation } from "./terminal/operation.ts";
 
 export type ErrorDetails = Omit<Members<"error">, "reason" | "message">;
 
-/** The part of the concise format that has no counterpart in the other formats. */
+/** Methods that only the concise terminal format supports. */
 export type Terminal = {
-  /** The current width. */
+  /** Returns the current width of the terminal. */
   columns(): number;
-  /** Names a path, with its cluster if the command addresses several. */
+  /** Returns the display name of a path, prefixed with its cluster if the command addresses several clusters. */
   labelOf(upload: Pick<Subject, "cluster" | "path">): string;
-  /** Erases the progress display, before a prompt. */
+  /** Erases the progress display. Call this before prompting the user. */
   clearProgress(): void;
-  /** Announces an operation, which also determines the wording of its outcome. */
+  /** Announces a rollback, stop or redeployment, which also determines the wording of the final message. */
   begin(operation: Operation): void;
-  /** Adds to the result of a command that uploads nothing. The result is printed last, after any warnings. */
+  /** Appends lines to the result of a command that uploads nothing. The result is printed last, after any warnings. */
   conclude(lines: readonly string[]): void;
-  /** Queries the servers for facts that an upload does not report, such as the live version after a failure. Call it before `result`. */
+  /**
+   * Queries the servers for details that an upload does not report, such as the live version after a failure. Call it
+   * before `result`.
+   */
   prepareSummary(): Promise<void>;
 };
 
 export type Voice = {
-  /** Present only in the concise format. */
+  /** Terminal-only methods, which are present only in the concise format. */
   readonly terminal?: Terminal;
-  /** Between two reports of progress. */
+  /** The interval between progress reports. */
   readonly progressMs: number;
-  /** Public keys of the user, as lines of key files; and warnings about the files that they come from. */
+  /** Prints the user's public keys, given in key file format, and any warnings about the files that they came from. */
   keys(
     publicKeys: readonly string[],
     warnings: readonly string[],
     signers?: readonly Pick<SigningKey, "publicKey" | "comment">[],
   ): void;
-  /** `isSignedAgain` marks the `finished` report of an upload that only renews the signature of a version that servers have. */
+  /**
+   * Handles a report from the kernel. `isSignedAgain` marks the final report of an upload that only re-signs an
+   * existing version.
+   */
   report(report: Report & { readonly isSignedAgain?: true }): void;
-  /** What the command was asked for; one of the two is null where it is for programs or for people alone. */
+  /** Prints the command's primary output, as text or as JSON. Pass null for a format that should print nothing. */
   data(line: string | null, object: JsonObject | null): void;
-  /** The same, unchanged. */
+  /** Writes raw bytes to stdout. In JSON mode, prints the given object instead. */
   bytes(bytes: Uint8Array, object?: () => JsonObject): void;
-  /** Further information; without an object for people alone. */
+  /** Prints an informational message. In JSON mode, prints only the object, if one is given. */
   note(line: string, object?: JsonObject): void;
-  /** Why the command, or a part of it, fails. Messages have one line. */
+  /** Reports that the command, or a part of it, has failed. The message must be a single line. */
   trouble(reason: Reason, message: string, more?: ErrorDetails): void;
-  /** The same; returns the status. */
+  /** Reports an error and returns `status`, so that the caller can return it as the exit status. */
   fail(reason: Reason, message: string, status: number, more?: ErrorDetails): number;
-  /** A signal ends the command. */
+  /** Reports that a signal has interrupted the command. */
   interrupted(signal: string): void;
-  /** Once, after everything else. */
+  /** Prints the final result. Must be called exactly once, after all other output. */
   result(status: number, elapsedMs: number): void;
 };
 
-/** An image ID as the format prints it. Every option that selects a version accepts the short form. */
+/**
+ * Returns an image ID for display, abbreviated in the concise format. Every option that selects a version accepts the
+ * short form.
+ */
 export function displayId(voice: Voice, image: string): string {
   return voice.terminal === undefined ? image : shortId(image);
 }
 
+/** Completes a reporter by adding the `fail` method. */
 export function withFail(voice: Omit<Voice, "fail">): Voice {
   return {
     ...voice,

@@ -1,4 +1,7 @@
-/** Messages about a wait: which servers an upload is waiting for and why, and which have joined or left the cluster. */
+/**
+ * Formats messages about which servers an upload is waiting for and why, and about servers that join or leave the
+ * cluster.
+ */
 import { type Missing, type Report, WAIT_CAUSES, type WaitCause } from "../../../kernel/report.ts";
 import { labelOf } from "../words/entry-points.ts";
 import { nameOf } from "./sentences.ts";
@@ -7,7 +10,7 @@ import { printable } from "./text.ts";
 
 type Waiting = Extract<Report, { type: "waiting" }>;
 
-/** Short enough for the status line of a terminal. */
+/** Labels for the causes of a wait, short enough for a terminal's status line. */
 export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   unreachable: "unreachable",
   no_response: "awaiting response",
@@ -20,7 +23,7 @@ export const CAUSE_LABELS: Readonly<Record<WaitCause, string>> = {
   pending: "waiting for",
 };
 
-/** More servers with the same cause share one line. */
+/** If more than this many servers are waiting for the same reason, they are summarised on one line. */
 const DETAILED_MAX = 3;
 const NAMES_MAX = 10;
 

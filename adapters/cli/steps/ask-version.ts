@@ -1,6 +1,8 @@
 /**
- * Asks servers of one cluster which version they have at a path, again and again: one that answers is asked until it does not.
- * While no named server answers, the other servers that it knew may stand in for it.
+ * Polls a cluster for the version that it serves at a path.
+ *
+ * The poller keeps using one server for as long as that server responds. If none of the hosts that the user specified
+ * responds, it can fall back to peers that it discovered earlier.
  */
 import { existsSync } from "node:fs";
 import { isIPv4 } from "node:net";
@@ -23,34 +25,37 @@ import { createServerPages } from "./server-pages.ts";
 import { serversIn } from "./servers-beside.ts";
 import { type There, versionThere } from "./version-there.ts";
 
-/** Between two looks for other servers, or for the named ones while another stands in. */
+/** How often to refresh the list of fallback servers, or to retry the user's hosts while a fallback is in use. */
 const AROUND_MS = 10_000;
 
 export type Answer =
   | { readonly kind: "version"; readonly version: There; readonly address: Address }
   | { readonly kind: "nothing" }
-  /** A newer version is on its way, and the server does not say what is there. */
+  /** The server is downloading a newer version, and does not report which version it currently serves. */
   | { readonly kind: "unsaid" }
   | { readonly kind: "not_configured"; readonly address: Address }
-  /** None of the user's keys may read the path there. */
+  /** None of the user's keys is allowed to read the path on this server. */
   | { readonly kind: "refused" }
   | { readonly kind: "silent" };
 
 export type AskOptions = {
-  /** Of servers that are named without one. */
+  /** The default port, for hosts that are given without one. */
   readonly port: number;
   readonly entryPoints: readonly string[];
-  /** Whether the other servers of the cluster may answer, too. */
+  /** If true, fall back to other servers of the cluster when the specified hosts do not respond. */
   readonly withOthers?: boolean;
 };
 
 export type VersionQuestion = {
   readonly ask: () => Promise<Answer>;
-  /** How long the last answer has taken its server, without the wait for silent ones. */
+  /** Returns the duration of the last response, excluding time spent waiting for unresponsive servers. */
   readonly answerMs: () => number;
-  /** Whether a server has let the time for a page run out during the last question. */
+  /** Returns true if an HTTP request timed out during the last poll. */
   readonly wasLate: () => boolean;
-  /** Where this machine has the path, if the server at this address is on it and says that. */
+  /**
+   * Returns the local directory of the path, if the server at this address runs on this machine and reports its
+   * directory.
+   */
   readonly directoryOf: (address: Address) => Promise<string | null>;
 };
 
@@ -67,7 +72,7 @@ export function createVersionQuestion(
     keepAlive: true,
     bytesMax: LIST_PAGE_BYTES_MAX,
   });
-  /** Servers that have no page of single paths. */
+  /** Older servers that cannot report a single path, so we must fetch the listing of its parent directory. */
   const older = new Set<Address>();
   let answering: Address | null = null;
   let isStandIn = false;
@@ -75,9 +80,9 @@ export function createVersionQuestion(
   let aroundAt = 0;
   let answerMs = 0;
   const keysFailed = new Promise<never>((_, fail) => access?.onFailure(fail));
-  keysFailed.catch(() => {}); // the next question has it
+  keysFailed.catch(() => {}); // The next poll rejects with the error.
 
-  /** What a server lists beside the path, or of the path alone. */
+  /** Fetches the listing entry for the path, or the whole listing of its parent from an older server. */
   async function listingAt(address: Address): Promise<Page | null> {
     isForbidden = false;
     const askedAt = performance.now();
@@ -95,7 +100,7 @@ export function createVersionQuestion(
     const listing = await listingAt(address);
     if (listing === null) {
       if (isForbidden || refusalAt(address) === "key_not_allowed") return { kind: "refused" };
-      // There is no list before the first image.
+      // A directory has no listing before its first image, so check whether the server is configured for it.
       const configs = await get(address, "/configs/");
       if (configs === null) return isForbidden ? { kind: "not_configured", address } : { kind: "silent" };
       return Object.hasOwn(configs, keyOf(path)) ? { kind: "nothing" } : { kind: "not_configured", address };
@@ -114,7 +119,7 @@ export function createVersionQuestion(
     const config = configs !== null && Object.hasOwn(configs, keyOf(path)) ? configs[keyOf(path)] : null;
     const root = isPage(config) ? textIn(config, "directory") : null;
     const directory = root === null ? null : join(root, ...suffixOf(path));
-    // A server in a container has other directories than this machine.
+    // Check that the directory exists here, because a server in a container sees a different file system.
     return directory !== null && existsSync(directory) ? directory : null;
   }
 
@@ -125,7 +130,10 @@ export function createVersionQuestion(
     return answer;
   }
 
-  /** A command beside a named server of this machine relies on its directory, so no other machine stands in for that one. */
+  /**
+   * Discovers fallback servers from a server's peers. A local server has only local fallbacks, because the user's
+   * command relies on its directory.
+   */
   async function learnOthers(address: Address): Promise<void> {
     const [peers, configs] = [await get(address, "/peers/"), await get(address, "/cluster/configs/")];
     const found = serversIn(peers, (machine, other) => {
@@ -134,7 +142,7 @@ export function createVersionQuestion(
       const serves = !Array.isArray(served) || served.length === 0 || served.includes(`/${keyOf(path)}`);
       return serves && (isOwn(other) || !isOwn(address));
     });
-    if (found.length > 0) others = found; // a server that has just started knows none
+    if (found.length > 0) others = found; // Keep the old list, since a restarted server knows no peers yet.
   }
 
   async function ask(): Promise<Answer> {
@@ -158,7 +166,8 @@ export function createVersionQuestion(
         const answer = await askTimed(address);
         if (answer.kind === "silent") continue;
         if (last.kind !== "refused") last = answer;
-        if (answer.kind === "not_configured" || answer.kind === "refused") continue; // another one may serve
+        // Another host may still serve the path.
+        if (answer.kind === "not_configured" || answer.kind === "refused") continue;
         [answering, isStandIn] = [address, false];
         return answer;
       }
@@ -174,7 +183,7 @@ export function createVersionQuestion(
     return last;
   }
 
-  /** A question to the user, as for a passphrase, may have taken longer than servers are waited for. */
+  /** Polls again if the servers timed out while the user was being prompted, for example for a passphrase. */
   async function askInTime(): Promise<Answer> {
     const startedAt = performance.now();
     const answer = await ask();
@@ -191,12 +200,12 @@ export function createVersionQuestion(
 
 function isOwn(address: Address): boolean {
   const { host } = splitAddress(address);
-  if (isIPv4(host) && host.startsWith("127.")) return true; // RFC 1122, section 3.2.1.3
+  if (isIPv4(host) && host.startsWith("127.")) return true; // Loopback range (RFC 1122, section 3.2.1.3).
   try {
     return Object.values(networkInterfaces())
       .flat()
       .some((each) => each !== undefined && normalHost(each.address) === host);
   } catch {
-    return false; // a sandbox may forbid netlink sockets
+    return false; // A sandbox may forbid the netlink sockets that this needs.
   }
 }

@@ -1,8 +1,9 @@
 /**
- * A signature covers all files of a version, also those that the user has never seen. So a command that signs what a server has shown
- * looks first at the key that has signed that.
+ * Checks who signed an existing version before the user signs on top of it.
  *
- *   trusted -> goes on      not trusted -> refused with --trusted-keys | `edit` asks at a terminal | warned of
+ * A signature covers every file of a version, including files that the user has never seen, so a command must not
+ * blindly sign content that it got from a server. If the existing signer is not trusted, the command fails with
+ * `--trusted-keys`, `ciruela edit` prompts on a terminal, and anything else prints a warning.
  */
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
@@ -23,11 +24,14 @@ export type Base = {
   readonly image: ImageId;
   readonly signer: Signer;
   readonly trust: Trust;
-  /** It is signed in advance, for the case that a canary release fails. */
+  /** Set if the version is being signed as the pre-signed rollback target of a canary rollout. */
   readonly isWayBack?: true;
 };
 
-/** Null when the command may go on, which it may have warned of; else why it is refused as `not_signed`. */
+/**
+ * Returns an error message if `--trusted-keys` excludes the version's signer. Otherwise returns null, after warning if
+ * the signer is untrusted.
+ */
 export function refusalOf(base: Base, voice: Voice): string | null {
   const { scope, image, signer, trust } = base;
   if (signer.trust === "trusted") return null;
@@ -42,7 +46,10 @@ export function refusalOf(base: Base, voice: Voice): string | null {
   return null;
 }
 
-/** The same of a version that was read just now. */
+/**
+ * Looks up and checks the signer of a version that was just read. Returns an error message, or null if the command may
+ * proceed.
+ */
 export async function refusalOfRead(
   scope: Scope,
   { index: { image }, origin }: Extract<Reading, { ok: true }>,
@@ -52,7 +59,10 @@ export async function refusalOfRead(
   return refusalOf({ scope, image, trust, signer: await signerAt(scope, image, origin, trust) }, voice);
 }
 
-/** Asks at the terminal; the key is trusted from then on, where a server has named it. */
+/**
+ * Asks the user whether to trust the version's signer. If the user agrees and the key is known, adds it to
+ * `trusted_keys`.
+ */
 export async function agreesTo(base: Base, voice: Voice): Promise<boolean> {
   const { scope, signer, trust } = base;
   if (signer.trust === "trusted") return true;

@@ -1,4 +1,7 @@
-/** `ciruela sync --canary`: which servers try the version first, and whether all of them can wait. */
+/**
+ * Plans `ciruela sync --canary`: assigns servers to rollout steps, and checks that all responding servers support
+ * canary rollouts.
+ */
 import { releasesAt } from "../../../kernel/client/releases.ts";
 import type { Surveyed } from "../../../kernel/client/survey.ts";
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
@@ -24,7 +27,9 @@ const LOOK_MS = 10_000;
 
 type Refusal = "canary_unknown" | "unreachable" | "usage" | "keys" | "not_signed" | "may_not_read";
 
-/** The uploads with their steps. Refused before any server hears of them where one could not wait. */
+/**
+ * Adds a canary plan to each upload job. Fails before anything is sent if a server does not support canary rollouts.
+ */
 export async function withCanaries(
   command: ClusterOptions & { readonly uploads: readonly UploadJob[] },
   steps: readonly CanaryStep[],
@@ -57,7 +62,7 @@ export async function withCanaries(
         `${about}: canary rollouts are not supported by ${namesOf(unable)}: upgrade Ciruela there, or omit --canary; nothing was sent`,
       );
     const silent = servers.filter(({ answered }) => !answered);
-    // The concise format lists these servers in its summary.
+    // The concise format lists unresponsive servers in its summary, so only the other formats need this note.
     for (const [words, some] of byCause(voice.terminal === undefined ? silent : []))
       voice.note(`note: ${about}: ${namesOf(some)} ${words}, so it is left for the last step`);
     const groups = groupsOf(answering, steps);
@@ -66,7 +71,7 @@ export async function withCanaries(
     const trust = await trustOf(command, job.path, keys);
     if (!trust.ok) return trust;
     if (before !== null) {
-      // The way back is a signature of this user for a version that servers have named.
+      // The user will pre-sign a rollback to a version that the servers reported, so check who signed that version.
       const listed = releasesAt(answering).versions.find(({ image }) => image === before);
       const signer = listed === undefined ? NO_SIGNER : await signerOf(listed, trust.value);
       const why = refusalOf(
@@ -91,7 +96,10 @@ export function exitOfCanaries(code: Refusal): number {
   return code === "usage" || code === "keys" ? EXIT.usage : EXIT.upload;
 }
 
-/** Each server once, in the first step that has it: by name, so that the same ones try each version. */
+/**
+ * Assigns each server to the first step that selects it. Servers are sorted by name, so that every rollout uses the
+ * same canaries.
+ */
 export function groupsOf(
   servers: readonly Surveyed[],
   steps: readonly CanaryStep[],
@@ -127,7 +135,7 @@ function machinesOf(servers: readonly Surveyed[]): readonly MachineId[] {
   return servers.flatMap(({ machine }) => parseMachineId(machine ?? "") ?? []);
 }
 
-/** The newest version that is complete anywhere: it comes back if the new one is bad. */
+/** Returns the newest image that is complete on any server, which is the rollback target if the canary fails. */
 function presentAt(servers: readonly Surveyed[]): ImageId | null {
   const there = servers.flatMap(({ holdings }) => holdings.filter(({ state }) => state === "complete"));
   return there.toSorted((a, b) => (a.since > b.since ? -1 : 1))[0]?.image ?? null;

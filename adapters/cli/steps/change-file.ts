@@ -1,6 +1,8 @@
 /**
- * `edit` and `put-file`: read and verify the index of a directory, edit or replace one file, and upload the result on
- * condition that the directory was not changed meanwhile. The other files are not downloaded: the servers have them.
+ * The workflow shared by `ciruela edit` and `ciruela put-file`.
+ *
+ * It downloads and verifies the index, changes one file, and uploads the result on condition that the directory has not
+ * changed meanwhile. The other files are not downloaded, because the servers already have them.
  *
  *   read -> edited | copied -> unchanged | uploaded | superseded (-> read, with --redo)
  */
@@ -44,7 +46,7 @@ export type FileCommand = ClusterOptions & {
   readonly oldImage?: string | null;
 };
 
-/** The result: nothing to do, why nothing was uploaded, or how the upload ended. */
+/** The outcome of changing a file: it was left unchanged, the command failed before uploading, or an upload ran. */
 export type Changed =
   | { readonly kind: "unchanged"; readonly message: string }
   | {
@@ -56,24 +58,27 @@ export type Changed =
 
 export type Base = Extract<ForChange, { ok: true }>;
 export type Place = {
-  /** Of the file, in its directory. */
+  /** The path of the file within the deployed directory. */
   readonly name: string;
-  /** Temporary. */
+  /** The temporary working directory. */
   readonly folder: string;
-  /** The copy that is uploaded, alone in a directory tree. */
+  /** The path of the copy to upload, which is the only file in its directory tree. */
   readonly staged: string;
 };
 
-/** How the new file is made. */
+/** The command-specific part of the workflow, which produces the new contents of the file. */
 export type Way = {
   readonly mustExist: boolean;
-  /** Whether the user can be asked at a terminal. */
+  /** True if the user can be prompted on a terminal. */
   readonly asks: boolean;
-  /** Writes the staged copy; null when it is ready. `before`: the version of the last try, which another upload has overtaken. */
+  /**
+   * Writes the staged copy, and resolves to null if it is ready to upload. `before` is the base version of the
+   * previous, superseded attempt.
+   */
   readonly prepare: (place: Place, before: Base | null, now: Base) => Promise<Changed | null>;
-  /** After a failure: tells of a text that only the folder has, which then stays. */
+  /** Called after a failure. If it returns a message about unsaved edits, the temporary directory is kept. */
   readonly kept?: (place: Place) => string | null;
-  /** A report as the user sees it. */
+  /** Rewrites a report before it is shown to the user. */
   readonly shown?: (report: Report) => Report;
 };
 
@@ -92,7 +97,7 @@ export function parseFileCommand(
   });
 }
 
-/** The exit status. */
+/** Changes one file of a deployed image, and returns the exit status. */
 export async function changeFile(
   command: FileCommand,
   voice: Voice,
@@ -120,7 +125,7 @@ export async function changeFile(
   const changed = await leaveAfter(attempt, (exited) => {
     const message = isDone ? null : (way.kept?.(work) ?? null);
     if (message === null) removeQuietly(folder);
-    // After a signal the last line of JSON is printed already.
+    // After a signal, the final JSON object has already been printed, and nothing may follow it.
     else if (!exited || !command.json)
       voice.note(message, jsonObject("error", { reason: "text_kept", message }));
   });
@@ -135,7 +140,9 @@ export async function changeFile(
   return EXIT.ok;
 }
 
-/** Why the temporary copy of the file cannot be written; null for a bug. */
+/**
+ * Describes an error in writing the temporary copy of the file. Returns null for an unexpected error, which is a bug.
+ */
 export function stagingSentence(name: string, error: unknown): string | null {
   if (isOfWriting(error)) return temporarySentence(error);
   if (errnoOf(error) !== "ENAMETOOLONG") return null;
@@ -185,7 +192,7 @@ async function perform(work: Work): Promise<Changed> {
   }
 }
 
-/** Null when the change may build on this version. */
+/** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
 async function checkSigner(
   { command, asks, voice }: Work,
   { index, origin }: Base,
@@ -202,7 +209,10 @@ async function checkSigner(
   return message === null ? null : { kind: "failed", code: "not_signed", message };
 }
 
-/** How the upload ended, and if a server refused it because of another change, which of the two the servers have. */
+/**
+ * Uploads the change as a conditional replace. If it conflicts with another change, also determines which one the
+ * servers kept.
+ */
 async function replace(
   { command, folder, keys, voice, shown }: Work,
   { index, text, origin, entryPoints }: Base,
@@ -211,7 +221,7 @@ async function replace(
   readonly ended: Ended;
   readonly seen: Settled;
   readonly finished: Extract<Report, { type: "finished" }> | null;
-  /** Every server that answered refused it because of another version. */
+  /** True if there were rejections and all of them were caused by a conflicting version. */
   readonly isRefused: boolean;
   readonly isTroubled: boolean;
 }> {
@@ -230,7 +240,8 @@ async function replace(
   if (!single) race.stop();
   const ended = await upload([job], atServers(command, entryPoints), voice.progressMs, keys, (report) => {
     heard(race.contest, report);
-    // With several clusters each one reports its own end.
+    // With several clusters, forward each cluster's final report immediately. With one, hold it until the winner is
+    // known.
     if (report.type === "finished" && single) finished = report;
     else voice.report(shown?.(report) ?? report);
   });
@@ -246,7 +257,10 @@ async function replace(
   };
 }
 
-/** Whether to apply the change to the image that was uploaded first; at a terminal the user decides. */
+/**
+ * Returns true if the change should be reapplied to the winning image, either because of `--redo` or because the user
+ * agrees.
+ */
 async function isRedone(
   { command, voice, asks }: Work,
   { kind, by: winner }: Extract<Outcome, { readonly by: ImageId }>,

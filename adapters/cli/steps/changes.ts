@@ -1,4 +1,4 @@
-/** What one version has changed against another, entry by entry and in numbers. */
+/** Computes and prints the differences between two versions, entry by entry and as totals. */
 import { type Difference, differencesBetween } from "../../../kernel/index/difference.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { findFile, sizeOf } from "../../../kernel/index/view.ts";
@@ -7,12 +7,17 @@ import { formatBytes, printable, textOfPath } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
 
 export type Changed = Difference & {
-  /** Bytes of the file in the older and in the newer version; null where it is no file. */
+  /**
+   * The size of the file in the older version, or null if the entry is not a file there. `after` is the same for the
+   * newer version.
+   */
   readonly before: number | null;
   readonly after: number | null;
 };
 
-/** `--json` has the kinds themselves, as `audit` has. */
+/**
+ * Labels for each kind of difference in text output. JSON output uses the kinds themselves, as `ciruela audit` does.
+ */
 const CHANGE_WORDS: Readonly<Record<Difference["kind"], string>> = {
   extra: "added",
   missing: "removed",
@@ -26,7 +31,7 @@ export type Amounts = {
   readonly added: number;
   readonly changed: number;
   readonly removed: number;
-  /** Of files that are new or have other content. */
+  /** The total size of the files that were added or whose content changed. */
   readonly bytes: number;
 };
 
@@ -69,7 +74,7 @@ export function tellChanges(changes: readonly Changed[], voice: Voice): void {
   }
 }
 
-/** The same without sizes. */
+/** Prints one line for each difference, without file sizes. */
 export function tellDifferences(differences: readonly Difference[], voice: Voice): void {
   for (const { kind, path: bytes } of differences) {
     const path = textOfPath(bytes);

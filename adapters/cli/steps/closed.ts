@@ -1,6 +1,6 @@
 /**
- * Files that other users may not read here, such as private keys. On the servers every user may read them, since modes are
- * not transferred; so the uploader warns of them.
+ * Detects local files that are not world-readable, such as private keys. File modes are not transferred, so every user
+ * on the servers will be able to read them, and the uploader warns about that.
  */
 import type { Stats } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,7 +9,10 @@ import type { Report } from "../../../kernel/report.ts";
 
 type Scanned = Extract<Report, { type: "scanned" }>;
 
-/** As the walk of a source judges it: other users need to read a file, and to list a directory and enter it. */
+/**
+ * Permission bits that make an entry world-readable: read for a file, read and execute for a directory. The source scan
+ * uses the same rule.
+ */
 const OPEN_FILE = 0o004;
 const OPEN_DIRECTORY = 0o005;
 const ROOT = "/";
@@ -19,12 +22,15 @@ export function isClosed(stats: Stats): boolean {
   return (stats.mode & needed) !== needed;
 }
 
-/** `mktemp -d` closes every directory that it makes: that says nothing about what is in it. */
+/**
+ * Returns true for a directory directly under the temp directory. `mktemp -d` always makes these private, which says
+ * nothing about their contents.
+ */
 export function isTemporary(directory: string): boolean {
   return dirname(resolve(directory)) === resolve(tmpdir());
 }
 
-/** What was scanned, without the source itself where it is a temporary directory. */
+/** Removes the source root from a scan report's list of private entries if the root is a temporary directory. */
 export function withoutTemporary(report: Scanned): Scanned {
   if (report.closed[0] !== ROOT || !isTemporary(report.source)) return report;
   return { ...report, closed: report.closed.slice(1), closedCount: report.closedCount - 1 };

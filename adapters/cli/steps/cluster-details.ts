@@ -1,6 +1,6 @@
 /**
- * Fetches what the concise output of `status` shows in addition to a survey: the security mode, the signer of each version, and the base
- * directories of each server. A request that fails only leaves its part empty.
+ * Fetches the extra information in the concise output of `ciruela status`: the security mode, the signer of each
+ * version, and the base directories of each server. A failed request only leaves its part empty.
  */
 import {
   type Holding,
@@ -17,7 +17,7 @@ import { createServerPages, type ServerPages } from "./server-pages.ts";
 import { signerOf } from "./signer.ts";
 import { NO_TRUST } from "./trust.ts";
 
-/** Each version costs one request, so only the newest ones get a signer. */
+/** Maximum number of versions whose signer is looked up, newest first, since each lookup costs one request. */
 const SIGNERS_MAX = 32;
 const MODE_QUERIES_MAX = 8;
 const MODES_BY_EXPOSURE: readonly SecurityMode[] = ["open", "mixed", "closed"];
@@ -36,7 +36,10 @@ export async function fetchClusterDetails(
   return { mode, signers, configured };
 }
 
-/** A cluster is as open as its most open server. A server that reports no mode predates TLS. */
+/**
+ * Returns the weakest security mode among the queried servers. A server that reports no mode predates TLS and counts as
+ * open.
+ */
 async function fetchMode(servers: readonly Surveyed[], pages: ServerPages): Promise<SecurityMode | null> {
   const queried = servers.slice(0, MODE_QUERIES_MAX);
   const statuses = await Promise.all(queried.map(({ address }) => pages.get(address, "/status/")));
@@ -54,7 +57,7 @@ async function fetchSigners(
   const copies = servers.flatMap((server) =>
     server.holdings.filter(({ state }) => state === "complete").map((holding) => ({ ...holding, server })),
   );
-  // The sort puts the newest signature of each version first. RFC 3339 times in UTC sort as text.
+  // Sort the newest signatures first. RFC 3339 timestamps in UTC can be compared as strings.
   const newestFirst = copies.toSorted((a, b) => Number(a.since < b.since) - Number(a.since > b.since));
   const signers = new Map<string, string>();
   const fetchOne = async ([key, group]: [
@@ -78,13 +81,15 @@ async function historyAt(
   path: VPath,
   pages: ServerPages,
 ): Promise<readonly ListedVersion[]> {
-  // A survey of a single path has the history already.
+  // A survey of a single path already includes the version history, so no request is needed.
   if (server.versions !== null && server.versions.length > 0) return server.versions;
   if (server.relayedBy !== undefined) return [];
   return versionsIn((await pages.get(server.address, historyPagePath(path))) ?? {}, path);
 }
 
-/** A server knows its own configuration, and that of its peers from gossip. */
+/**
+ * Fetches the base directories of every server from one server, which learns its peers' configuration through gossip.
+ */
 async function fetchConfigured(
   server: Surveyed | undefined,
   pages: ServerPages,
@@ -95,7 +100,7 @@ async function fetchConfigured(
   const [own, peers] = await Promise.all([get("/configs/"), get("/cluster/configs/")]);
   for (const [machine, peer] of Object.entries(peers ?? {})) {
     const directories: unknown = isPage(peer) ? peer["configs"] : null;
-    // The list is empty until the server has fetched it from the peer.
+    // An empty list means that the server has not fetched this peer's configuration yet.
     if (Array.isArray(directories) && directories.length > 0)
       configured.set(machine, new Set(directories.map((directory) => String(directory).slice(1))));
   }

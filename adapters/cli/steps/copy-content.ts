@@ -1,11 +1,13 @@
-/** Copies a local file into a temporary one: also what can be read only once, or does not say how long it is. */
+/**
+ * Copies a local file to a temporary file. Also supports pipes and other sources whose size is not known in advance.
+ */
 import { constants, copyFileSync, createWriteStream, type PathLike, statSync } from "node:fs";
 import { pipeline } from "node:stream/promises";
 import { streamOf } from "../../byte-stream.ts";
 
 /**
- * Pipes, devices and files below /proc and /sys take no room on a disk: the size that they tell, if any, is not that of
- * their content, and `copyFileSync` goes by it.
+ * Copies a file's contents. Pipes, devices and files in /proc and /sys occupy no disk blocks and may report a wrong
+ * size, which `copyFileSync` relies on, so they are streamed instead.
  */
 export async function copyContent(from: PathLike, to: PathLike): Promise<void> {
   const found = statSync(from);

@@ -1,6 +1,8 @@
 /**
- * Servers of a closed cluster that run and tell this user nothing. To a survey they look like servers that do not answer, or, since
- * their pages leave out what the user may not read, like servers without the directory.
+ * Identifies servers of a closed cluster that are running but deny this user access.
+ *
+ * To a plain survey, such a server looks unreachable. It can also look as if it did not have the directory, because
+ * status pages omit anything that the user may not read.
  */
 import type { Surveyed } from "../../../kernel/client/survey.ts";
 import { type Address, keyOf, type VPath } from "../../../kernel/ids.ts";
@@ -14,10 +16,18 @@ import {
 } from "../output/unreachable.ts";
 import { createServerPages } from "./server-pages.ts";
 
-/** With a denial it counts as one that has not answered. */
+/**
+ * A surveyed server, annotated with the reason why access failed, if it did. Such a server counts as not having
+ * responded.
+ */
 export type Seen = Surveyed & { readonly denial: Denial | null };
 
-/** @param isForbidden  of the pages that the survey has asked for; with a path that of its versions is among them */
+/**
+ * Annotates survey results with access denials.
+ *
+ * @param isForbidden returns true if the server denied the survey's request for an endpoint; a survey of one path
+ *   includes that path's history endpoint
+ */
 export async function withDenials(
   servers: readonly Surveyed[],
   path: VPath | null,
@@ -27,7 +37,8 @@ export async function withDenials(
   const seen = servers.map((server): Seen => {
     const { address, answered, relayedBy, relayedErrors } = server;
     const denied = { ...server, answered: false, silence: null };
-    // If the pages were relayed, whatever responded directly may have been another machine.
+    // If the responses were relayed, ignore direct denials, because a different machine may have answered at that
+    // address.
     const isHidden = (page: string): boolean =>
       relayedErrors?.get(page) === 403 || (relayedBy === undefined && isForbidden(address, page));
     if (path !== null && isHidden(historyPagePath(path)))
@@ -48,7 +59,7 @@ export async function withDenials(
     ({ answered, isConfigured, relayedBy }) => answered && isConfigured === true && relayedBy === undefined,
   );
   if (path === null || witness === undefined || !seen.some(isOpen)) return seen;
-  // A server that lets the user read the directory shows which others have it.
+  // Query a server that grants access to find out whether the servers that denied it are configured for the path.
   const configs = await createServerPages(port).get(witness.address, "/cluster/configs/");
   return seen.map((server) => {
     const row = isOpen(server) ? configs?.[server.machine ?? ""] : null;
@@ -57,18 +68,18 @@ export async function withDenials(
   });
 }
 
-/** Whether the user's keys are why no server of the path tells anything. */
+/** Returns true if no server for the path responded and the reason is that the user's keys have no read access. */
 export function mayNotRead(servers: readonly Seen[]): boolean {
   const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
   if (counted.some(({ answered }) => answered)) return false;
-  // Where the cluster knows none of the keys, an error has said that.
+  // If the cluster rejected all of the user's keys during the TLS handshake, that error has already been reported.
   const isAnswered = servers.some(({ answered }) => answered);
   return isAnswered
     ? counted.some(({ denial }) => isOfUser(denial))
     : servers.some(({ denial }) => denial === "may_not_read");
 }
 
-/** Servers without an answer, by the words that go behind their names. */
+/** Groups unresponsive servers by cause. Each key is a phrase that can follow the server names in a message. */
 export function byCause(silent: readonly Seen[]): ReadonlyMap<string, readonly Seen[]> {
   const causes = new Map<string, Seen[]>();
   for (const server of silent) {

@@ -1,6 +1,8 @@
 /**
- * Runs a client's state machine on real sockets and disks, until it has stopped. Commands import this file late, before the time of a
- * machine begins: their `--help` needs neither sockets nor native code.
+ * Runs a client state machine against real sockets and disks until it stops.
+ *
+ * Commands import this module lazily, because `--help` needs neither sockets nor native code. They import it before
+ * they create the state machine, so that the loading time does not count against its deadline.
  */
 import { assert } from "../../../kernel/assert.ts";
 import {
@@ -27,16 +29,16 @@ import { createWebSocketLinks } from "../../net/websocket.ts";
 import { createSourceStorage } from "./source-storage.ts";
 
 export type DriveOptions = {
-  /** Of servers that are named without one. */
+  /** The default port, for hosts that are given without one. */
   readonly port: number;
-  /** What the machine speaks beyond the protocol of 0.6.12. */
+  /** The protocol extensions that the client supports in addition to the 0.6.12 protocol. */
   readonly features: Features;
   readonly storage: Storage;
   readonly keys: readonly SigningKey[];
   readonly report: (report: Report) => void;
-  /** Ends the machine before its time. */
+  /** Stops the state machine early when aborted. */
   readonly stop?: AbortSignal;
-  /** Mounts only: called once when blocks can be requested; `taker` receives them. */
+  /** Used only by mounts. Called once, as soon as blocks can be requested; the blocks are delivered to `taker`. */
   readonly ready?: (feed: Driver["feed"]) => void;
   readonly taker?: Taker;
   readonly pages?: Pick<PagesOptions, "forbidden" | "pageMs" | "silent">;

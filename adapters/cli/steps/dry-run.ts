@@ -1,4 +1,7 @@
-/** `ciruela sync --dry-run`: what would be uploaded, how much of it is new, and what each server has. */
+/**
+ * Implements `ciruela sync --dry-run`: shows what would be uploaded, how much of it is new, and which version each
+ * server has.
+ */
 import { differencesBetween } from "../../../kernel/index/difference.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/index/packed.ts";
 import { fileCount, hashOfBlock, kindOf, placeOfBlock } from "../../../kernel/index/view.ts";
@@ -23,7 +26,7 @@ const READ_MS = 30_000;
 
 type SyncCommand = ClusterOptions & { readonly uploads: readonly UploadJob[]; readonly allowEmpty: boolean };
 
-/** The exit status is that of an upload; the servers are not told of it. */
+/** Previews every upload without sending it, and returns an exit status with the same meaning as for a real upload. */
 export async function dryRun(command: SyncCommand, voice: Voice): Promise<number> {
   await warnOfKeys(command, voice);
   let status: number = EXIT.ok;
@@ -45,7 +48,7 @@ export async function dryRun(command: SyncCommand, voice: Voice): Promise<number
   return status;
 }
 
-/** A dry run needs no key, so it goes on. */
+/** Warns about key problems that would make the real upload fail. A dry run needs no key, so it continues. */
 async function warnOfKeys({ identityFiles, identityVariables }: SyncCommand, voice: Voice): Promise<void> {
   await readPipes(identityFiles);
   for (const problem of await keyProblems(
@@ -57,7 +60,7 @@ async function warnOfKeys({ identityFiles, identityVariables }: SyncCommand, voi
   }
 }
 
-/** False when no server responded. */
+/** Prints the preview of one upload to one cluster. Returns false if no server responded. */
 async function tellUpload(
   command: SyncCommand,
   job: UploadJob,
@@ -80,7 +83,7 @@ async function tellUpload(
     !command.allowEmpty &&
     fileCount(index) === 0 &&
     (old === null ? 0 : fileCount(old)) > 0;
-  // A key may upload where it may not read.
+  // A server that denies read access still counts as reachable, because the user's key may be allowed to upload.
   const hasResponded = servers.some(({ answered, denial }) => answered || denial === "may_not_read");
   if (voice.terminal !== undefined) {
     const label = voice.terminal.labelOf({ cluster: name, path });
@@ -143,7 +146,7 @@ function countsOf(index: PackedIndex): { files: number; directories: number; lin
   return counts;
 }
 
-/** Bytes of blocks that the present image does not have, each block once. */
+/** Returns the total size of the distinct blocks that the current image does not have. */
 function freshBytes(index: PackedIndex, old: PackedIndex | null): number {
   const known = new Set<string>();
   for (let block = 0; block < (old?.blockCount ?? 0); block++)

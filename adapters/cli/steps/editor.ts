@@ -1,4 +1,4 @@
-/** The user's editor, and questions at a terminal. */
+/** Runs the user's editor, shows diffs, and asks yes/no questions on the terminal. */
 import { spawnSync } from "node:child_process";
 import { existsSync, statSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -12,9 +12,13 @@ const EDITOR_VARIABLES = ["CIRUELA_EDITOR", "VISUAL", "EDITOR"];
 const EDITORS = ["vim", "vi", "nano", "editor"];
 const STDIN = 0;
 const STDERR = 2;
-const DIFFERENCE_BYTES_MAX = 64 * 1024 * 1024; // of the lines that are shown; of more the sizes are
+/** Maximum size of the diff output. For a larger diff, only the file sizes are shown. */
+const DIFFERENCE_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Why editing failed, or null. The file keeps what the editor has written in both cases. */
+/**
+ * Opens the file in the user's editor. Returns an error message, or null on success. Saved edits stay in the file
+ * either way.
+ */
 export async function edit(file: string): Promise<string | null> {
   const editor = findEditor();
   if (editor === null)
@@ -24,7 +28,10 @@ export async function edit(file: string): Promise<string | null> {
   return existsSync(file) ? null : `the editor ${quoted(editor)} removed the file: nothing was uploaded`;
 }
 
-/** The first variable that is set, whole, as 0.6.12 takes it; else the first that is in PATH. */
+/**
+ * Returns the full value of the first editor variable that is set, as 0.6.12 does, or else the first known editor in
+ * PATH.
+ */
 function findEditor(): string | null {
   for (const name of EDITOR_VARIABLES) {
     const editor = process.env[name] ?? "";
@@ -35,15 +42,18 @@ function findEditor(): string | null {
 }
 
 /**
- * A program by its name or file, which may have blanks in it, as 0.6.12 takes it. Else it is words for a shell, such as
- * `code --wait`, as git takes them.
+ * Returns the command line that starts the editor. A program name or an existing path, even one with spaces, is run
+ * directly, as in 0.6.12. Anything else, such as `code --wait`, is run through the shell, as git does.
  */
 function commandOf(editor: string): readonly string[] {
   if (!/\s/.test(editor.trim()) || existsSync(editor)) return [editor];
   return ["sh", "-c", `${editor} "$@"`, "sh"];
 }
 
-/** While it runs, Ctrl-C is for the editor. Null when it ended with 0. */
+/**
+ * Runs the editor, ignoring Ctrl-C in this process meanwhile. Returns null if it exits with status 0, or else how it
+ * failed.
+ */
 async function runEditor(editor: string, file: string): Promise<string | null> {
   const ignore = () => {};
   const listeners = process.listeners("SIGINT");
@@ -64,12 +74,12 @@ async function runEditor(editor: string, file: string): Promise<string | null> {
   }
 }
 
-/** Whether the user can be asked. */
+/** Returns true if stdin and stderr are terminals, so that the user can be prompted. */
 export function isTerminal(): boolean {
   return isatty(STDIN) && isatty(STDERR);
 }
 
-/** True for yes; the end of the input is no. */
+/** Asks a yes/no question and returns true for yes. End of input counts as no. */
 export async function agrees(question: string): Promise<boolean> {
   const lines = createInterface({ input: process.stdin, output: process.stderr, terminal: false });
   process.stderr.write(`${escaped(question)} [y/n] `);
@@ -85,7 +95,10 @@ export async function agrees(question: string): Promise<boolean> {
   }
 }
 
-/** Lines that differ, as `diff` prints them; the sizes for a binary or very long file, or without that program. */
+/**
+ * Returns the lines of a unified diff. Falls back to the two file sizes if the diff is too long or `diff` is
+ * unavailable.
+ */
 export function differenceOf(
   before: Uint8Array,
   file: string,

@@ -1,6 +1,8 @@
 /**
- * A source without files often comes from a failed build. It replaces an image with files only if the user agrees: with
- * --allow-empty, or at the terminal. The first upload to a path needs no agreement.
+ * Guards against deploying an empty source directory, which often results from a failed build.
+ *
+ * An empty source may replace an image that has files only with `--allow-empty` or after confirmation on the terminal.
+ * The first upload to a path needs neither.
  */
 import { fileCount } from "../../../kernel/index/view.ts";
 import { type ClusterJob, type UploadJob, SOURCE_EMPTY } from "../../../kernel/client/uploader.ts";
@@ -15,10 +17,16 @@ import { counted } from "../../plural.ts";
 
 const READ_MS = 30_000;
 
-/** The files that would be lost, and whether the servers could tell. */
+/**
+ * Describes the files that an empty upload would delete. `isKnown` is false if the servers were unreachable or timed
+ * out.
+ */
 type Loss = { readonly what: string; readonly isKnown: boolean };
 
-/** Reports the first loss that the user has not agreed to; null when the jobs with this source may go on. */
+/**
+ * Reports and returns the first deletion that the user has not confirmed. Returns null if all uploads of this source
+ * may proceed.
+ */
 export async function refusedLoss(
   source: string,
   jobs: readonly UploadJob[],
@@ -36,7 +44,7 @@ export async function refusedLoss(
   return null;
 }
 
-/** Null when the destination has no files. */
+/** Describes the files that an empty upload would delete in one cluster. Returns null if the destination has none. */
 async function lossAt(
   { path }: UploadJob,
   cluster: ClusterJob,

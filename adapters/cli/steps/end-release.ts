@@ -1,6 +1,9 @@
 /**
- * The way back from a canary release is signed in advance, and listings show that signature. A host that has kept it could turn a
- * complete release back. So the version is signed once more, just after the way back: a newer upload still wins.
+ * Invalidates the pre-signed rollback once a canary rollout has finished.
+ *
+ * Listings expose the rollback's signature, so any host that saved it could later roll back the finished release. To
+ * prevent that, we re-sign the new version with a timestamp just after the rollback's. Any newer upload still takes
+ * precedence.
  */
 import { RELEASE_END_MS } from "../../../kernel/client/releases.ts";
 import { isConflict } from "../../../kernel/client/settle.ts";
@@ -14,13 +17,18 @@ import type { Voice } from "../output/voice.ts";
 import type { ClusterOptions } from "../words/options.ts";
 import { type Ended, upload } from "./upload.ts";
 
-const DEADLINE_MS = 30_000; // as long as an upload waits for all servers
-/** One server has the signature on its disk, and passes it on: so long the others are waited for. */
+/** Time limit for re-signing, equal to the default time that an upload waits for all servers. */
+const DEADLINE_MS = 30_000;
+/**
+ * How long to wait for other servers once one has accepted the signature. That server has stored it and will propagate
+ * it.
+ */
 const OTHERS_MS = 1_000;
 
 /**
- * The uploads that end the releases which are complete. They have no plan, so that all servers would take the version at once: none is
- * made while a server of the steps has not reported, whatever the rules of an early success say.
+ * Returns the re-signing job for each finished rollout. These jobs have no canary plan, so every server would activate
+ * the version immediately. A job is therefore created only if every canary server has reported, regardless of the
+ * early-success rules.
  */
 export function lastUploadsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
   return transfers.flatMap(({ job: { path }, source, signed, done, finished }) => {
@@ -29,21 +37,23 @@ export function lastUploadsOf(transfers: Readonly<UploaderState["transfers"]>): 
     if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];
     if (!plan.steps.flat().every((machine) => done.has(machine))) return [];
     const when = { signedAt: signed.timestamp + RELEASE_END_MS, newest: signed.timestamp };
-    // A version that has come meanwhile stays, also one that takes this back.
+    // Make the replace conditional on the same image, so that it cannot override a newer version or a rollback deployed
+    // meanwhile.
     return [
       { source: "" as RootName, known: image, path, mode: "replace", oldImage: image, ...when } as const,
     ];
   });
 }
 
-/** The servers have the version whatever happens here, so that a failure is a warning. */
+/** Re-signs each finished rollout. A failure is only a warning, because the servers already have the version. */
 export async function endReleases(
   { transfers = [] }: Ended,
   options: ClusterOptions,
   keys: readonly SigningKey[],
   voice: Voice,
 ): Promise<void> {
-  // No early success: receipts come at once, since the servers have the image, and say nothing of this signature.
+  // Disable early success. Servers already have the image, so their receipts arrive at once and prove nothing about the
+  // new signature.
   const brief = { ...options, confirm: null, earlyMs: DEADLINE_MS, deadlineMs: DEADLINE_MS };
   for (const job of lastUploadsOf(transfers)) {
     let isOver = false;

@@ -1,6 +1,8 @@
 /**
- * The index that a command has read or uploaded last of each path, on a shelf in the user's cache folder. The next command asks servers only for
- * what differs from it, and parses only that. The text that is made of it counts by its own digest.
+ * Caches the index that was last read or uploaded for each path, in the user's cache directory.
+ *
+ * The next command then downloads and parses only the difference. The reconstructed index is verified against its own
+ * digest.
  */
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../../kernel/index/packed.ts";
@@ -14,14 +16,16 @@ import type { Storage } from "../../port.ts";
 import { makeFolder, renewShelf, shelfOfPath } from "./shelves.ts";
 import { createSourceStorage } from "./source-storage.ts";
 
-/** A shorter index is read as fast as its difference. */
+/** Smaller indexes are not cached, because downloading them in full is as fast as downloading a delta. */
 const KEPT_BYTES_MIN = 64 * 1024;
 const FOOTER_BYTES = 65;
 
-/** `last`: for the configuration of a reader. `storage`: keeps the index that this reader gets. */
+/**
+ * The cached index text to pass to a reader, and a storage wrapper that caches the index which the reader downloads.
+ */
 export type Remembering = { readonly last: { readonly last?: Uint8Array }; readonly storage: Storage };
 
-/** @param keeps  false: nothing is read from the cache folder, or written to it */
+/** Opens the index cache for a path. If `keeps` is false, the cache directory is neither read nor written. */
 export async function remembering(path: VPath, keeps: boolean): Promise<Remembering> {
   const disk = await createSourceStorage(1);
   const shelf = keeps ? shelfOfPath(path) : null;
@@ -48,13 +52,16 @@ export async function remembering(path: VPath, keeps: boolean): Promise<Remember
   return { last: like === null ? {} : { last: like.text }, storage };
 }
 
-/** A command has uploaded this index. The next one most often finds it on the servers, and has nothing to read or parse. */
+/**
+ * Caches an index that was just uploaded. The next command will usually find it on the servers, and need not download
+ * or parse it.
+ */
 export async function rememberUploaded(path: VPath, uploaded: Older): Promise<void> {
   const shelf = shelfOfPath(path);
   if (shelf !== null) keep(await createFileSystem(), shelf, uploaded);
 }
 
-/** False for an index that is not kept. */
+/** Writes an index to the cache. Returns false if the index is too small or has an unsupported format. */
 function keep(fs: FileSystem, shelf: Shelf, { text, index: tree }: Older): boolean {
   if (tree.hashName !== "blake2b/256" || tree.blockBytes !== BLOCK_BYTES || text.length < KEPT_BYTES_MIN)
     return false;
@@ -63,7 +70,10 @@ function keep(fs: FileSystem, shelf: Shelf, { text, index: tree }: Older): boole
   return true;
 }
 
-/** A kept text has had the digest of its footer, and the shelf has its own digests. */
+/**
+ * Rebuilds a parsed index without rehashing it. The text was verified before it was cached, and the cache file has its
+ * own checksums.
+ */
 function parsedOf({ text, index }: Older): PackedIndex {
   const image = byteString(text.subarray(-FOOTER_BYTES, -1)) as string as ImageId;
   const totalBytes = index.sizes.reduce((sum, size) => sum + size, 0);

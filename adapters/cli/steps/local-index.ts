@@ -1,4 +1,4 @@
-/** The index of a local directory, and of a local file that holds one. */
+/** Builds an index by scanning a local directory, or parses an index from a file or from text. */
 import { buffer } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
 import { assert } from "../../../kernel/assert.ts";
@@ -21,7 +21,11 @@ import { sourceSentence } from "../output/sentences.ts";
 import { quoted } from "../output/text.ts";
 import type { Voice } from "../output/voice.ts";
 
-/** @param voice  warns of each rescan; omit it for a private temporary directory */
+/**
+ * Scans a local directory and returns its index.
+ *
+ * @param voice receives a warning for each rescan; omit it for a private temporary directory
+ */
 export async function indexOfDirectory(
   directory: string,
   voice?: Voice,
@@ -45,17 +49,17 @@ export async function indexOfDirectory(
   }
 }
 
-/** The index of a tree whose block hashes are known. */
+/** Builds the index of a tree whose block hashes are already known. */
 export async function sealTree(tree: IndexBody): Promise<PackedIndex> {
   return (await printTree(tree)).index;
 }
 
 export type Printed = { readonly index: PackedIndex; readonly text: Uint8Array };
 
-/** The same with its text. */
+/** Builds the index of a tree whose block hashes are already known, and also returns its serialised text. */
 export async function printTree(tree: IndexBody): Promise<Printed> {
   const sealed = await ask({ kind: "seal_index", tree });
-  assert(sealed.ok && sealed.value.kind === "sealed", "what is known can be printed");
+  assert(sealed.ok && sealed.value.kind === "sealed", "a tree with known block hashes can be serialised");
   return sealed.value;
 }
 
@@ -71,10 +75,10 @@ export async function indexInFile(file: string): Promise<Result<PackedIndex, "so
   return refused("source", `${quoted(file)} is not a Ciruela index (${checked.ok ? "" : checked.detail})`);
 }
 
-/** The index of a text that this program has written itself. */
+/** Parses index text that this program wrote itself, and which must therefore be valid. */
 export async function indexOfText(text: Uint8Array): Promise<PackedIndex> {
   const checked = await ask({ kind: "check_index", text });
-  assert(checked.ok && checked.value.kind === "index", "what was verified is an index");
+  assert(checked.ok && checked.value.kind === "index", "previously verified text parses as an index");
   return checked.value.index;
 }
 

@@ -1,9 +1,10 @@
 /**
- * Detects changes of the local files that `patch` and `put-file` copy to a temporary directory, so that the copies together are a
- * state that those files really had.
+ * Detects changes to the local files that `patch` and `put-file` copy to a temporary directory, so that the copies form
+ * a consistent snapshot.
  *
- * The files may be anywhere and may be named through symbolic links, so the kernel's walk of one root does not reach them. The rules
- * are those of `kernel/storage/verify-source.ts`: observe each entry before it is read, and check all of them after the last copy.
+ * The files may be anywhere and may be reached through symbolic links, so the kernel's scan of a single root does not
+ * cover them. The rules are those of `kernel/storage/verify-source.ts`: stat each entry before reading it, and check
+ * all entries again after the last copy.
  */
 import * as fs from "node:fs";
 import { setTimeout } from "node:timers/promises";
@@ -18,12 +19,15 @@ import type { Voice } from "../output/voice.ts";
 
 export type LocalEntry = {
   readonly file: Buffer;
-  /** The user named it, so a symbolic link stands for its target. */
+  /** True if the user specified this path explicitly, in which case a symbolic link is followed. */
   readonly isNamed: boolean;
   readonly stats: fs.Stats;
-  /** As in `kernel/storage/stamps.ts`. */
+  /**
+   * True if the entry changed so recently that another write might not update its timestamps (see
+   * `kernel/storage/stamps.ts`).
+   */
   readonly isRacy: boolean;
-  /** The names in a directory, in byte order. */
+  /** For a directory, the names of its entries in byte order. */
   readonly names: readonly Buffer[];
 };
 
@@ -37,12 +41,15 @@ export function observeLocal(file: Buffer, isNamed: boolean): LocalEntry {
   return { file, isNamed, stats, isRacy: settledAtMs(stats.ctimeMs) > nowMs, names };
 }
 
-/** Whether an error means that an entry which was seen before is gone, or has another type. */
+/** Returns true if the error means that a previously seen entry was removed or changed its type. */
 export function isGone(error: unknown): boolean {
   return ["ENOENT", "ENOTDIR"].includes(errnoOf(error));
 }
 
-/** @param copy  the staged copy of a file or link, if it has one */
+/**
+ * Returns true if the entry has changed since it was observed. `copy` is the staged copy of a file or link, if there is
+ * one.
+ */
 export function hasChanged(entry: LocalEntry, copy?: fs.PathLike): boolean {
   try {
     return !readsTheSame(entry, copy);
@@ -70,7 +77,7 @@ function readsTheSame(
   }
   if (!isUnmodified || copy === undefined) return isUnmodified;
   if (now.isSymbolicLink()) return fs.readlinkSync(file, "buffer").equals(fs.readlinkSync(copy, "buffer"));
-  // Files in /proc and /sys report a size that is not that of their content, which may differ at each read.
+  // Files in /proc and /sys report a wrong size and may differ on every read, so their contents are not compared.
   const isGenerated = now.blocks === 0 && fs.statSync(copy).size !== now.size;
   return isGenerated || hasEqualContent(file, copy);
 }
@@ -95,7 +102,7 @@ function hasEqualContent(file: fs.PathLike, copy: fs.PathLike): boolean {
 
 const chunks: Buffer[] = [];
 
-/** Valid until the next call with the same `slot`. */
+/** Reads the next chunk of a file into a reused buffer, which stays valid until the next call with the same `slot`. */
 function readChunk(fd: number, slot: number): Buffer {
   const chunk = (chunks[slot] ??= Buffer.alloc(COMPARE_BYTES));
   let length = 0;
@@ -104,15 +111,15 @@ function readChunk(fd: number, slot: number): Buffer {
   return chunk.subarray(0, length);
 }
 
-/** Call it between the copies and their check in attempt number `attempt`. The first attempt does not wait. */
+/** Waits for file timestamps to settle between copying the files and checking them. The first attempt does not wait. */
 export async function awaitSettling(attempt: number): Promise<void> {
   const delayMs = settleMs(attempt);
   if (delayMs > 0) await setTimeout(delayMs);
 }
 
 /**
- * Call it when `file` has changed during attempt number `attempt`. Warns and waits before the next attempt, and returns null;
- * after the last attempt it returns the error message.
+ * Handles a file that changed during an attempt: warns, waits, and returns null so that the caller retries. After the
+ * last attempt, returns an error message instead.
  */
 export async function awaitRescan(file: Buffer, attempt: number, voice: Voice): Promise<string | null> {
   const source = textOfPath(byteString(file));

@@ -1,4 +1,4 @@
-/** What `ls`, `cat` and `get` share. */
+/** Help text and output formatting shared by `ciruela ls`, `cat` and `get`. */
 import type { Reading } from "../../../kernel/client/reader.ts";
 import type { Entry } from "../../../kernel/index/packed.ts";
 import { STATUSES, SYSEXIT } from "../exit.ts";

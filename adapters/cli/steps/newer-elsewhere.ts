@@ -1,6 +1,8 @@
 /**
- * Whether other servers have a newer version than the one that a change was to be based on. A server that was down, or whose check has
- * refused a version, is behind: a change of what it has would take the newer version back on all others.
+ * Checks whether other servers have a newer version than the one on which a change is about to be based.
+ *
+ * A server is behind if it was down or its check hook rejected a version. A change based on its copy would undo the
+ * newer version on all other servers.
  */
 import { setTimeout } from "node:timers/promises";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
@@ -11,12 +13,12 @@ import { isLater, type There } from "./version-there.ts";
 
 type Origin = Extract<Reading, { ok: true }>["origin"];
 
-/** Few servers are behind at the same time. */
+/** Maximum number of peers to query. A small sample is enough, because few servers are behind at the same time. */
 const ASKED_MAX = 8;
-/** Servers that are down take no more time than this, once half of the others have answered or failed. */
+/** Stop waiting for unresponsive peers after this time, provided that half of the peers have responded or failed. */
 const WAIT_MS = 500;
 
-/** The address of such a server; null when none of those asked has a newer one. */
+/** Returns the address of a peer that has a newer version, or null if none of the queried peers has one. */
 export async function newerElsewhere(
   path: VPath,
   image: ImageId,
@@ -42,7 +44,10 @@ export async function newerElsewhere(
   return answers.find((address) => address !== null) ?? null;
 }
 
-/** On a busy machine or a long line all answers are late. Each page has its own limit of time. */
+/**
+ * Resolves once half of the requests have settled, which adapts the wait to a busy machine or slow link. Each request
+ * has its own timeout.
+ */
 function halfOf(asked: readonly Promise<unknown>[]): Promise<void> {
   return new Promise((done) => {
     let count = 0;

@@ -1,6 +1,6 @@
 /**
- * Servers of 0.6.12 in a cluster, and what has to be kept from them. An image with a file whose path is not UTF-8 ends each of them, so
- * an upload of one is refused before any server hears of it.
+ * Detects servers that run ciruela 0.6.12. An image with a file path that is not valid UTF-8 crashes them, so such an
+ * upload is rejected before it is sent to any server.
  */
 import { surveyed } from "../../../kernel/client/survey.ts";
 import type { Address, VPath } from "../../../kernel/ids.ts";
@@ -14,13 +14,13 @@ import type { ClusterOptions } from "../words/options.ts";
 const LOOK_MS = 10_000;
 const NAMES_MAX = 3;
 
-/** The code of such an upload: servers of ours refuse it with the same. */
+/** The error code for an upload with a file path that is not valid UTF-8. Current servers use the same code. */
 export const NOT_TEXT = "index_not_text" satisfies keyof typeof SOURCE_REASONS;
 
 type Options = Pick<ClusterOptions, "clusters" | "port" | "deadlineMs">;
 
 export type OldServers = {
-  /** Machines that have answered, and are configured for the path or may be. */
+  /** The number of servers that responded and are, or may be, configured for the path. */
   readonly answered: number;
   readonly old: readonly Address[];
 };
@@ -37,7 +37,9 @@ export async function oldServersAt(
   return { answered: all.length, old: all.map(({ address }) => address).filter(isOld) };
 }
 
-/** The index of a source is only given out after all servers have shown that they can hold it. */
+/**
+ * Wraps the storage so that indexing a source with non-UTF-8 file names fails, unless a survey finds no 0.6.12 server.
+ */
 export function withoutOddNames(disk: Storage, paths: readonly VPath[], options: Options): Storage {
   return {
     run(request, done) {
@@ -58,7 +60,10 @@ export function withoutOddNames(disk: Storage, paths: readonly VPath[], options:
   };
 }
 
-/** Null when all servers that answer are ours. */
+/**
+ * Returns the reason why non-UTF-8 names cannot be uploaded, or null if every cluster responds and has no 0.6.12
+ * server.
+ */
 async function obstacleTo(paths: readonly VPath[], options: Options): Promise<string | null> {
   for (const { entryPoints } of options.clusters)
     for (const path of new Set(paths)) {

@@ -1,18 +1,18 @@
-/** The changes of `ciruela patch`, as options and as lines of a file. */
+/** Parses the changes for `ciruela patch`, from command-line options and from the lines of a `--changes` file. */
 import { accepted, refused, type Result } from "../../../kernel/result.ts";
 import { bytesOf, type ByteString, isMarkdownFence, linesOf, MARKDOWN_FENCE } from "../../../kernel/text.ts";
 import { foreignEncoding } from "../../config/text-file.ts";
 import { quoted, textOfPath } from "../output/text.ts";
 import { parseFileBytes } from "../words/arguments.ts";
 
-/** One change as it was written. */
+/** One change, as the user specified it. */
 export type Change = (
   | { readonly kind: "put"; readonly local: ByteString; readonly path: ByteString }
   | { readonly kind: "rename" | "copy"; readonly from: ByteString; readonly to: ByteString }
   | { readonly kind: "remove"; readonly path: ByteString }
   | { readonly kind: "set_exec"; readonly path: ByteString; readonly executable: boolean }
 ) & {
-  /** In the file of `--changes`. */
+  /** The line number in the `--changes` file. Absent for a change given on the command line. */
   readonly line?: number;
 };
 
@@ -26,8 +26,10 @@ export const DIRECTIVES = {
 } as const;
 
 /**
- * @param name    of an option, without its dashes
- * @param dashes  before the name in advice: a line of a file has none
+ * Parses one change.
+ *
+ * @param name the option name, without its dashes
+ * @param dashes the prefix for the name in error messages, which is empty for a line of a file
  */
 export function parseChange(name: string, text: ByteString, dashes: "--" | ""): Result<Change, "usage"> {
   switch (name) {
@@ -71,7 +73,10 @@ function part(text: ByteString, from: number, to?: number): ByteString {
   return text.slice(from, to) as ByteString;
 }
 
-/** Lines `NAME ARGUMENT`, whose names may be no text; empty ones and those that begin with # are left out. */
+/**
+ * Parses a changes file with lines of the form `NAME ARGUMENT`, skipping blank lines and comments. Paths need not be
+ * valid UTF-8.
+ */
 export function parseChanges(text: ByteString): Result<readonly Change[], "usage"> {
   const foreign = foreignEncoding("", bytesOf(text));
   if (foreign !== null) return wrong(`${foreign.what}: ${foreign.mend}`);
@@ -92,6 +97,9 @@ export function parseChanges(text: ByteString): Result<readonly Change[], "usage
   return accepted(changes);
 }
 
-/** As bytes of UTF-8: spaces, tabs, no-break spaces, and the byte-order mark, which joined files have on later lines, too. */
+/**
+ * Matches leading spaces, tabs, no-break spaces and byte-order marks as UTF-8 bytes. Concatenated files can have a BOM
+ * on any line.
+ */
 const BLANKS_IN_FRONT = /^(?:[ \t]|\xc2\xa0|\xef\xbb\xbf)+/;
 const WORD = /^[^ \t\xc2]*/;

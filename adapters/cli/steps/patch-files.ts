@@ -1,4 +1,7 @@
-/** The local files of `ciruela patch`: entry by entry, and copied into a temporary folder under their new paths. */
+/**
+ * Stages the local files for `ciruela patch`: expands directories into individual entries, and copies them to their new
+ * paths in a temporary directory.
+ */
 import { chmodSync, mkdirSync, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import type { Edit, Edited } from "../../../kernel/index/edit.ts";
@@ -21,27 +24,30 @@ import type { Copy } from "./version-blocks.ts";
 const SLASH = Buffer.from("/");
 
 /**
- * A local file to copy, a link, or the contents of a pipe, which can be read once. The name is bytes: below a directory it
- * may not be UTF-8.
+ * A local file, a symbolic link, or the buffered contents of a pipe, which can be read only once. Paths are bytes,
+ * because names inside a directory may not be valid UTF-8.
  */
 type Local =
   | { readonly kind: "file" | "link"; readonly file: Buffer }
   | { readonly kind: "piped"; readonly file: Buffer; readonly bytes: Uint8Array };
 
-/** Edits for the kernel, with the local file of each `put`, and for each edit the change that it comes from. */
+/**
+ * A patch expanded into individual index edits, with the local source of each `put` and the change that produced each
+ * edit.
+ */
 export type Expanded = {
   readonly edits: readonly Edit[];
   readonly locals: ReadonlyMap<number, Local>;
   readonly changeOf: readonly number[];
-  /** Local names that are not uploaded: pipes, sockets and devices below a directory. */
+  /** Pipes, sockets and devices found inside a local directory, which are not uploaded. */
   readonly skipped: readonly string[];
-  /** Local names that other users may not read. */
+  /** Local paths that are not world-readable. */
   readonly closed: readonly string[];
-  /** The local entry of each edit that has one, except pipes. */
+  /** The observed state of each local entry, keyed by edit number. Pipes are excluded. */
   readonly entries: ReadonlyMap<number, LocalEntry>;
-  /** The contents of pipes by the number of their change, for the next expansion. */
+  /** The contents of each pipe, keyed by change number, so that a rescan does not read the pipe again. */
   readonly pipes: ReadonlyMap<number, Uint8Array>;
-  /** An entry that disappeared while its directory was read. */
+  /** An entry that was removed while its directory was being read, if any. */
   readonly vanished: Buffer | null;
 };
 
@@ -55,7 +61,10 @@ type Found = {
   vanished: Buffer | null;
 };
 
-/** @param previous  an expansion of the same changes whose files have changed since */
+/**
+ * Expands changes into index edits. When rescanning, pass the `previous` expansion so that its pipe contents are
+ * reused.
+ */
 export async function expand(
   changes: readonly Change[],
   previous?: Expanded,
@@ -88,7 +97,10 @@ export async function expand(
   return accepted({ ...found, changeOf });
 }
 
-/** A path that the user names stands for its contents, also if it is a link or a pipe such as `<(command)`. */
+/**
+ * Expands a path that the user specified. A symbolic link is followed, and a pipe such as `<(command)` is read into
+ * memory.
+ */
 async function putNamed(file: Buffer, path: ByteString, change: number, found: Found): Promise<void> {
   const { edits, locals, pipes } = found;
   const entry = pipes.has(change) ? null : observeLocal(file, true);
@@ -100,7 +112,10 @@ async function putNamed(file: Buffer, path: ByteString, change: number, found: F
   edits.push({ kind: "put", path, executable: false });
 }
 
-/** A directory entry by entry; pipes, sockets and devices are skipped and reported, as in an upload. */
+/**
+ * Adds edits for a local entry, recursing into directories. Pipes, sockets and devices are skipped and reported, as in
+ * an upload.
+ */
 function putLocal(entry: LocalEntry, path: ByteString, found: Found, mayBeClosed = false): void {
   const { edits, locals, skipped, closed, entries } = found;
   const { file, stats } = entry;
@@ -126,8 +141,8 @@ function putLocal(entry: LocalEntry, path: ByteString, found: Found, mayBeClosed
 }
 
 /**
- * Copies the local files into a directory, so that later changes do not affect the upload. Returns a local entry that has changed
- * since `expand`, which makes the copies unusable, or null.
+ * Copies the local files into a directory, so that later changes do not affect the upload. Returns the path of an entry
+ * that has changed since it was expanded, which makes the copies unusable, or null.
  */
 export async function stagePuts(
   { puts }: Edited,
@@ -139,7 +154,7 @@ export async function stagePuts(
   const copies = new Map<number, Buffer>();
   for (const { edit, path, executable } of puts) {
     const local = locals.get(edit);
-    if (local === undefined) continue; // each edit that puts has one
+    if (local === undefined) continue; // Every put edit has a local source.
     const target = Buffer.concat([Buffer.from(folder), bytesOf(path)]);
     copies.set(edit, target);
     try {
@@ -183,7 +198,7 @@ function notCopied(file: Buffer, error: unknown): Result<never, "source"> {
   );
 }
 
-/** Writes files that the client gives though the version before has them, beside those that are put. */
+/** Stages the files that legacy servers request from the client even though the previous version contains them. */
 export async function stageRequested(
   tree: IndexBody,
   files: readonly Requested[],
@@ -201,7 +216,7 @@ export async function stageRequested(
   }
 }
 
-/** The part of a path, which may not be UTF-8, up to its last slash. */
+/** Returns the parent directory of a path, working on bytes because the path may not be valid UTF-8. */
 function parentOf(path: Buffer): Buffer {
   return path.subarray(0, path.lastIndexOf(0x2f));
 }

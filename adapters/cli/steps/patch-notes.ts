@@ -1,6 +1,7 @@
 /**
- * Names in a file of `patch --changes` that may be none: `app.js  # new release`, or one with a blank at the end. Servers would store
- * them as they are written, so each has to be the name of a file that exists.
+ * Detects likely mistakes in the file names of a `patch --changes` file: a trailing comment, as in
+ * `app.js  # new release`, or trailing whitespace. Servers would store such a name literally, so it is accepted only if
+ * a file with that name already exists.
  */
 import { existsSync } from "node:fs";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
@@ -12,7 +13,7 @@ import type { Change } from "./patch-changes.ts";
 const NOTE = /[\s\u200b\u2060]#/;
 const BLANK_AT_END = /[\s\u200b\u2060]$/;
 
-/** The message for the first local file that is missing and has such a name. */
+/** Returns an error message for the first local source that has a suspicious name and does not exist, or null. */
 export function noteInSources(changes: readonly Change[]): string | null {
   for (const change of changes) {
     if (change.kind !== "put" || change.line === undefined) continue;
@@ -23,7 +24,10 @@ export function noteInSources(changes: readonly Change[]): string | null {
   return null;
 }
 
-/** The message for the first such name that a change would make, unless its source, the image or an earlier line has it. */
+/**
+ * Returns an error message for the first suspicious name that a change would create, or null. A name is allowed if it
+ * appears in the source path, the image or an earlier change.
+ */
 export function noteInTargets(changes: readonly Change[], index: IndexBody): string | null {
   const made = new Set<string>();
   for (const change of changes) {
@@ -44,7 +48,7 @@ export function noteInTargets(changes: readonly Change[], index: IndexBody): str
   return null;
 }
 
-/** What to add to the message that the image lacks the entry of this change; mostly nothing. */
+/** Returns a hint to append to a "no such entry" error if the path looks mistyped. The hint is usually empty. */
 export function noteAdvice(change: Change | undefined): string {
   if (change?.line === undefined || change.kind === "put") return "";
   const doubt = doubtOf("from" in change ? change.from : change.path, true);
@@ -52,7 +56,7 @@ export function noteAdvice(change: Change | undefined): string {
 }
 
 function doubtOf(name: ByteString, isLast: boolean): string | null {
-  const text = textOfByteString(name) ?? name; // in old code pages A0 is the no-break space, too
+  const text = textOfByteString(name) ?? name; // In legacy code pages, byte 0xA0 is also a no-break space.
   if (NOTE.test(text)) return "appears to contain a comment: comments must be on their own line";
   return isLast && BLANK_AT_END.test(text) ? "has trailing whitespace: remove it" : null;
 }

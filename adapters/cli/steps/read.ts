@@ -1,4 +1,4 @@
-/** Reads images and asks servers what they have, with the state machines of the kernel; and why that failed. */
+/** Reads images and surveys servers by running the kernel's client state machines, and reports read failures. */
 import { randomBytes } from "node:crypto";
 import { setTimeout } from "node:timers/promises";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
@@ -29,15 +29,16 @@ import { printable } from "../output/text.ts";
 import { presentSigner } from "./signer.ts";
 import { scopeOf, type Trust, withWrongLine } from "./trust.ts";
 
-/** `asksOthers`: false to read from the named servers only. */
+/** Specifies which servers to read from. If `asksOthers` is false, only the given hosts are contacted. */
 export type From = Pick<ReadOptions, "port" | "features" | "entryPoints" | "deadlineMs"> & {
   readonly asksOthers?: boolean;
-  /** A version that these servers keep, whose index is wanted; without it the present one. */
+  /** The retained version whose index should be read. The default is the current version. */
   readonly version?: ImageId;
-  /** The index stays on this machine, so that the next command gets only what has changed. */
+  /** If set, the index is cached locally, so that the next command downloads only the difference. */
   readonly keepsIndex?: true;
 };
 
+/** Reads an image's index, one of its files, or the whole tree from a cluster, and verifies the result. */
 export async function read(
   path: VPath,
   wanted: Wanted,
@@ -68,13 +69,18 @@ export async function read(
 
 type Failed = Extract<Reading, { ok: false }>;
 
-/** A script has to learn which key its file lacks. */
+/**
+ * Adds the actual signer to a `not_signed` error, so that the user can see which key is missing from `--trusted-keys`.
+ */
 export async function withSigner(reading: Failed, path: VPath, options: From, trust: Trust): Promise<Failed> {
   const detail = (await presentSigner(scopeOf(options, path), trust)) ?? reading.detail;
   return { ...reading, detail: withWrongLine(detail, trust) };
 }
 
-/** Why nothing was read; null when a question to the user took the time, so that it is worth another try. */
+/**
+ * Refines the reason for a failed read. Returns null if a prompt used up the time, in which case the read should be
+ * retried.
+ */
 export async function reasonOf(reading: Failed, startedAt: number): Promise<Failed | null> {
   const access = accessOfRun();
   if ((await access?.wasHeldUp(startedAt)) === true) return null;
@@ -83,15 +89,15 @@ export async function reasonOf(reading: Failed, startedAt: number): Promise<Fail
 }
 
 const READ_MS = 60_000;
-/** After this time the user is told why the command waits. */
+/** How long to wait for a newer version before telling the user why the command is waiting. */
 const SOON_MS = 3_000;
 const AGAIN_MS = 500;
-const AGAIN_MS_MAX = 5_000; // an index may have some megabytes
+const AGAIN_MS_MAX = 5_000; // Maximum delay between reads. The delay grows because an index can be several megabytes.
 
-/** `entryPoints`: servers that have it, for an upload that takes its place. */
+/** The base version for a change, with the hosts that have that version and should therefore receive the upload. */
 export type ForChange = Reading & { readonly entryPoints: readonly string[] };
 
-/** How a command that uploads reads from a cluster, by default from its first one. */
+/** Derives read options from an upload command's options, for the given cluster or else the first one. */
 export function fromOf(options: ClusterOptions, readMs: number, cluster = options.clusters[0]): From {
   const { port, features, deadlineMs } = options;
   return {
@@ -102,7 +108,7 @@ export function fromOf(options: ClusterOptions, readMs: number, cluster = option
   };
 }
 
-/** The same command for these servers of its first cluster. */
+/** Returns a copy of the command in which the first cluster's hosts are replaced by `entryPoints`. */
 export function atServers<Command extends Pick<ClusterOptions, "clusters">>(
   command: Command,
   entryPoints: readonly string[],
@@ -112,11 +118,14 @@ export function atServers<Command extends Pick<ClusterOptions, "clusters">>(
 }
 
 /**
- * Reads the image that a change is applied to: the newest one, also where the server that was named is behind. If the servers are downloading a newer version, it waits for that one:
- * otherwise one of the two would replace the other. If no client or server has the rest of the newer version, servers accept
- * a change of the present one.
- * @param readMs  for one reading
- * @param waitMs  after this time the present version is returned
+ * Reads the version on which a change will be based: the newest one, even if the specified server is behind.
+ *
+ * If the servers are downloading a newer version, this waits for it, because otherwise one version would overwrite the
+ * other. It does not wait if no client or server can supply the rest of that version, since servers then accept a
+ * change to the current one.
+ *
+ * @param readMs the timeout for a single read
+ * @param waitMs how long to wait for a newer version before returning the current one
  */
 export async function readForChange(
   command: ClusterOptions & { readonly path: VPath },
@@ -153,7 +162,7 @@ export async function readForChange(
 
 type Asking = Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs"> & Pick<SurveyConfig, "prefersDirect">;
 
-/** For a command that reads: while no server answers and some are silent, they are asked again, with more time for each page. */
+/** Surveys the cluster. While no server responds and some requests time out, retries with a doubled request timeout. */
 export async function patientSurvey(path: VPath | null, options: Asking): Promise<readonly Seen[]> {
   const startedAt = performance.now();
   const waitMs = Math.min(ANSWER_MS, options.deadlineMs);
@@ -167,6 +176,7 @@ export async function patientSurvey(path: VPath | null, options: Asking): Promis
   }
 }
 
+/** Queries the status of every server that can be discovered from the given hosts. */
 export async function survey(
   path: VPath | null,
   options: Asking,
@@ -177,7 +187,7 @@ export async function survey(
   const startedAt = performance.now();
   const closed = new Set<string>();
   const forbidden = (address: Address, page: string): void => void closed.add(`${address} ${page}`);
-  // The page of versions also tells whether the user may read the path.
+  // Request the version history too, because that response also shows whether the user may read the path.
   const config = { path, entryPoints, deadlineMs, history: true, prefersDirect };
   const found = surveyed(await driveSurvey(config, port, { ...pages, forbidden }));
   const isWhole = found.length > 0 && found.every(({ answered }) => answered);
@@ -187,7 +197,7 @@ export async function survey(
 
 export const MAY_NOT_READ = { ok: false, code: "may_not_read", detail: "" } as const;
 
-/** Codes whose message has the details of the failure too. */
+/** Read error codes whose message also includes the details of the failure. */
 const DETAILED: readonly ReadingCode[] = [
   "unreachable",
   "deadline",
@@ -199,17 +209,20 @@ const DETAILED: readonly ReadingCode[] = [
   "local_disk",
 ];
 
-/** @param where  the path, and the file in it */
+/** Formats a read error. `where` is the virtual path, optionally followed by a file within it. */
 export function readingSentence(where: string, { code, detail }: Extract<Reading, { ok: false }>): string {
   return `${where}: ${code}: ${sentenceOf(wordsOfReading(code, detail))}${DETAILED.includes(code) ? ` (${printable(detail)})` : ""}`;
 }
 
-/** Reports why an image could not be read; returns the exit status. */
+/** Reports why an image could not be read, and returns the exit status. */
 export function failed(voice: Voice, where: string, reading: Failed): number {
   return voice.fail(reading.code, readingSentence(where, reading), EXIT_OF_READING[reading.code]);
 }
 
-/** Why a change is not made; null when the image that was read is the one of `--old-image`, or without that. */
+/**
+ * Returns an error message if the current image does not match `--old-image`. Returns null if it matches or the option
+ * is absent.
+ */
 export function otherImageSentence(
   { path, oldImage = null }: { readonly path: VPath; readonly oldImage?: string | null },
   image: ImageId,

@@ -1,6 +1,8 @@
 /**
- * Uploads what takes the place of one version of a directory, and of no other. Servers take whichever of several such uploads
- * comes first, so the client watches on what they agree.
+ * Uploads a conditional replace, which succeeds only over one specific version.
+ *
+ * Each server accepts whichever competing upload reaches it first, so the client polls the cluster to see which version
+ * the servers converge on.
  */
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { Report } from "../../../kernel/report.ts";
@@ -21,18 +23,21 @@ type Finished = Extract<Report, { type: "finished" }>;
 
 export type ReplaceOptions = {
   readonly voice: Voice;
-  /** How often the change may be made again. */
+  /** The number of `--redo` attempts that remain. */
   readonly left: number;
-  /** A newer version that the servers were downloading when the change was made. */
+  /** A newer image that the servers were still downloading when the change was prepared, if any. */
   readonly arriving: ImageId | null;
-  /** For a look whether the winner has it already. */
+  /** The change being uploaded, used to check whether a competing version already contains it. */
   readonly change?: Change;
   readonly storage?: (disk: Storage) => Storage;
-  /** A report as the user sees it. */
+  /** Rewrites a report before it is shown to the user. */
   readonly shown: (report: Report) => Report;
 };
 
-/** With the exit status, and the image if it could be computed; or the image that was uploaded first. */
+/**
+ * The result of a conditional replace: an exit status with our image ID, if it was computed, or the competing image
+ * that won.
+ */
 export type Replaced =
   | { readonly status: number; readonly image: ImageId | null }
   | Extract<Outcome, { readonly by: ImageId }>;
@@ -58,11 +63,11 @@ export async function replaceVersion(
     (report) => {
       learn(facts, report);
       heard(race.contest, report);
-      // The end of the upload is reported when the servers have agreed on an image.
+      // Hold back the final report until the servers have converged on an image.
       if (report.type === "finished") finished = report;
       else voice.report(shown(report));
     },
-    // The index goes to one server, which gives it to the others.
+    // Use one connection, so that the index is sent to a single server, which passes it to the others.
     { connections: 1, stop: stop.signal, ...(storage === undefined ? {} : { storage }) },
   );
   const first = await Promise.race([uploading, race.decided]);
@@ -94,18 +99,24 @@ export async function replaceVersion(
   };
 }
 
-/** The servers have the change, also those that have refused its upload for another one. */
+/**
+ * Converts a final report into a success. Conflict rejections are dropped, because those servers ended up with the
+ * change too.
+ */
 export function asReceived(end: Finished): Finished {
   const missing = end.missing?.filter(({ refusal }) => refusal === null || !isConflict(refusal));
   return { ...end, ok: true, why: "received", ...(missing === undefined ? {} : { missing }) };
 }
 
-/** The end of an upload that was stopped because the servers have the image, while it still waited for others. */
+/**
+ * Synthesises the final report for an upload that was stopped early because polling showed that the servers have the
+ * image.
+ */
 function endSeen({ uploads }: Facts, elapsedMs: number): Finished | null {
   const [upload] = uploads.values();
   if (upload === undefined) return null;
   const { accepted, waitingFor } = upload;
-  const received = upload.received.length > 0 ? upload.received : accepted; // its receipt may still arrive
+  const received = upload.received.length > 0 ? upload.received : accepted; // The receipts may not have arrived yet.
   return {
     ...upload,
     type: "finished",

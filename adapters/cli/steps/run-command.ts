@@ -1,31 +1,33 @@
-/** Runs a program that the user has named, without a shell. */
+/** Runs a user-specified program as a child process, without a shell. */
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { sendSignal, startPatiently } from "../../program.ts";
 
 export type Ran =
   | { readonly kind: "ended"; readonly status: number | null; readonly signal: string | null }
-  /** `how` follows the name of the program in a sentence. */
+  /** The program could not be started. `how` gives the reason, as a phrase that follows the program's name. */
   | { readonly kind: "not_started"; readonly how: string };
 
 export type RunOptions = {
-  /** Besides those of this process. */
+  /** Environment variables to set in addition to those of this process. */
   readonly environment: Readonly<Record<string, string>>;
-  /** A descriptor of this process. */
+  /** The file descriptor that receives the program's stdout. */
   readonly stdout: number;
-  /** Asks the program to end, and what it has started. */
+  /** When aborted, sends SIGTERM to the program and its descendants. */
   readonly stop: AbortSignal;
 };
 
-/** Those that tell of a version. What is not known of one is not set. */
+/** Environment variables that describe a version. They are never inherited, so an unknown value stays unset. */
 const OWN = ["CIRUELA_DIR", "CIRUELA_PATH", "CIRUELA_IMAGE", "CIRUELA_OLD_IMAGE"];
 
 export async function runCommand(
   words: readonly string[],
   { environment, stdout, stop }: RunOptions,
 ): Promise<Ran> {
-  const given = Object.entries(process.env).filter(([name]) => !OWN.includes(name)); // as where a hook has started this one
+  // Drop inherited version variables, which are set if a hook started this process.
+  const given = Object.entries(process.env).filter(([name]) => !OWN.includes(name));
   const env = { ...Object.fromEntries(given), ...environment };
-  // At a terminal only the group of this process hears Ctrl-C and may read.
+  // Use a separate process group only without a terminal, because only the foreground group receives Ctrl-C and may
+  // read from it.
   const isApart = !hasTerminal();
   const started = await startPatiently(
     words,
@@ -56,12 +58,12 @@ function hasTerminal(): boolean {
   }
 }
 
-/** A process, and those that it has started. */
+/** Returns the IDs of a process and all of its descendants. */
 function familyOf(pid: number): readonly number[] {
   try {
     const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "latin1").match(/\d+/g) ?? [];
     return [pid, ...children.map(Number).flatMap(familyOf)];
   } catch {
-    return [pid]; // it has just ended
+    return [pid]; // The process has just exited.
   }
 }

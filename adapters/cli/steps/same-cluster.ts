@@ -6,7 +6,7 @@ import type { UploaderState } from "../../../kernel/client/uploader.ts";
 import type { MachineId } from "../../../kernel/ids.ts";
 import { printable } from "../output/text.ts";
 
-/** A hint about -m if the uploads to two clusters discovered the same server, otherwise null. */
+/** Returns a hint to use `-m` if the uploads to two clusters discovered the same server, or else null. */
 export function sameClusterHint(transfers: Readonly<UploaderState["transfers"]>): string | null {
   const clusterOf = new Map<MachineId, string>();
   for (const { cluster, discovered } of transfers)

@@ -1,4 +1,7 @@
-/** Names and pages of servers, by the way in which this run reaches its cluster. */
+/**
+ * HTTP client for the servers' JSON status endpoints. It resolves host names and connects with this process's TLS
+ * configuration.
+ */
 import type { Address } from "../../../kernel/ids.ts";
 import { type Page, pageOf } from "../../../kernel/page.ts";
 import { createNames } from "../../net/names.ts";
@@ -7,11 +10,11 @@ import { accessOfRun } from "../access.ts";
 
 export type ServerPages = {
   readonly resolve: (name: string) => Promise<readonly Address[]>;
-  /** Null: the server does not answer, or has no such page. */
+  /** Fetches a JSON endpoint. Resolves to null if the server does not respond or has no such endpoint. */
   readonly get: (address: Address, target: string) => Promise<Page | null>;
 };
 
-/** @param port  of servers that are named without one */
+/** Creates a status client. `port` is the default for hosts that are given without one. */
 export function createServerPages(port: number, options: Partial<PagesOptions> = {}): ServerPages {
   const access = accessOfRun();
   const names = access?.naming(createNames({ port })) ?? createNames({ port });

@@ -1,4 +1,7 @@
-/** Addresses of the other servers of a directory, as the one knows them that has sent its index: they answer when that one does not. */
+/**
+ * Finds fallback servers for a directory, for use when the server that sent its index stops responding. The addresses
+ * come from that server's peer list.
+ */
 import { isIP } from "node:net";
 import { setTimeout } from "node:timers/promises";
 import type { Origin } from "../../../kernel/client/reader.ts";
@@ -17,7 +20,7 @@ export async function serversBeside({ address, hosts }: Origin): Promise<readonl
   return serversIn(peers, (machine) => hosts.has(machine as never));
 }
 
-/** @param peers  the page `/peers/` of a server */
+/** Returns a few peer addresses that match the filter, given a server's `/peers/` response. */
 export function serversIn(
   peers: Page | null,
   isWanted: (machine: string, address: Address) => boolean,

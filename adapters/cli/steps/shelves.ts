@@ -1,6 +1,8 @@
 /**
- * Where a client keeps digests for its next upload of a directory: `ciruela` in the user's cache folder, a file a directory. They
- * save time and nothing else, so that whatever goes wrong here is no trouble.
+ * Locates and maintains the client's cache files, which store the block hashes of each source directory for its next
+ * upload.
+ *
+ * The files are in `ciruela` under the user's cache directory. They only save time, so all errors here are ignored.
  */
 import { createHash } from "node:crypto";
 import { mkdirSync, rmSync, lutimesSync } from "node:fs";
@@ -10,28 +12,31 @@ import type { VPath } from "../../../kernel/ids.ts";
 import type { FileName, RootName } from "../../../kernel/storage/call.ts";
 import { type Shelf, SHELF_SUFFIX } from "../../../kernel/storage/known-digests.ts";
 
-/** Of this program; null where the user has no cache folder. */
+/** Returns ciruela's cache directory, or null if the user has no cache directory. */
 export function cacheFolder(): string | null {
   try {
     const { XDG_CACHE_HOME: given = "" } = process.env;
-    // Another one than an absolute path is to be ignored: XDG Base Directory Specification.
+    // The XDG Base Directory Specification requires that a relative path be ignored.
     const caches = isAbsolute(given) ? given : join(homedir(), ".cache");
     return isAbsolute(caches) ? join(caches, "ciruela") : null;
   } catch {
-    return null; // neither HOME nor an entry for the user
+    return null; // HOME is unset and the user has no passwd entry.
   }
 }
 
-/** Null where the user has no such folder. */
+/** Returns the cache file for a source directory, or null if the user has no cache directory. */
 export function shelfOf(source: RootName): Shelf | null {
   try {
     return shelfNamed(resolve(source));
   } catch {
-    return null; // no working directory
+    return null; // The working directory was removed.
   }
 }
 
-/** For the last index of a virtual path, in whichever cluster: another one's is only of less use. */
+/**
+ * Returns the cache file for the last index of a virtual path. All clusters share it, since another cluster's index
+ * only makes the delta larger.
+ */
 export function shelfOfPath(path: VPath): Shelf | null {
   return shelfNamed(`index of ${path}`);
 }
@@ -43,31 +48,34 @@ function shelfNamed(what: string): Shelf | null {
 }
 const NAME_DIGITS = 32;
 
-/** With the folder of all caches, and no home where there is none. */
+/** Creates the cache directory and its parent, but never a missing home directory. */
 export function makeFolder({ folder }: Shelf): void {
   for (const each of [dirname(folder), folder]) {
     try {
       mkdirSync(each, { mode: 0o700 });
     } catch {
-      // It is there, or nothing is kept.
+      // Either the directory already exists, or nothing will be cached.
     }
   }
 }
 
-/** A shelf that is read and need not be written counts as new: the oldest ones are deleted first. */
+/** Updates a cache file's modification time when it is used, because the oldest files are evicted first. */
 export function renewShelf({ folder, file }: Shelf): void {
   try {
     lutimesSync(join(folder, file), new Date(), new Date());
   } catch {
-    // It is not there yet.
+    // The cache file does not exist yet.
   }
 }
 
-/** A file has other bytes than its digest says, with the same times: so may others. */
+/**
+ * Deletes a cache file after a source file changed without a change in its timestamps, since other cached hashes may be
+ * stale too.
+ */
 export function clearShelf({ folder, file }: Shelf): void {
   try {
     rmSync(join(folder, file), { force: true });
   } catch {
-    // The next upload fails like this one, until it has `--no-cache`.
+    // If the cache file cannot be deleted, uploads keep failing until the user passes `--no-cache`.
   }
 }

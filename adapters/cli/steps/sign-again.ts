@@ -1,4 +1,7 @@
-/** A version that servers have is signed again, so that it becomes the present one. The client needs neither its index nor its files. */
+/**
+ * Makes a version that the servers already have current again by signing it with a new timestamp. The client needs
+ * neither its index nor its files.
+ */
 import type { UploadJob } from "../../../kernel/client/uploader.ts";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
 import type { RootName } from "../../../kernel/storage/call.ts";
@@ -22,7 +25,7 @@ const READ_MS = 60_000;
 export type AgainCommand = ClusterOptions & { readonly path: VPath };
 export type Situation = Versions & { readonly trust: Trust };
 
-/** What all servers of the cluster have at the path; or the exit status, when that is not known. */
+/** Fetches the versions of the path from all servers, and loads the trusted keys. Returns an exit status on failure. */
 export async function situationOf(
   command: AgainCommand,
   keys: readonly SigningKey[],
@@ -36,7 +39,10 @@ export async function situationOf(
   return found.ok ? { ...found.value, trust: trust.value } : fail(found.code, versionsSentence(path, found));
 }
 
-/** Null when the image may be signed again, which the user may be warned of; else the exit status. */
+/**
+ * Checks the signer of the image to be re-signed. Returns null if the command may proceed, possibly after a warning, or
+ * else an exit status.
+ */
 export function refusedIn(
   command: AgainCommand,
   { versions, trust }: Situation,
@@ -48,7 +54,7 @@ export function refusedIn(
   return why === null ? null : failing(voice, command.path)("not_signed", why);
 }
 
-/** The exit status. */
+/** Uploads a new signature for an image that the servers already have, and returns the exit status. */
 export async function signAgain(
   command: AgainCommand,
   image: ImageId,
@@ -56,7 +62,7 @@ export async function signAgain(
   voice: Voice,
   keys: readonly SigningKey[],
 ): Promise<number> {
-  const source = "" as RootName; // nothing is read
+  const source = "" as RootName; // No local files are read.
   const job = { source, known: image, path: command.path, mode: "replace", oldImage: null, ...more } as const;
   const ended = await upload([job], command, voice.progressMs, keys, (report) =>
     voice.report(report.type === "finished" ? { ...report, isSignedAgain: true } : report),
@@ -65,7 +71,10 @@ export async function signAgain(
   return ended.succeeded ? EXIT.ok : EXIT.upload;
 }
 
-/** What a command is about to do: as a sentence of the plain format, and as facts for the concise format. */
+/**
+ * Describes the operation about to run, as a message for the plain format and as structured data for the concise
+ * format.
+ */
 export type Plan = { readonly sentence: string; readonly operation: Operation };
 
 export function announce(voice: Voice, { sentence, operation }: Plan): void {
@@ -75,7 +84,8 @@ export function announce(voice: Voice, { sentence, operation }: Plan): void {
 
 /**
  * Prints what a command would do, and returns the exit status.
- * @param summary  of the files that would change
+ *
+ * @param summary a summary of the files that would change
  */
 export function tellDryRun(
   voice: Voice,
@@ -89,7 +99,7 @@ export function tellDryRun(
   return EXIT.ok;
 }
 
-/** Reports that there is no version to go to, unless silent servers may have one. Returns the exit status. */
+/** Reports that no target version exists, or that unresponsive servers may have one. Returns the exit status. */
 export function failWithoutVersion(voice: Voice, path: VPath, found: Versions, message: string): number {
   const silence = silenceRefusal(found);
   const fail = failing(voice, path);
@@ -98,7 +108,7 @@ export function failWithoutVersion(voice: Voice, path: VPath, found: Versions, m
     : fail(silence.code, versionsSentence(path, silence));
 }
 
-/** Reports why a command has changed nothing. */
+/** Returns a function that reports an error for this path and returns the exit status. */
 export function failing(voice: Voice, path: VPath) {
   return (code: Reason, message: string, status: number = EXIT.upload): number =>
     voice.fail(code, message, status, { path });

@@ -1,4 +1,4 @@
-/** Which key has signed a version: one that the user trusts, or one that a server names. */
+/** Identifies the key that signed a version, among the user's trusted keys and the key that a server reports. */
 import {
   checksBy,
   type Origin,
@@ -19,23 +19,26 @@ import { createServerPages } from "./server-pages.ts";
 import type { Trust } from "./trust.ts";
 
 export type Signer = {
-  /** Null: no server knows it. */
+  /** The signing key, or null if it is neither trusted nor reported by a server. */
   readonly key: PublicKey | null;
-  /** Of that key, in the key files of a server. */
+  /** The key's comment in the server's key files. */
   readonly comment: string | null;
-  /** `expired`: it has signed after its `expiry-time`. */
+  /** Whether the user trusts the key. "expired" means that the key signed after its `expiry-time`. */
   readonly trust: "trusted" | "expired" | "none";
 };
 
-/** What a server has listed of a version. */
+/** The timestamp and signatures that a server lists for a version. */
 export type Signing = Pick<Origin, "timestamp" | "signatures">;
 
 export const NO_SIGNER: Signer = { key: null, comment: null, trust: "none" };
-/** Of the servers that the user has named. */
+/** Maximum number of the user's hosts to query for the signing key. */
 const ASKED_MAX = 3;
 const COMMENT_MAX = 100;
 
-/** A server may name any key: it counts when the signature is of that key. */
+/**
+ * Identifies the signer of a listed version. A server could report any key, so the key is accepted only if it verifies
+ * the signature.
+ */
 export async function signerOf(signing: ListedSigning, trust: Trust): Promise<Signer> {
   const [said = null] = parsePublicKeys("", Buffer.from(signing.key ?? "")).keys;
   const { signers, expired } = await verified(signing, trust);
@@ -50,7 +53,10 @@ export async function signerOf(signing: ListedSigning, trust: Trust): Promise<Si
   };
 }
 
-/** The same of a version that was read: servers are asked for the key only where it is no trusted one. */
+/**
+ * Identifies the signer of a version that was just read. Servers are queried for the key only if no trusted key made
+ * the signature.
+ */
 export async function signerAt(
   scope: Scope,
   image: ImageId,
@@ -65,7 +71,10 @@ export async function signerAt(
   return row === null ? known : signerOf({ ...signing, key: row.key, comment: row.comment }, trust);
 }
 
-/** The key of the present version in words, for a refusal; null where no server names it. */
+/**
+ * Describes the untrusted signer of the current version, for an error message. Returns null if the key is unknown or
+ * trusted.
+ */
 export async function presentSigner(scope: Scope, trust: Trust): Promise<string | null> {
   const row = await rowAt(scope, ({ isPresent }) => isPresent);
   const signer = row === null ? NO_SIGNER : await signerOf(row, trust);
@@ -74,7 +83,7 @@ export async function presentSigner(scope: Scope, trust: Trust): Promise<string 
     : signerSentence(row.image, signer);
 }
 
-/** Of a version without a trusted signature. */
+/** Describes who signed a version that has no trusted signature. */
 export function signerSentence(image: ImageId, { key, comment, trust }: Signer): string {
   const version = image.slice(0, 8);
   if (key === null)
@@ -84,7 +93,7 @@ export function signerSentence(image: ImageId, { key, comment, trust }: Signer):
   return `${version} was signed ${whose}: ${printFingerprint(key)}${name}`;
 }
 
-/** The first such version with a key in the history of a server. */
+/** Searches the servers' histories for the first matching version that includes a signing key. */
 async function rowAt(
   { entryPoints, port, path }: Scope,
   isWanted: (row: ListedVersion) => boolean,

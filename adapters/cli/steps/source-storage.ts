@@ -1,6 +1,8 @@
 /**
- * The storage of a client. Sources are listed and blocks are read in this thread, where no message is needed for them;
- * so are digests, one at a time. When many wait, threads are started and take the others.
+ * The client's implementation of the storage port.
+ *
+ * Directory scans and block reads run on the main thread, which avoids message passing. Hashing also runs there, one
+ * request at a time, until a backlog justifies starting worker threads.
  */
 import type { RootName, DrivenProgram } from "../../../kernel/storage/call.ts";
 import { programOf } from "../../../kernel/storage/program.ts";
@@ -12,20 +14,22 @@ import { clearShelf, makeFolder, renewShelf, shelfOf } from "./shelves.ts";
 import { beginsNowhere } from "./working-directory.ts";
 
 /**
- * Threads take 150 ms of a processor and 20 MB each: they start when digests have taken so long, and many of 8 MiB still wait.
- * With 200,000 small files, or a few GiB, a client is done before that.
+ * Worker threads start only after hashing has run for this long and several 8 MiB requests are still queued, because
+ * each thread costs 150 ms of CPU time and 20 MB. A source of 200,000 small files, or of a few GiB, finishes sooner.
  */
 const ALONE_MS = 8_000;
 const WAITING_MIN = 6;
-const AHEAD = 2; // requests a thread: the next is there when one ends
-const CONTEXT = { db: "" as RootName }; // a client has no database
+const AHEAD = 2; // Requests in flight per worker thread, so that the next one is ready when one finishes.
+const CONTEXT = { db: "" as RootName }; // A client has no database directory.
 
 type Asked = { readonly request: DiskRequest; readonly done: (result: DiskResult) => void };
 type Running = { readonly program: DrivenProgram<DiskResult>; readonly done: Asked["done"] };
 
 /**
- * @param threads  that digest, this one included; with 0 or 1 it is the only one
- * @param keeps  digests stay for the next upload of the same directory
+ * Creates the storage for reading local source directories.
+ *
+ * @param threads the number of hashing threads including the main one; 0 and 1 both mean no workers
+ * @param keeps if true, block hashes are cached for the next upload of the same directory
  */
 export async function createSourceStorage(threads: number, keeps = false): Promise<Storage> {
   const fs = await createFileSystem();
@@ -54,7 +58,7 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
     if (running.length > 0) tick();
   }
 
-  /** Later, which lets the network in. */
+  /** Schedules the next round of storage work with `setImmediate`, so that network I/O can run in between. */
   function tick(): void {
     if (!ticking) setImmediate(turn);
     ticking = true;
@@ -65,10 +69,10 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
     tick();
   }
 
-  /** Gives long requests to any free thread. */
+  /** Dispatches queued hashing requests to any free thread, and starts the workers if there is a backlog. */
   function deal(): void {
     if (helpers > 0 && !opening && long.length >= WAITING_MIN && performance.now() - began > ALONE_MS)
-      open().catch(() => {}); // if no thread can be started, this one digests everything
+      open().catch(() => {}); // If no worker starts, the main thread hashes everything.
     while (long.length > 0) {
       const threadIsFree = elsewhere !== null && longElsewhere < helpers * AHEAD;
       if (longHere && !threadIsFree) return;
@@ -99,16 +103,20 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
     opening = true;
     const { openStorageThreads } = await import("../../disk/storage-threads.ts");
     elsewhere = await openStorageThreads({
-      threads: helpers === 1 ? 1 : helpers + 1, // of several, the first takes nothing that is long
+      // A pool of several threads reserves its first thread for short requests, so add one.
+      threads: helpers === 1 ? 1 : helpers + 1,
       context: CONTEXT,
       died(error) {
-        throw error; // its requests would never be answered
+        throw error; // The dead worker's requests would never complete.
       },
     });
     deal();
   }
 
-  /** With what is on the shelf of a source, which is cleared where a file has other bytes. */
+  /**
+   * Attaches the scan cache to a request, and deletes the cache if a source file turns out not to match its cached
+   * hashes.
+   */
   function withShelf(asked: Asked): Asked {
     const { request, done } = asked;
     if (request.kind === "keep_digests") makeFolder(request.known.shelf);
@@ -130,7 +138,7 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
 
   return {
     run(request, done) {
-      // It would be read as an empty tree, and that would be published.
+      // A removed working directory would be scanned as an empty tree and then deployed, so fail instead.
       if (request.kind === "walk" && beginsNowhere(request.root)) {
         setImmediate(done, { ok: false, code: "missing", detail: "root: the working directory was removed" });
         return;

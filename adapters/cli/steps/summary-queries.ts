@@ -11,7 +11,10 @@ import { survey } from "./read.ts";
 import { createServerPages } from "./server-pages.ts";
 
 const SURVEY_DEADLINE_MS = 10_000;
-/** Short, because a name is only cosmetic, and behind a bastion these requests never succeed. */
+/**
+ * Timeout for host name lookups. It is short because names are only cosmetic, and behind a bastion these requests never
+ * succeed.
+ */
 const HOSTNAME_TIMEOUT_MS = 1_000;
 const REVERT_TIMEOUT_MS = 10_000;
 const REVERT_POLL_INTERVAL_MS = 250;
@@ -50,7 +53,7 @@ export async function lookUpHostnames(
   const fetchOwnName = async ({ machine, address, hostname }: ServerName): Promise<readonly ServerName[]> => {
     if (address === null || hostname?.includes(".") === false) return [];
     const page = await pages.get(address, "/status/");
-    // Through a tunnel or a load balancer, the address may lead to another server.
+    // Check the machine ID, because through a tunnel or a load balancer the address may lead to another server.
     if (page === null || machineIn(page) !== machine) return [];
     return [{ machine, address, hostname: textIn(page, "hostname") }];
   };

@@ -1,4 +1,4 @@
-/** A temporary folder for files on their way to a server, and the message when there can be none. */
+/** Creates and cleans up the temporary directories in which files are staged for upload. */
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,7 +6,7 @@ import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import { errnoOf } from "../../os-error.ts";
 import { quoted } from "../output/text.ts";
 
-/** Error codes of writing, not of reading; the third is that of `ulimit -f`. */
+/** Error codes that only a write can cause. EFBIG results from exceeding `ulimit -f`. */
 const OF_WRITING = ["ENOSPC", "EDQUOT", "EFBIG", "EROFS"];
 
 export function makeTemporary(prefix: string): Result<string, "local_disk"> {
@@ -17,10 +17,14 @@ export function makeTemporary(prefix: string): Result<string, "local_disk"> {
   }
 }
 
-/** Runs a function that needs such a folder, then removes the folder; also when a signal ends the process. */
+/**
+ * Runs a function and then a cleanup callback. The cleanup also runs if the process exits first, for example on a
+ * signal.
+ */
 export async function leaveAfter<T>(run: () => Promise<T>, leave: (exited: boolean) => void): Promise<T> {
   const exited = () => leave(true);
-  process.prependOnceListener("exit", exited); // while there is a terminal to tell it
+  // Run before other exit listeners, while the terminal is still open for messages.
+  process.prependOnceListener("exit", exited);
   try {
     return await run();
   } finally {
@@ -29,7 +33,9 @@ export async function leaveAfter<T>(run: () => Promise<T>, leave: (exited: boole
   }
 }
 
-/** Whether a temporary file could not be written: nothing else is written on this machine. */
+/**
+ * Returns true for a write error. It must concern a temporary file, because these commands write nothing else locally.
+ */
 export function isOfWriting(error: unknown): boolean {
   return OF_WRITING.includes(errnoOf(error));
 }

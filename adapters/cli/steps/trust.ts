@@ -1,4 +1,7 @@
-/** The keys that a command trusts: those of `--trusted-keys`, or else the user's own and those of the file `trusted_keys`. */
+/**
+ * Loads the keys whose signatures a command trusts: those in `--trusted-keys` if given, and otherwise the user's own
+ * keys plus those in the `trusted_keys` file.
+ */
 import { buffer } from "node:stream/consumers";
 import type { Signers } from "../../../kernel/client/reader.ts";
 import type { VPath } from "../../../kernel/ids.ts";
@@ -16,9 +19,12 @@ import { quoted } from "../output/text.ts";
 import type { ClusterOptions } from "../words/options.ts";
 
 export type Trust = Signers & {
-  /** With `--trusted-keys`: a version that none of them has signed is refused. */
+  /** True with `--trusted-keys`, in which case a version that none of these keys has signed is rejected. */
   readonly mustBeSigned: boolean;
-  /** Lines of `trusted_keys` or `--trusted-keys` that give no trust: told where a version lacks it. */
+  /**
+   * Problems with lines of the trusted key file. They are printed when a version turns out to have no trusted
+   * signature.
+   */
   readonly problems?: readonly string[];
 };
 
@@ -28,14 +34,18 @@ type Cluster = Pick<ClusterOptions, "clusters"> | Pick<Scope, "entryPoints">;
 export type TrustOptions = Cluster &
   Pick<ClusterOptions, "trustedKeys" | "identityFiles" | "identityVariables" | "port">;
 
-/** Of several clusters the first one gives the version. */
+/** Returns the hosts and path that trust applies to. With several clusters, the version is read from the first one. */
 export function scopeOf(options: Cluster & Pick<Scope, "port">, path: VPath): Scope {
   const entryPoints =
     "entryPoints" in options ? options.entryPoints : (options.clusters[0]?.entryPoints ?? []);
   return { entryPoints, port: options.port, path };
 }
 
-/** @param signing  the keys with which the command signs; without them those in the usual places that can be read */
+/**
+ * Loads the keys that are trusted for a path.
+ *
+ * @param signing the command's signing keys; if omitted, any readable keys in the default locations are used
+ */
 export async function trustOf(
   options: TrustOptions,
   path: VPath | null,
@@ -52,19 +62,25 @@ export async function trustOf(
   return accepted({ ...signers, mustBeSigned: false, problems: kept.problems.map(printProblem) });
 }
 
-/** For a version without a trusted signature: a wrong line may be the one that was meant to give the trust. */
+/**
+ * Returns a warning about invalid lines in the trusted key file, since one of them may have been meant to trust the
+ * signer.
+ */
 export function trustedKeysSentence({ problems: [first, ...more] = [] }: Trust): string | null {
   const rest = more.length === 0 ? "" : ` (and ${more.length} more)`;
   return first === undefined ? null : `warning: ${first}${rest}`;
 }
 
-/** Why a version is refused, with such a line. */
+/** Appends any warning about invalid trusted key lines to an error message. */
 export function withWrongLine(detail: string, trust: Trust): string {
   const wrong = trustedKeysSentence(trust);
   return wrong === null ? detail : `${detail}; ${wrong}`;
 }
 
-/** Keys whose signatures prove a time at a path, in any of the clusters: one signature is made for all of them. */
+/**
+ * Returns the keys whose signature timestamps we trust for a path. All clusters' keys are merged, because one signature
+ * covers them all.
+ */
 export async function timeSignersOf(
   options: ClusterOptions,
   path: VPath,
@@ -96,7 +112,7 @@ function nothingIsSigned(): never {
   throw new Error("a reader signs nothing");
 }
 
-/** Reading needs only the public half of a key. */
+/** Key loading options for read-only commands, which need only public keys and therefore never sign or prompt. */
 const PUBLIC_HALVES: Means = {
   inAgent: (publicKey) => ({ publicKey, sign: nothingIsSigned }),
   ask: () => null,
@@ -111,7 +127,9 @@ function ownKeys({
   return isGiven && problems.length > 0 ? refused("keys", problems.join("; ")) : accepted(keys);
 }
 
-/** A pipe gives its bytes once, and a command asks more than once. */
+/**
+ * Caches key files that are pipes, because a pipe can be read only once and a command may load its keys several times.
+ */
 const piped = new Map<string, Buffer>();
 
 async function namedKeys(file: string): Promise<Result<Trust, "keys">> {

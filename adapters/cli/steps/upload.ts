@@ -1,4 +1,4 @@
-/** The uploader of the kernel as this process. */
+/** Runs the kernel's uploader in this process, with real storage and network connections. */
 import { randomBytes } from "node:crypto";
 import { availableParallelism } from "node:os";
 import type { Report } from "../../../kernel/report.ts";
@@ -23,23 +23,26 @@ import type { ClusterOptions } from "../words/options.ts";
 import { NOT_TEXT, withoutOddNames } from "./old-servers.ts";
 import { timeSignersOf } from "./trust.ts";
 
-const LOOK_MS = 2_000; // as long as a page may take
+const LOOK_MS = 2_000; // Time limit for status queries during an upload, equal to the timeout of one HTTP request.
 
 export type Ended = {
   readonly succeeded: boolean;
-  /** A source could not be read; or not any more, when servers asked for its blocks. */
+  /** True if a source could not be read, either during the scan or later, when servers requested its blocks. */
   readonly sourceFailed: boolean;
-  /** How each upload has ended, where any was begun. */
+  /** The final state of each upload. Absent if no upload was started. */
   readonly transfers?: Readonly<UploaderState["transfers"]>;
 };
 
-/** The exit status of `sync`, `edit` and `put-file`. */
+/** Maps an upload result to the exit status of `ciruela sync`, `ciruela edit` and `ciruela put-file`. */
 export function exitOf({ succeeded, sourceFailed }: Ended): number {
   if (sourceFailed) return EXIT.destination;
   return succeeded ? EXIT.ok : EXIT.upload;
 }
 
-/** Of local directories. A source without files replaces an image only after a look at it, or with `allowEmpty`. */
+/**
+ * Uploads local directories. Unless `allowEmpty` is set, an empty source replaces an image only after a check that no
+ * files are lost unintentionally.
+ */
 export async function uploadSources(
   jobs: readonly UploadJob[],
   options: ClusterOptions & { readonly allowEmpty: boolean },
@@ -75,7 +78,7 @@ export async function upload(
   more: {
     readonly connections?: number;
     readonly stop?: AbortSignal;
-    /** Where the sources are, instead of the disk alone. */
+    /** Wraps the disk storage, for sources whose contents do not come from the local disk alone. */
     readonly storage?: (disk: Storage) => Storage;
   } = {},
 ): Promise<Ended> {
@@ -113,7 +116,8 @@ export async function upload(
       keys,
       ...(more.stop === undefined ? {} : { stop: more.stop }),
       report(what) {
-        if (what.type === "error" && what.code !== NOT_TEXT) sourceFailed = true; // the source is sound
+        // A non-UTF-8 name is a server limitation, not a failure to read the source.
+        if (what.type === "error" && what.code !== NOT_TEXT) sourceFailed = true;
         report(what.type === "scanned" ? withoutTemporary(what) : what);
       },
     },
@@ -122,7 +126,7 @@ export async function upload(
   return { succeeded: succeeded(state), sourceFailed, transfers: state.transfers };
 }
 
-/** Of commands that change an index which they have read. */
+/** Caches the new index after an upload that modified a downloaded index. */
 async function rememberChanges({ transfers }: UploaderState): Promise<void> {
   const changed = new Map(
     transfers.flatMap(({ job, source }) => (source.base === null ? [] : [[job.path, source] as const])),

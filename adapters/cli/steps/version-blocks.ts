@@ -1,6 +1,8 @@
 /**
- * Blocks that servers of 0.6.12 request from the client, though the version before has them. They read a path from the new version as
- * soon as it is uploaded, so these blocks are read before that. One server of ours in the cluster makes it needless.
+ * Downloads blocks that 0.6.12 servers will request from the client even though the previous version contains them.
+ *
+ * Those servers stop serving the previous version as soon as the new one is uploaded, so the blocks must be downloaded
+ * first. This is unnecessary if the cluster has at least one current server.
  */
 import { open } from "node:fs/promises";
 import type { VPath } from "../../../kernel/ids.ts";
@@ -14,11 +16,11 @@ const BLOCKS_AT_ONCE = 64;
 export type Before = {
   readonly path: VPath;
   readonly index: PackedIndex;
-  /** The index as text. */
+  /** The serialised form of the index. */
   readonly text: Uint8Array;
   readonly entryPoints: readonly string[];
 };
-/** Writes these blocks into a new file, one after the other. */
+/** Writes the given blocks of the previous version, in order, to a new file. */
 export type Copy = (file: string | Buffer, blocks: readonly number[]) => Promise<void>;
 
 type Options = Pick<ClusterOptions, "port" | "features" | "deadlineMs">;
@@ -31,7 +33,10 @@ export async function areAllOld(
   return answered > 0 && old.length === answered;
 }
 
-/** False when the servers do not give them. Rejects with an error of Node for the file. */
+/**
+ * Opens the previous version and lets `use` copy blocks from it. Returns false if the servers do not supply them, and
+ * rejects on a local file error.
+ */
 export async function copyFromVersion(
   { path, index, text, entryPoints }: Before,
   { port, features, deadlineMs }: Options,

@@ -1,19 +1,22 @@
 /**
- * The version that programs on a server read at a path, by two of its pages. Servers of 0.6.12 have them too.
+ * Determines which version a server currently serves at a path, from two endpoints that 0.6.12 servers also have:
  *
- *   `/list-dir/BASE`   the newest version, which may still be on its way
- *   `/downloading/`    asked second: what is there meanwhile
+ *   `/list-dir/BASE`   the newest version, which may still be downloading
+ *   `/downloading/`    requested second: the version that is served during that download
  */
 import { type ImageId, nameOf, parseImageId, type VPath } from "../../../kernel/ids.ts";
 import { isPage, type Page, textIn } from "../../../kernel/page.ts";
 
 export type There = {
   readonly image: ImageId;
-  /** Milliseconds since 1970; 0 where the server lists no signature. */
+  /** The signature time in milliseconds since the Unix epoch, or 0 if the server lists no signature. */
   readonly signed: number;
 };
 
-/** Null: there is none. Undefined: the server does not say, as one of 0.6.12 while a newer version is on its way. */
+/**
+ * Returns the served version, or null if there is none. Returns undefined if the server does not report it, as with
+ * 0.6.12 during a download.
+ */
 export function versionThere(path: VPath, listing: Page, downloading: Page): There | null | undefined {
   const arriving = memberOf(downloading, path);
   if (!isPage(arriving)) return versionIn(memberOf(listing, nameOf(path)));
@@ -21,7 +24,7 @@ export function versionThere(path: VPath, listing: Page, downloading: Page): The
   return committed === undefined ? undefined : versionIn(committed);
 }
 
-/** Whether a version comes after another one, on whichever servers the two are: by the rule of the servers. */
+/** Returns true if `version` supersedes `before` under the servers' ordering: by signature time, then by image ID. */
 export function isLater(version: There, before: There): boolean {
   if (version.image === before.image) return false;
   return version.signed === before.signed ? version.image > before.image : version.signed > before.signed;

@@ -1,4 +1,4 @@
-/** The versions of a path that the servers of a cluster have, by their pages `/history/PATH/`. */
+/** Collects the version history of a path from the `/history/PATH/` endpoint of every server in a cluster. */
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
 import { type Refused, type Result, accepted, refused } from "../../../kernel/result.ts";
 import { type ListedSigning, sourcesAmong } from "../../../kernel/client/survey.ts";
@@ -17,40 +17,45 @@ import { patientSurvey, read } from "./read.ts";
 import { type Signer, signerOf, signerSentence } from "./signer.ts";
 import { NO_TRUST, type Trust, withWrongLine } from "./trust.ts";
 
-/** A signing: when, in milliseconds since 1970, and by which key. */
+/** A signature's key and its time, in milliseconds since the Unix epoch. */
 export type Signed = Signer & { readonly timestamp: number };
 
-/** With its last signing. */
+/** A version in a path's history, with its most recent signature. */
 export type ShownVersion = Signed & {
   readonly image: ImageId;
   readonly isPresent: boolean;
-  /** By a failed canary release, or by a user: it is not the version before another one. */
+  /** True if a failed canary or a user cancelled this version. It then does not count as any version's predecessor. */
   readonly isTakenBack: boolean;
-  /** The command `after` has failed for it on each server that has it. */
+  /** True if the `after` hook failed for this version on every server that has it. */
   readonly afterFailed: boolean;
-  /** How it came, if it was signed again since. */
+  /** The original signature, if the version has been re-signed since. */
   readonly first: Signed | null;
-  /** Servers that have it. */
+  /** The addresses of the servers that have this version. */
   readonly holders: readonly Address[];
-  /** Where to read its index: the holders that respond directly, or else their relays. */
+  /**
+   * Addresses from which to read the version's index: directly reachable servers that have it, or else their relays.
+   */
   readonly sources: readonly Address[];
-  /** On how many servers programs read it. */
+  /** The number of servers on which this version is live. */
   readonly shownBy: number;
 };
 
 export type Versions = Omit<Releases, "versions"> & {
-  /** The newest first. */
+  /** The versions of the path, newest first. */
   readonly versions: readonly ShownVersion[];
-  /** Servers that have answered, and those that have not. */
+  /** The number of servers that responded and are, or may be, configured for the path. */
   readonly servers: number;
-  /** Those that say which versions they keep: servers of 0.6.12 do not. */
+  /** The number of servers that report their retained versions, which 0.6.12 servers do not. */
   readonly telling: number;
   readonly silent: readonly Seen[];
 };
 
 type Code = "unreachable" | "may_not_read" | "no_history" | "servers_silent" | "not_signed";
 
-/** Asks all servers of the cluster. Versions of other keys stay among the result: which one is present does not depend on trust. */
+/**
+ * Fetches a path's history from all servers. Versions with untrusted signers are included, because trust does not
+ * affect which one is current.
+ */
 export async function versionsAt(
   path: VPath,
   options: Pick<ReadOptions, "port" | "entryPoints" | "deadlineMs">,
@@ -93,18 +98,21 @@ export async function versionsAt(
   return accepted({ ...found, versions, servers: counted.length, telling, silent });
 }
 
-/** The error to report instead of "there is no such version" while too many servers are silent; null if enough have responded. */
+/**
+ * Returns the error to report instead of "no such version" if too many servers are unreachable to be sure, or else
+ * null.
+ */
 export function silenceRefusal({
   telling,
   silent,
 }: Pick<Versions, "telling" | "silent">): Refused<"servers_silent"> | null {
-  // Trying again does not help where a server refuses the user's keys.
+  // Exclude servers that rejected the user's keys, because retrying will not help with them.
   const waitingFor = silent.filter(({ denial }) => !isOfUser(denial));
   if (!isHistoryIncomplete(telling, waitingFor.length)) return null;
   return refused("servers_silent", `no response from ${namesOf(waitingFor)}`);
 }
 
-/** Those that `--trusted-keys` lets pass; all without it. */
+/** Returns the versions that `--trusted-keys` allows, or all versions if that option is absent. */
 export function acceptedIn(
   versions: readonly ShownVersion[],
   { mustBeSigned }: Trust,
@@ -112,12 +120,12 @@ export function acceptedIn(
   return versions.filter(({ trust }) => !mustBeSigned || trust === "trusted");
 }
 
-/** Why a version is not among those. */
+/** Explains why `--trusted-keys` excludes a version. */
 export function lackOf(version: ShownVersion, trust: Trust): string {
   return withWrongLine(signerSentence(version.image, version), trust);
 }
 
-/** @param text  an image id, or its first digits */
+/** Finds the one version whose image ID starts with `text`. */
 export function chosenIn(
   all: Versions,
   text: string,
@@ -134,7 +142,7 @@ async function signedBy(signing: ListedSigning, trust: Trust): Promise<Signed> {
   return { timestamp: signing.timestamp, ...(await signerOf(signing, trust)) };
 }
 
-/** `2026-12-21T18:00:00.000Z by deploy@build` */
+/** Formats a signature's time and key, such as `2026-12-21T18:00:00.000Z by deploy@build`. */
 export function signingSentence({ timestamp, key, comment }: Signed): string {
   const by = key === null ? "an unknown key" : (comment ?? printPublicKey(key));
   return `${new Date(timestamp).toISOString()} by ${by}`;
@@ -144,7 +152,10 @@ export function signedSentence(version: Signed): string {
   return `signed ${signingSentence(version)}`;
 }
 
-/** A relay that is a load balancer may lead to a holder on a later connection. */
+/**
+ * Maximum number of reads through a relay. If the relay is a load balancer, a later connection may reach a server that
+ * has the version.
+ */
 const RELAY_READS_MAX = 4;
 
 export async function readVersion(
@@ -159,7 +170,8 @@ export async function readVersion(
   const from = { port, features, deadlineMs, entryPoints: sources, asksOthers: false, version: image };
   const isDirect = sources.some((address) => holders.includes(address));
   for (let reads = 1; ; reads++) {
-    const reading = await read(path, { kind: "index" }, from, NO_TRUST); // its signature was checked with the list
+    // The signature was verified when the history was fetched.
+    const reading = await read(path, { kind: "index" }, from, NO_TRUST);
     if (reading.ok || isDirect || (reading.code !== "gone" && reading.code !== "nothing_there"))
       return reading;
     if (reads < RELAY_READS_MAX) continue;
@@ -168,7 +180,7 @@ export async function readVersion(
   }
 }
 
-/** Of `history` and `diff`. */
+/** Exit status descriptions for `ciruela history` and `ciruela diff`. */
 export const VERSION_STATUSES = {
   ...STATUSES,
   [SYSEXIT.ok]: "the versions were read",
@@ -199,7 +211,7 @@ export function versionsSentence(path: string, { code, detail }: Refusal): strin
   return `${printable(path)}: ${code}: ${sentenceOf(words)}${more}`;
 }
 
-/** Returns the exit status. */
+/** Reports a failure to look up a version, and returns the exit status. */
 export function failedVersions(voice: Voice, path: string, refusal: Refusal): number {
   return voice.fail(refusal.code, versionsSentence(path, refusal), EXIT_OF[refusal.code]);
 }

@@ -1,6 +1,8 @@
 /**
- * How a conditional replace of one cluster ends, by what its servers have. They are watched while the upload runs: a server reports a
- * version only when its command `after` has ended, and by then another change may have been made on top of it.
+ * Determines the outcome of a conditional replace by polling which version the servers have.
+ *
+ * Polling starts while the upload is still running, because a server sends its receipt only after its `after` hook has
+ * finished. By then, another change may already have been deployed on top of ours.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ImageId, VPath } from "../../../kernel/ids.ts";
@@ -21,17 +23,20 @@ import { fromOf, read, survey } from "./read.ts";
 import type { Trust } from "./trust.ts";
 import type { Ended } from "./upload.ts";
 
-const WATCH_MS = 1_000; // between two looks
+const WATCH_MS = 1_000; // Interval between surveys of the cluster.
 const LOOK_MS = 60_000;
-const SETTLE_MS = 30_000; // after the upload has ended, for servers to agree
+const SETTLE_MS = 30_000; // How long to wait for the servers to converge after the upload ends.
 
 type Command = ClusterOptions & { readonly path: VPath };
 
 export type Race = {
-  /** Has to hear each report of the upload. */
+  /** The state of the race between competing replaces. The caller must feed it every report of the upload. */
   readonly contest: Contest;
   readonly decided: Promise<Settled>;
-  /** The upload has ended. The client waits for the servers only if another change has met ours. */
+  /**
+   * Call this when the upload has ended. It waits for the servers to converge only if another change conflicted with
+   * ours.
+   */
   after(ended: Ended): Promise<Settled>;
   stop(): void;
 };
@@ -68,12 +73,15 @@ export function watchRace({ path, port, clusters, deadlineMs, confirm }: Command
   };
 }
 
-/** Leaves no listener at the signal: a slow upload pauses often. */
+/**
+ * Sleeps until the time has passed or the signal aborts. It removes its abort listener, since a slow upload sleeps many
+ * times.
+ */
 export async function pause(ms: number, done: AbortSignal): Promise<void> {
   await sleep(ms, undefined, { signal: done }).catch(() => {});
 }
 
-/** A change of the tree `before`: the files of `folder` over `base`. */
+/** A change to the tree `before`. The new tree is `base`, overlaid with the files in the staging directory. */
 export type Change = {
   readonly before: IndexBody;
   readonly base: IndexBody;
@@ -81,7 +89,10 @@ export type Change = {
   readonly trust: Trust;
 };
 
-/** The winner may be made of ours though no look has seen ours on all servers: its files tell. */
+/**
+ * Checks whether the winning version already contains our change, which can happen even if no poll saw our version on
+ * all servers.
+ */
 export async function withOurs(
   command: Command,
   seen: Settled,

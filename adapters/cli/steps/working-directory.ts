@@ -1,8 +1,11 @@
-/** The directory that this program was started in may be removed by now: `.` is there, empty, and nothing can be in it. */
+/**
+ * Detects a working directory that has been removed. In that case `.` can still be opened, but it is empty and nothing
+ * can be created in it.
+ */
 import { isAbsolute } from "node:path";
 import { errnoOf } from "../../os-error.ts";
 
-/** Whether a path begins in a directory that was removed. */
+/** Returns true if the path is relative and the working directory has been removed. */
 export function beginsNowhere(path: string): boolean {
   if (isAbsolute(path)) return false;
   try {

@@ -1,4 +1,4 @@
-/** Paths that options name, and how the checks of a command line are joined. */
+/** Parses the paths given with `--dir` and `--file`, and combines the results of several argument checks. */
 import type { VPath } from "../../../kernel/ids.ts";
 import { type Refused, type Result, accepted, refused } from "../../../kernel/result.ts";
 import { type ByteString, byteStringOfText } from "../../../kernel/text.ts";
@@ -6,14 +6,14 @@ import { quoted } from "../output/text.ts";
 import { entryPointsOf } from "./entry-points.ts";
 import { parseDirectory } from "./upload-argument.ts";
 
-const FILE_PATH_BYTES_MAX = 3_072; // of the index format
+const FILE_PATH_BYTES_MAX = 3_072; // Maximum path length that the index format allows.
 
 type Check = Result<unknown, string>;
 type Checked<Checks> = {
   readonly [Name in keyof Checks]: Extract<Checks[Name], { ok: true; value: unknown }>["value"];
 };
 
-/** The values of all checks, or the refusal of the first one that fails. */
+/** Combines several results into one: an object with all their values, or the first error. */
 export function allOf<Checks extends Readonly<Record<string, Check>>>(
   checks: Checks,
 ): Result<Checked<Checks>, Extract<Checks[keyof Checks], Refused<string>>["code"]> {
@@ -25,7 +25,7 @@ export function allOf<Checks extends Readonly<Record<string, Check>>>(
   return accepted(values as Checked<Checks>);
 }
 
-/** `parse` of a command that reads the image of `--dir`. */
+/** Parses the hosts and `--dir` path of a command that reads an image. */
 export function parseReading({ dir }: { readonly dir: string }, hosts: readonly string[]) {
   return allOf({ entryPoints: entryPointsOf(hosts), path: dirOf(dir) });
 }
@@ -48,7 +48,9 @@ export function fileOf(
   return refused("destination", `--file ${quoted(text)} ${wrong}; for example: --file /data.json`);
 }
 
-/** An absolute path of names, which may be no text; null for anything else. */
+/**
+ * Returns the path if it is absolute and has only valid components, which need not be UTF-8. Otherwise returns null.
+ */
 export function parseFileBytes(path: ByteString): ByteString | null {
   const parts = path.split("/").slice(1);
   const names = parts.every((part) => part !== "" && part !== "." && part !== ".." && !part.includes("\0"));

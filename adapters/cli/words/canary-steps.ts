@@ -1,11 +1,11 @@
-/** `--canary 1,10%,all`: which servers try a version first. */
+/** Parses the value of `--canary`, such as `1,10%,all`, which selects the servers that get a new version first. */
 import { InvalidArgumentError } from "commander";
 
 export type CanaryStep =
-  /** So many servers, with those of the steps before. */
+  /** A cumulative number of servers, which includes the servers of earlier steps. */
   | { readonly kind: "count"; readonly servers: number }
   | { readonly kind: "share"; readonly percent: number }
-  /** The server with this name or address. */
+  /** A single server, identified by host name or address. */
   | { readonly kind: "name"; readonly name: string };
 
 const STEPS_MAX = 16;

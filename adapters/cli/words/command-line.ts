@@ -1,4 +1,4 @@
-/** The command line: words in, one decided command out. Nothing is read, opened or connected here. */
+/** Parses the command line into a validated command, without performing any I/O. */
 import { Argument, Command, CommanderError } from "commander";
 import { type Features, featuresWithout } from "../../../kernel/features/feature.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
@@ -12,13 +12,16 @@ import { addOptions, GLOBAL_OPTIONS, type Globals, valuesOf } from "./options.ts
 
 type Write = (text: string) => void;
 
-/** `kind`: the name of the command. Its other members are those that its `run` gets. */
+/** A parsed command. `kind` is the command name, and the other fields are the values passed to the command. */
 export type Typed = Globals & {
   readonly kind: string;
   readonly json?: boolean;
   readonly progressMs?: number | null;
 };
-/** `text` is for stdout. `hint`: without a command 0.6.12 shows a hint on stderr. Both end with 0. */
+/**
+ * A parsed command, or text to print before exiting with status 0. Help goes to stdout, and the "no command" hint to
+ * stderr, as in 0.6.12.
+ */
 export type CommandLine = Typed | { readonly kind: "text" | "hint"; readonly text: string };
 
 export async function parseCommandLine(
@@ -26,7 +29,8 @@ export async function parseCommandLine(
   version: string,
 ): Promise<Result<CommandLine, Trouble>> {
   const words = expandHelpCommand(given);
-  // All that follows the first `--` are entry points and further separators, which commander would lose, or a command to run.
+  // Hide everything from the first `--` from commander, which would drop the separators. The rest is hosts or a command
+  // to run.
   const end = words.includes("--") ? words.indexOf("--") : words.length;
   const hint = `Ciruela ${version}: no command given; run \`ciruela --help\` to list the commands\n`;
   let found: Result<CommandLine, Trouble> = accepted({ kind: "hint", text: hint });
@@ -49,7 +53,9 @@ export async function parseCommandLine(
   return found;
 }
 
-/** `ciruela help [COMMAND]` means `ciruela [COMMAND] --help`. An unknown COMMAND is left for the parser to report. */
+/**
+ * Rewrites `ciruela help [COMMAND]` as `ciruela [COMMAND] --help`. An unknown COMMAND is left for the parser to report.
+ */
 function expandHelpCommand(words: readonly string[]): readonly string[] {
   const [first, topic = "help"] = words;
   if (first !== "help") return words;
@@ -57,7 +63,7 @@ function expandHelpCommand(words: readonly string[]): readonly string[] {
   return Object.hasOwn(COMMANDS, topic) ? [topic, "--help"] : [topic];
 }
 
-/** Loads all commands, for completions and manual pages. Returns a function that makes the whole program. */
+/** Loads every command, for completions and manual pages. Returns a function that builds the full commander program. */
 export async function loadClient(): Promise<(version: string, write: Write) => Command> {
   const commands = await Promise.all(Object.keys(COMMANDS).map(loadCommand));
   return (version, write) => {
@@ -67,7 +73,10 @@ export async function loadClient(): Promise<(version: string, write: Write) => C
   };
 }
 
-/** Of its commands it knows only the rows of the list. */
+/**
+ * Builds the top-level commander program. Subcommands get only their name and description, so no command module is
+ * loaded.
+ */
 function describeProgram(version: string, write: Write): Command {
   const program = new Command("ciruela")
     .description("Deploy a signed directory to every server of a cluster.")
@@ -109,14 +118,14 @@ function see(name?: string): string {
   return `see \`ciruela ${name === undefined ? "" : `${name} `}--help\``;
 }
 
-/** The message of commander on one line, with advice. */
+/** Formats a commander error as a single line, with a suggestion. */
 async function mistakeOf(error: CommanderError, program: Command, words: readonly string[]): Promise<string> {
   const [first = "", ...more] = error.message.replace(/^error: /, "").split("\n");
   const advice = more.join(" ").replace(/^\(Did you mean (.*)\?\)$/, "did you mean $1?");
   const sentence = first.replace(/'([^']*)'/g, (_, word: string) => quoted(word));
   const name = commandIn(words);
   const { options } = name === undefined ? program : describeCommand(new Command(), await loadCommand(name));
-  // Options that begin so come first: by its letters the nearest to `--rep` is `--help`.
+  // Prefer options that start with the typed text, because by edit distance the closest match for `--rep` is `--help`.
   const begun = /^unknown option '(--[^'=]+)/.exec(first)?.[1];
   const meant = options.filter(
     ({ long, hidden }) => begun !== undefined && long?.startsWith(begun) && !hidden,

@@ -1,17 +1,20 @@
-/** Entry points: a name, an IPv4 address, `[IPv6]`, each with or without a port; and how they form clusters. */
+/**
+ * Parses host arguments (entry points) and groups them into clusters. A host is a name, an IPv4 address or `[IPv6]`,
+ * with an optional port.
+ */
 import { isIPv4 } from "node:net";
 import { isIPv6 } from "../../net/address.ts";
 import { type Result, accepted, refused } from "../../../kernel/result.ts";
 import type { ClusterJob } from "../../../kernel/client/uploader.ts";
 import { quoted } from "../output/text.ts";
 
-const NAME_MAX = 253; // of DNS
+const NAME_MAX = 253; // Maximum length of a DNS name.
 const NAME = /^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9_])?\.?$/;
 const WHOLE = /^(?:\[([^\]]*)\]|([^:[\]]*))(?::([0-9]*))?$/;
 export const URL_SCHEME = /^[a-z]+:\/\//i;
 const EXAMPLES = "expected HOST or HOST:PORT, such as web1, 10.0.0.1:24783 or [fd00::1]:24783";
 
-/** Null when it can be resolved; else what is wrong with it. */
+/** Returns a description of the syntax error in a host argument, or null if it is valid. */
 function wrongIn(text: string): string | null {
   if (isIPv6(text) && !text.includes("%")) return null;
   const match = WHOLE.exec(text);
@@ -25,7 +28,7 @@ function wrongIn(text: string): string | null {
   return null;
 }
 
-/** What the user probably meant by an argument that is not a host, or the expected form. */
+/** Returns a hint for an invalid host argument: the user's likely intent, or else the expected syntax. */
 function adviceOn(text: string): string {
   if (URL_SCHEME.test(text)) return `remove the URL scheme: ${EXAMPLES}`;
   if (text.includes(":/"))
@@ -39,8 +42,8 @@ function isName(name: string): boolean {
 }
 
 /**
- * Each entry point a cluster, or with `multiple` all of them one, up to the next `--`. A cluster that is named twice
- * is one cluster.
+ * Groups hosts into clusters. By default each host is its own cluster. With `multiple`, all hosts up to the next `--`
+ * form one cluster. Duplicate clusters are merged.
  */
 export function parseClusters(
   words: readonly string[],
@@ -61,7 +64,7 @@ export function parseClusters(
   return accepted([...clusters.values()]);
 }
 
-/** The same for a command that needs a server. */
+/** Groups hosts into clusters, and fails if no host was given. */
 export function clustersOf(
   words: readonly string[],
   multiple: boolean,
@@ -72,7 +75,7 @@ export function clustersOf(
     : clusters;
 }
 
-/** All hosts belong to one cluster, also with `--` between them. */
+/** Parses all hosts as one cluster, ignoring any `--` between them. */
 export function oneClusterOf(words: readonly string[]): ReturnType<typeof clustersOf> {
   const hosts = words.filter((word) => word !== "--");
   return clustersOf(hosts, true);
@@ -92,14 +95,14 @@ function groupsOf(words: readonly string[]): readonly (readonly string[])[] {
   return groups.filter((group) => group.length > 0);
 }
 
-/** Words of a command line that mean these clusters. */
+/** Converts clusters back into the command-line arguments that specify them. */
 export function hostWords(clusters: readonly ClusterJob[]): readonly string[] {
   const single = clusters.every(({ entryPoints }) => entryPoints.length === 1);
   const words = clusters.flatMap(({ entryPoints }) => (single ? entryPoints : ["--", ...entryPoints]));
   return single ? words : ["-m", ...words];
 }
 
-/** How 0.6.12 calls a cluster in its lines. */
+/** Returns a cluster's label as 0.6.12 prints it: the host itself, or "(N hosts)". */
 export function labelOf(clusterName: string): string {
   const hosts = clusterName.split(" ").length;
   return hosts === 1 ? clusterName : `(${hosts} hosts)`;

@@ -5,10 +5,10 @@ import { EXIT, type Statuses, statusRows } from "../exit.ts";
 const COLUMNS = 80;
 
 export type Help = {
-  /** Long flags of the options to list first, under a heading of their own. */
+  /** Long flags of the options to list first, under the heading "Common options". */
   readonly common?: readonly string[];
   readonly examples: readonly string[];
-  /** Paragraphs. */
+  /** Paragraphs of text to print after the options. */
   readonly remarks?: readonly string[];
   readonly statuses: Statuses;
 };
@@ -26,7 +26,7 @@ export const PROGRAM_HELP: Help = {
   },
 };
 
-/** Adds `help` to the output of `--help` for this command. */
+/** Adds examples, remarks and exit statuses to a command's `--help` output. */
 export function addHelp(command: Command, help: Help): Command {
   const heading = help.examples.length === 1 ? "Example:" : "Examples:";
   const examples = [heading, ...help.examples.map((each) => `  ${each}`)].join("\n");

@@ -1,43 +1,43 @@
 /**
- * What a program's `--help` shows, as data: one table from which completions and manual pages are made, so that they
- * cannot say anything else.
+ * Extracts a program's `--help` as structured data. Shell completions and manual pages are generated from this model,
+ * so they cannot disagree with `--help`.
  */
 import type { Argument, Command, Option } from "commander";
 import { FEATURES } from "../../../kernel/features/feature.ts";
 
-/** The value behind an option or a command, as far as a shell can offer something for it. */
+/** The kind of value that an option or argument takes, which determines what a shell can offer as a completion. */
 export type Value =
   | { readonly kind: "file" | "directory" | "host" | "variable" | "free" }
   | { readonly kind: "choices"; readonly choices: readonly string[] };
 
 export type OptionRow = {
-  /** `-i`. */
+  /** The short flag, such as `-i`. */
   readonly short: string | null;
-  /** `--identity`. */
+  /** The long flag, such as `--identity`. */
   readonly long: string;
-  /** `FILE`; null for an option without a value. */
+  /** The placeholder for the option's value, such as `FILE`. Null if the option takes no value. */
   readonly form: string | null;
   readonly value: Value | null;
   readonly about: string;
-  /** As `--help` shows it. */
+  /** The default value, as `--help` displays it. */
   readonly defaultText: string | null;
 };
 
 export type Table = {
-  /** Without that of the program. */
+  /** The command's name, without the program name. */
   readonly name: string;
   readonly about: string;
-  /** The text behind the name in a line of usage. */
+  /** The text that follows the command name in the usage line. */
   readonly usage: string;
-  /** Words that are no options; null where none are allowed. */
+  /** The command's positional argument, or null if it accepts none. */
   readonly words: { readonly value: Value; readonly about: string } | null;
   readonly options: readonly OptionRow[];
   readonly commands: readonly Table[];
-  /** The paragraphs of `--help` other than usage and options: examples, remarks, statuses. */
+  /** The sections of `--help` other than usage and options: examples, remarks and exit statuses. */
   readonly after: string;
 };
 
-/** By the form of an option's value; all other values are free. */
+/** Maps value placeholders to completion kinds. Any other placeholder gets no completions. */
 const VALUES: readonly (readonly [form: RegExp, value: Value])[] = [
   [/^(FILE|LOCAL:PATH|FINGERPRINT\|FILE)$/, { kind: "file" }],
   [/^(DIR|SRC:DEST.*)$/i, { kind: "directory" }],
@@ -47,7 +47,11 @@ const VALUES: readonly (readonly [form: RegExp, value: Value])[] = [
   [/^FEATURE$/, { kind: "choices", choices: FEATURES }],
 ];
 
-/** @param describe  makes the program; what it shows goes to `write` */
+/**
+ * Builds the help model of a program.
+ *
+ * @param describe builds the commander program, which must send its output to `write`
+ */
 export function tableOf(describe: (write: (text: string) => void) => Command): Table {
   let shown = "";
   const program = describe((text) => {

@@ -1,11 +1,14 @@
-/** Options as a table: the parser, the line of `--help` and the type of a value follow from one row. And the rows that commands share. */
+/**
+ * Declarative command-line options. One spec defines an option's parser, its `--help` line and the type of its value.
+ * This file also defines the options that commands share.
+ */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { assert } from "../../../kernel/assert.ts";
 import type { ClusterJob, Confirm } from "../../../kernel/client/uploader.ts";
 import type { Features } from "../../../kernel/features/feature.ts";
 import { parseDuration } from "../../config/duration.ts";
 
-/** One value, with the options that set it. `absent`: the value when no option is given and none has a default. */
+/** Declares one value and the flags that set it. `absent` is the value if no flag is given and there is no default. */
 export type Row<Value> = { readonly options: readonly Option[]; readonly absent?: Value };
 export type Options = Readonly<Record<string, Row<unknown>>>;
 export type Values<Own extends Options> = {
@@ -13,7 +16,7 @@ export type Values<Own extends Options> = {
 };
 type Parser<Value> = (text: string) => Value;
 
-/** @param common  long flags of the options that `--help` lists first, in this order */
+/** Registers options on a commander command. `common` holds the long flags that `--help` lists first, in that order. */
 export function addOptions(command: Command, rows: Options, common: readonly string[] = []): Command {
   const all = Object.entries(rows).flatMap(([name, { options }]) =>
     options.map(
@@ -35,7 +38,7 @@ export function valuesOf<Own extends Options>(command: Command, rows: Own): Valu
   return Object.fromEntries(values) as Values<Own>;
 }
 
-/** With `--no-` in front the value is true unless the option is given. */
+/** Declares a boolean option. For a flag that starts with `--no-`, the value is true unless the flag is given. */
 export function flag(flags: string, about: string): Row<boolean> {
   return { options: [new Option(flags, about)], absent: false };
 }
@@ -52,7 +55,7 @@ export function required(flags: string, about: string): Row<string> {
   return { options: [new Option(flags, about).makeOptionMandatory()] };
 }
 
-/** @param usual  the default, as a user would write it */
+/** Declares an option with a default value, which is written as a user would type it. */
 export function usually<Value>(
   usual: string,
   flags: string,
@@ -68,7 +71,7 @@ export function repeated(flags: string, about: string, without?: string): Row<re
   return { options: [without === undefined ? option : option.default([], without)], absent: [] };
 }
 
-/** An option that scripts of 0.6.12 may have, and that `--help` does not show. */
+/** Declares an option that `--help` does not list, kept for scripts written for 0.6.12. */
 export function hidden(flags: string, about: string): Option {
   return new Option(flags, about).hideHelp();
 }
@@ -87,13 +90,16 @@ export function duration(text: string): number {
   throw new InvalidArgumentError(parsed.detail);
 }
 
-/** An image id or its beginning. Four digits tell the versions of a path apart, and are no slip of a finger. */
+/**
+ * Parses an image ID or a prefix of one. Four digits are enough to distinguish a path's versions, and unlikely to match
+ * by accident.
+ */
 export function version(text: string): string {
   if (/^[0-9a-f]{4,64}$/i.test(text)) return text.toLowerCase();
   throw new InvalidArgumentError("Expected an image ID, or a prefix of at least 4 hexadecimal digits.");
 }
 
-/** How many servers must confirm to the client that they have the image. */
+/** Parses `--confirm`: the number of servers that must confirm that they have the image, or "all". */
 function confirmation(text: string): Confirm {
   if (text === "all") return text;
   const value = /^[0-9]{1,9}$/.test(text) ? Number(text) : 0;
@@ -101,7 +107,7 @@ function confirmation(text: string): Confirm {
   throw new InvalidArgumentError(`Expected "all" or a whole number from 1 to ${HOSTS_MAX}.`);
 }
 
-/** Thousandths, because decisions are made with integers. */
+/** Parses a fraction from 0 to 1 into thousandths, so that thresholds can be compared with integer arithmetic. */
 function fraction(text: string): number {
   const value = /^[0-9]*\.?[0-9]+$/.test(text) ? Number(text) : Number.NaN;
   if (value >= 0 && value <= 1) return Math.round(value * 1_000);
@@ -111,8 +117,8 @@ function fraction(text: string): number {
 export const PORT = 24_783;
 const THREADS_MAX = 64;
 const HOSTS_MAX = 1_000_000;
-const REDO_MAX = 100; // each reads the directory and uploads once more
-/** Where keys are searched without -i and -k, as in `keys/private.ts`. */
+const REDO_MAX = 100; // Upper limit for `--redo`. Each attempt downloads the index and uploads again.
+/** Help text that lists where keys are searched without `-i` and `-k`. It must match `keys/private.ts`. */
 const USUAL_KEYS =
   "$CIRUELA_KEY, ~/.ssh/id_ed25519, ~/.ssh/id_ciruela, ~/.ciruela/id_ed25519; if none exists, the keys in ssh-agent";
 
@@ -125,12 +131,13 @@ export const GLOBAL_OPTIONS = {
     integer(0, THREADS_MAX),
   ),
 };
-/** `features`: those that are not disabled. */
+/** The values of the global options, plus the protocol features that have not been disabled. */
 export type Globals = Values<typeof GLOBAL_OPTIONS> & { readonly features: Features };
 
 /**
- * Options of every command that speaks to servers.
- * @param keyUse  what a key of `-i` and `-k` is for
+ * Returns the options of every command that contacts servers.
+ *
+ * @param keyUse the start of the help text for `-i` and `-k`, which says what the key is used for
  */
 export function accessOptions(keyUse: string) {
   return {
@@ -166,7 +173,10 @@ function deadline(usual: string): Row<number> {
 
 export const DIR = required("-d, --dir <PATH>", "path on the servers, such as /site/current");
 
-/** A command that reads signs nothing: it shows whether one of the user's keys has signed the image. */
+/**
+ * Returns the options of read-only commands. These sign nothing, but use the user's keys to recognise the user's own
+ * signatures.
+ */
 export function readOptions(usualDeadline: string) {
   return {
     ...accessOptions("authenticate to closed clusters and recognise your own signatures with"),
@@ -174,11 +184,11 @@ export function readOptions(usualDeadline: string) {
     deadlineMs: deadline(usualDeadline),
   };
 }
-/** All hosts belong to one cluster. */
+/** The parsed options of a read-only command, whose hosts all belong to one cluster. */
 export type ReadOptions = Globals &
   Values<ReturnType<typeof readOptions>> & { readonly entryPoints: readonly string[] };
 
-/** When enough servers have the image. */
+/** Options that determine when enough servers have the image for an upload to succeed. */
 export const ENOUGH_OPTIONS = {
   earlyMs: usually(
     "30s",
@@ -227,14 +237,14 @@ export const ONE_CLUSTER_OPTIONS = {
   dir: DIR,
 };
 
-/** Of every command that uploads. */
+/** The parsed options common to all commands that upload. */
 export type ClusterOptions = Globals &
   AccessOptions &
   Values<typeof ENOUGH_OPTIONS> & {
     readonly clusters: readonly ClusterJob[];
-    /** A file with the only keys whose versions the command builds on. */
+    /** The `--trusted-keys` file. If set, the command builds only on versions signed by a key in that file. */
     readonly trustedKeys: string | null;
-    /** Digests of the source are kept for the next upload of it, and those of the last one are taken. */
+    /** If true, reuse the block hashes cached by the previous upload of the source, and cache the new ones. */
     readonly cache?: boolean;
   };
 
@@ -242,25 +252,27 @@ export const ALLOW_EMPTY = flag(
   "--allow-empty",
   "allow a source with no files to replace a version that has files; without this option, the client prompts on a terminal and otherwise fails",
 );
-/** For sources that are changed through memory maps: the times of such a file stay the same. */
+/**
+ * `--no-cache` is needed for sources written through memory maps, because such writes may not update file timestamps.
+ */
 export const CACHE = flag(
   "--no-cache",
   "read every file, even if its size and timestamps have not changed since the last upload",
 );
-/** For changes that another one overtakes. */
+/** The `--redo` option, which reapplies a change that lost the race against a concurrent deployment. */
 export const REDO = usually(
   "0",
   "--redo <N>",
   "if another change is deployed first, reapply yours on top of it, up to N times",
   integer(0, REDO_MAX),
 );
-/** For changes that were made of what an earlier command has read. */
+/** The `--old-image` option, for changes that were prepared from a version that an earlier command downloaded. */
 export const OLD_IMAGE = optional(
   "--old-image <VERSION>",
   "fail if the server reports a current version other than this image ID or ID prefix",
   version,
 );
-/** A remark for every command whose upload is conditional on the current version. */
+/** A `--help` paragraph for every command whose upload is conditional on the current version. */
 export const CONDITIONAL_REMARK =
   "A server rejects the change if its current version is not the one that the change is based on. Each server checks only its own copy, so this is not a lock: a change made through a server that is behind or cut off can overwrite one that already succeeded. See docs/guarantees.md.";
 export const TRUSTED_BASE = trustedKeys(

@@ -1,6 +1,8 @@
 /**
- * Words of the command line as they were written. Node puts U+FFFD where a word is no UTF-8, which makes another name of
- * it; what the kernel of the system keeps tells such a word from one that has this character.
+ * Detects command-line arguments that are not valid UTF-8.
+ *
+ * Node replaces invalid bytes with U+FFFD, which would silently change a file name. Reading `/proc/self/cmdline`
+ * distinguishes such an argument from one that really contains U+FFFD.
  */
 import { readFileSync } from "node:fs";
 import { escapeBytes } from "../../../kernel/index/escape.ts";
@@ -8,7 +10,7 @@ import { type ByteString, textOfByteString } from "../../../kernel/text.ts";
 
 const REPLACED = "\ufffd";
 
-/** What is wrong with the first word that is no UTF-8, and what to do; null when there is none. */
+/** Returns an error message for the first argument that is not valid UTF-8, or null if all are valid. */
 export function unreadableWord(words: readonly string[]): string | null {
   if (!words.some((word) => word.includes(REPLACED))) return null;
   const word = writtenWords(words.length).find((each) => textOfByteString(each) === null);
@@ -18,7 +20,7 @@ export function unreadableWord(words: readonly string[]): string | null {
   return `"${escapeBytes(word)}" is not valid UTF-8 and cannot be passed on the command line: ${advice}`;
 }
 
-/** The last words of this process; none where the system does not tell. */
+/** Returns the raw bytes of this process's last `count` arguments, or an empty list if `/proc` is unavailable. */
 function writtenWords(count: number): readonly ByteString[] {
   try {
     const written = readFileSync("/proc/self/cmdline", "latin1").split("\0").slice(0, -1);

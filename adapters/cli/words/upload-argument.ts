@@ -1,6 +1,8 @@
 /**
- * `SRC:DEST[:OLD_ID]`. The source may contain colons: the destination begins at the last `:/`. A destination that a
- * server of 0.6.12 would choke on (no level, `..`, a final slash) is refused here, with the argument and a right one.
+ * Parses upload arguments of the form `SRC:DEST[:OLD_ID]`.
+ *
+ * The source may contain colons, so the destination starts at the last `:/`. Destinations that a 0.6.12 server cannot
+ * handle (too few components, `..`, a trailing slash) are rejected here, with an example of a valid argument.
  */
 import { type ImageId, type VPath, levelOf, parseImageId, parseVPath } from "../../../kernel/ids.ts";
 import { checkImageName } from "../../../kernel/catalog/image-name.ts";
@@ -50,7 +52,7 @@ export function parseUploadArgument(mode: UploadMode, text: string): Result<Uplo
   });
 }
 
-/** Explains a source or destination that was given to `sync` in place of a host. Null if there is none. */
+/** Returns an error message if a path was passed to `ciruela sync` where a host is expected, or else null. */
 export function misplacedUpload(words: readonly string[]): string | null {
   const word = words.find((each) => each.includes("/") && !URL_SCHEME.test(each));
   if (word === undefined) return null;
@@ -63,14 +65,16 @@ function imageOf(hex: string): ImageId | null {
   return parseImageId(hex.toLowerCase());
 }
 
-/** A short source as it was given, so that the advice can be copied. */
+/**
+ * Returns the source path if it is short and safe to paste into a shell, or else a placeholder, for use in an example.
+ */
 function plain(source: string): string {
   return /^[A-Za-z0-9._/-]{1,80}$/.test(source) ? source : "./build";
 }
 
 /**
- * The destination of an upload. Names that servers reserve are refused here, because servers of 0.6.12 accept them. The code
- * of a refusal is a valid destination, as an example.
+ * Parses the destination of an upload. Reserved names are rejected here, because 0.6.12 servers would accept them. On
+ * failure, the result's `code` field holds a valid destination to show as an example.
  */
 export function parseDestination(text: string): Result<VPath, string> {
   const path = parseDirectory(text);
@@ -80,7 +84,7 @@ export function parseDestination(text: string): Result<VPath, string> {
     : refused("/site/current", `the destination ${quoted(text)} cannot be used: ${rule.detail}`);
 }
 
-/** The path of an image to read, which may have a name that uploads can no longer use. */
+/** Parses the path of an image to read. Reserved names are allowed, because an existing image may have one. */
 export function parseDirectory(text: string): Result<VPath, string> {
   const quote = quoted(text);
   const parts = text.split("/").filter((part) => part !== "");

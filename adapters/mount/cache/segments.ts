@@ -1,10 +1,10 @@
 /**
- * The segments of the cache on the disk, as all processes have written them:
+ * Reads and evicts the segments of the disk cache, whichever process wrote them. A segment is a pair of files:
  *
- *   NAME.data   blocks, one after the other
- *   NAME.list   for each its hash (32 bytes), offset and length (4 bytes each, the least significant first), written after it
+ *   NAME.data   the blocks, concatenated
+ *   NAME.list   one record per block, written after the block: hash (32 bytes), offset and length (4 bytes each, little-endian)
  *
- * What is read is compared with its hash once, so that a damaged or torn file does no harm.
+ * Each block is verified against its hash on first read, so a corrupted file or a torn write is harmless.
  */
 import {
   close,
@@ -23,16 +23,16 @@ import { equalBytes } from "../../../kernel/text.ts";
 import type { Blake2b } from "../../blake2b.ts";
 import { type CachePlace, createCacheTable, HASH_BYTES } from "./table.ts";
 
-/** Null: the disk has lost it. */
+/** Receives a cached block, or null if the block is missing or corrupted on disk. */
 export type Given = (bytes: Uint8Array | null) => void;
 
 export type Segments = {
-  /** Learns which blocks are there. */
+  /** Loads the records that have been added to any segment since the last scan. */
   look(): void;
   has(hashes: Uint8Array, at: number): boolean;
-  /** Reads a block that is there. Blocks that follow each other on the disk are read at once. */
+  /** Reads a cached block. Reads of adjacent blocks are merged into one system call. */
   read(hashes: Uint8Array, at: number, given: Given): void;
-  /** Deletes segments that were used longest ago, until there is room. */
+  /** Deletes the least recently used segments until `bytes` more fit within `bytesMax`. */
   makeRoom(bytes: number, bytesMax: number): void;
   close(): void;
 };
@@ -47,9 +47,9 @@ type Asked = {
 
 export const RECORD_BYTES = HASH_BYTES + 8;
 const BLOCK_BYTES_MAX = 65_536;
-const SEGMENTS_MAX = 256; // each mount begins one, however short it is
+const SEGMENTS_MAX = 256; // The count needs its own limit, because even a short-lived mount starts a segment.
 const READ_BYTES = 1024 * 1024;
-const USED_MS = 60_000; // so exactly is it known when a segment was used last
+const USED_MS = 60_000; // Minimum interval between updates of a segment's last-used time.
 
 export function createSegments(folder: string, blake2b: Blake2b): Segments {
   const table = createCacheTable();
@@ -155,7 +155,7 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
     try {
       segment.fd ??= openSync(fileOf(segment.name, "data"), "r");
     } catch {
-      forget(number); // another mount has deleted it
+      forget(number); // Another mount has deleted the segment.
       return null;
     }
     const now = performance.now();
@@ -176,7 +176,7 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
           learn(known < 0 ? segments.length - 1 : known, segment);
         }
       } catch {
-        // Another mount deletes just now, or the folder is gone: the servers have all blocks.
+        // Another mount is deleting segments, or the directory is gone. The servers still have every block.
       }
     },
     has: (hashes, at) => table.find(hashes, at) !== null,

@@ -1,12 +1,15 @@
-/** Where the cache has each block, by its hash: in flat arrays, because there may be a million small ones. */
+/**
+ * Hash table that maps a block's hash to its location in the disk cache. It uses flat typed arrays, because there may
+ * be a million small blocks.
+ */
 export type CacheTable = {
-  /** @param at  where the 32 bytes of the hash begin */
+  /** @param at  offset of the 32-byte hash in `hashes` */
   add(hashes: Uint8Array, at: number, place: CachePlace): void;
   find(hashes: Uint8Array, at: number): CachePlace | null;
-  /** Whether its bytes were compared with its hash. */
+  /** Returns true if the cached block has already been verified against its hash. */
   isVerified(hashes: Uint8Array, at: number): boolean;
   verified(hashes: Uint8Array, at: number): void;
-  /** Forgets a block, or all of a segment. */
+  /** Removes one block from the table. */
   remove(hashes: Uint8Array, at: number): void;
   removeSegment(segment: number): void;
 };
@@ -22,9 +25,12 @@ export function createCacheTable(): CacheTable {
   let hashes = new Uint8Array(FIRST * HASH_BYTES);
   let segments = new Uint32Array(FIRST);
   let offsets = new Uint32Array(FIRST);
-  let lengths = new Uint32Array(FIRST); // 0: it is gone
+  let lengths = new Uint32Array(FIRST); // A length of 0 marks a removed record.
   let checks = new Uint8Array(FIRST);
-  /** By the beginning of the hash: the number of a record and 1, or 0. */
+  /**
+   * Buckets with linear probing, indexed by the first bytes of the hash. Each holds a record number plus 1, or 0 if
+   * empty.
+   */
   let slots = new Int32Array(FIRST * 2);
 
   function slotOf(from: Uint8Array, at: number): number {
@@ -42,7 +48,7 @@ export function createCacheTable(): CacheTable {
     return true;
   }
 
-  /** -1: it is not there. */
+  /** Returns the record number for a hash, or -1 if it is not in the table. */
   function recordOf(from: Uint8Array, at: number): number {
     for (let slot = slotOf(from, at); ; slot = (slot + 1) & (slots.length - 1)) {
       const record = (slots[slot] ?? 0) - 1;
@@ -56,7 +62,7 @@ export function createCacheTable(): CacheTable {
     slots[slot] = record + 1;
   }
 
-  /** Twice the room, without those that are gone. */
+  /** Rebuilds the table with space for twice the live records, dropping the removed ones. */
   function grow(): void {
     const live: number[] = [];
     for (let record = 0; record < count; record++) if (lengths[record] !== GONE) live.push(record);

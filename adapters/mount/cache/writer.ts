@@ -1,4 +1,4 @@
-/** Writes blocks into a segment that this process alone appends to, off its thread and in large parts. */
+/** Appends blocks to a cache segment that only this process writes. Writes are asynchronous and batched. */
 import { randomBytes } from "node:crypto";
 import { openSync, write, writeSync, writev, writevSync } from "node:fs";
 import { join } from "node:path";
@@ -9,16 +9,16 @@ import { HASH_BYTES } from "./table.ts";
 
 export type CacheWriter = {
   put(hash: Uint8Array, bytes: Uint8Array): void;
-  /** Resolves when all is on the disk that was put, or the disk has refused it. */
+  /** Resolves once all queued blocks have been written, or the write has failed. */
   written(): Promise<void>;
-  /** Writes what is left, at once unless it is writing. */
+  /** Writes the remaining blocks and closes the segment. This is synchronous unless a write is already in progress. */
   close(): Promise<void>;
 };
 
 export type WriterOptions = {
   readonly folder: string;
   readonly segmentBytes: number;
-  /** Before a segment begins. */
+  /** Called before a new segment is created, to evict old ones. */
   readonly makeRoom: () => void;
 };
 
@@ -26,9 +26,9 @@ type Put = { readonly hash: Uint8Array; readonly bytes: Uint8Array };
 type Segment = { readonly data: number; readonly list: number; dataBytes: number; listBytes: number };
 
 const PART_BYTES = 1024 * 1024;
-const PART_MS = 500; // after the first of them was put
-const WAITING_BYTES_MAX = 32 * 1024 * 1024; // a disk that is slower gets less
-const REST_MS = 300_000; // after the disk has refused
+const PART_MS = 500; // Maximum delay between queueing a block and writing it.
+const WAITING_BYTES_MAX = 32 * 1024 * 1024; // Queue limit. If the disk cannot keep up, further blocks are not cached.
+const REST_MS = 300_000; // Backoff after a write error.
 
 const writeParts = promisify(writev);
 const writeRecords = promisify(write);
@@ -101,7 +101,7 @@ export function createCacheWriter({ folder, segmentBytes, makeRoom }: WriterOpti
     } catch {
       taken();
       end();
-      restsUntil = performance.now() + REST_MS; // full, or read-only
+      restsUntil = performance.now() + REST_MS; // The disk is probably full or read-only.
     }
     isWriting = false;
     if (isClosed) end();
@@ -125,7 +125,7 @@ export function createCacheWriter({ folder, segmentBytes, makeRoom }: WriterOpti
     close() {
       isClosed = true;
       if (timer !== null) clearTimeout(timer);
-      if (isWriting) return writing; // it goes on to the end
+      if (isWriting) return writing; // The write in progress drains the queue.
       try {
         if (waiting.length > 0) {
           segment ??= begin();
@@ -135,7 +135,7 @@ export function createCacheWriter({ folder, segmentBytes, makeRoom }: WriterOpti
           writeSync(segment.list, recordsOf(puts, segment.dataBytes), 0, null, segment.listBytes);
         }
       } catch {
-        // The next mount asks the servers.
+        // The next mount will fetch these blocks from the servers.
       }
       end();
       return writing;

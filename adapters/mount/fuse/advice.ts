@@ -1,18 +1,20 @@
-/** What to do when this machine allows no mount. */
+/** Explains how to fix the problem when this host does not permit FUSE mounts. */
 import { readFileSync } from "node:fs";
 
 export type Machine = {
   readonly isRoot: boolean;
-  /** AppArmor confines programs here. */
+  /** True if AppArmor is enabled on this host. */
   readonly hasAppArmor: boolean;
-  /** AppArmor gives an ordinary user no rights in a user namespace, as since Ubuntu 24.04. */
+  /** True if AppArmor denies unprivileged users all capabilities in a user namespace, as Ubuntu has since 24.04. */
   readonly restrictsNamespaces: boolean;
 };
 
-/** Docker's profile of AppArmor denies mounts whatever the capabilities. */
+/** Hint for containers. It disables AppArmor because Docker's profile denies mounts regardless of capabilities. */
 export const CONTAINER =
   "if this is a container, start it with `--device /dev/fuse --cap-add SYS_ADMIN --security-opt apparmor=unconfined`";
-/** Those of AppArmor's profile `fusermount3`, as since Ubuntu 25.04. */
+/**
+ * Hint that lists the mount points allowed by AppArmor's `fusermount3` profile, which Ubuntu has shipped since 25.04.
+ */
 const PLACES =
   "AppArmor may allow mounts only below your home directory, /mnt, /media, /tmp and /run/user/UID: mount there, or allow this directory in /etc/apparmor.d/local/fusermount3";
 
@@ -24,7 +26,10 @@ export function thisMachine(): Machine {
   };
 }
 
-/** @param said  by `fusermount3`, which has refused */
+/**
+ * Returns a hint for a failure of `fusermount3`, or null if we have none.
+ * @param said  its error output
+ */
 export function adviceOnHelper(said: string, { isRoot, hasAppArmor }: Machine): string | null {
   if (said.includes("not permitted")) return CONTAINER;
   if (!said.includes("mount failed: Permission denied")) return null;
@@ -41,6 +46,6 @@ function settingOf(file: string): string | null {
   try {
     return readFileSync(file, "latin1").trim();
   } catch {
-    return null; // this kernel has no such setting
+    return null; // This Linux kernel has no such setting.
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Puts a file system at a directory of this machine, and takes it away: root by system calls, any other user with `fusermount3`, which
- * passes the open `/dev/fuse` over a socket.
+ * Mounts and unmounts a FUSE file system. Root uses the system calls directly. Other users go through `fusermount3`,
+ * which passes the open `/dev/fuse` descriptor back over a socket.
  */
 import { type ChildProcess, spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, openSync, readdirSync, statSync } from "node:fs";
@@ -14,19 +14,22 @@ import { startProgram } from "../../program.ts";
 import { adviceOnHelper, adviceWithoutHelper, CONTAINER, thisMachine } from "./advice.ts";
 
 export type Attached = {
-  /** The open `/dev/fuse`. */
+  /** The open descriptor of `/dev/fuse`. */
   readonly fd: number;
-  /** Takes it away, also while files are open: these fail from then on when they are read. */
+  /** Unmounts lazily, even if files are open. Further reads of those files fail. */
   readonly detach: () => void;
-  /** After it was taken away, by this process or by `umount`. */
+  /**
+   * Releases the descriptor and the watchdog. Call this after the unmount, whether this process or `umount` performed
+   * it.
+   */
   readonly close: () => void;
 };
 
 export type AttachOptions = {
-  /** An absolute path. */
+  /** Absolute path of the mount point. */
   readonly directory: string;
   readonly isReadOnly: boolean;
-  /** Other users may read it too. */
+  /** Whether other users may access the mount (`allow_other`). */
   readonly isShared: boolean;
 };
 
@@ -36,7 +39,7 @@ const [READ_ONLY, NO_SUID, NO_DEVICES] = [1, 2, 4];
 const DETACH = 2;
 const [UNIX, STREAM, CLOSE_ON_EXEC] = [1, 1, 0o2000000];
 const RECEIVE_CLOSE_ON_EXEC = 0x40000000;
-const DESCRIPTOR_AT = 16; // behind length, level and type of a control message
+const DESCRIPTOR_AT = 16; // Offset of the descriptor, after the length, level and type of a control message.
 const { EPERM, EACCES } = constants.errno;
 
 const libc = koffi.load("libc.so.6");
@@ -57,7 +60,7 @@ koffi.struct("Message", {
 });
 const recvmsg = libc.func("long recvmsg(int fd, _Inout_ Message *message, int flags)");
 
-/** Makes the directory where it is missing. A refusal says what to do. */
+/** Mounts the file system, creating the mount point if it is missing. Error messages include a remedy. */
 export async function attach(
   options: AttachOptions,
 ): Promise<Result<Attached, "destination" | "local_disk">> {
@@ -76,7 +79,7 @@ export async function attach(
   return attachAsUser(options);
 }
 
-/** Why nothing can be mounted there; null when it can. */
+/** Prepares the mount point. Returns the reason why it cannot be used, or null on success. */
 function prepare(directory: string): string | null {
   takeAwayDead(directory);
   try {
@@ -90,7 +93,7 @@ function prepare(directory: string): string | null {
   }
 }
 
-/** The mount of a process that was killed together with its guard. Returns whether there was one. */
+/** Unmounts a stale mount whose process and watchdog were both killed. Returns true if there was one. */
 export function takeAwayDead(directory: string): boolean {
   try {
     statSync(directory);
@@ -102,7 +105,10 @@ export function takeAwayDead(directory: string): boolean {
   }
 }
 
-/** `recursive` of Node tries for ever where the system takes no new directory, such as in /proc. */
+/**
+ * Creates a directory and its parents. Node's `recursive` option loops forever where no directory can be created, such
+ * as in /proc.
+ */
 function makeDirectory(directory: string): void {
   const missing: string[] = [];
   for (let path = directory; !isThere(path) && dirname(path) !== path; path = dirname(path))
@@ -114,7 +120,10 @@ function isThere(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false }) !== undefined;
 }
 
-/** The system says "not permitted" of a program that is missing, too, where it may not look into a folder of `PATH`. */
+/**
+ * Searches `PATH` for a program. The spawn error is not enough: a missing program also yields EACCES if a `PATH`
+ * directory is inaccessible.
+ */
 function isInstalled(program: string): boolean {
   return (process.env["PATH"] ?? "").split(delimiter).some((folder) => existsSync(join(folder, program)));
 }
@@ -129,7 +138,7 @@ function openDevice(): Result<number, string> {
   }
 }
 
-/** Returns 0 or an error number. */
+/** Calls mount(2), and returns 0 or an errno. */
 function mountDevice(fd: number, { directory, isReadOnly, isShared }: AttachOptions): number {
   const data = [
     `fd=${fd}`,
@@ -170,7 +179,7 @@ async function attachAsUser({
   return refused("local_disk", advice === null ? what : `${what}; ${advice}`);
 }
 
-/** Empty when it has ended well; else what it has said. */
+/** Waits for a child process to exit. Resolves with an empty string on success, and with its error output otherwise. */
 function endOf(child: ChildProcess): Promise<string> {
   return new Promise((done) => {
     let said = "";
@@ -201,8 +210,8 @@ function takeAway(directory: string, isRoot: boolean): void {
 }
 
 /**
- * A mount stays when its process is killed, and every access to it fails then. So a small process waits for the end of this one, and
- * takes the mount away unless it was told that this has happened.
+ * Starts a watchdog process that unmounts the directory if this process dies without a clean unmount. Otherwise the
+ * stale mount would remain, and every access to it would fail.
  */
 async function guarded(fd: number, directory: string, isRoot: boolean): Promise<Attached> {
   const command = isRoot ? "umount -l" : `${HELPER} -u -z`;
@@ -212,7 +221,8 @@ async function guarded(fd: number, directory: string, isRoot: boolean): Promise<
     cwd: "/",
     detached: true,
   });
-  const guard = started.ok ? started.value : null; // without a shell a killed process leaves its mount
+  // Without a shell there is no watchdog, so killing this process leaves a stale mount.
+  const guard = started.ok ? started.value : null;
   const input = guard?.stdin as (Writable & { unref(): void }) | null | undefined;
   input?.on("error", () => {});
   guard?.unref();
@@ -222,7 +232,7 @@ async function guarded(fd: number, directory: string, isRoot: boolean): Promise<
     if (isThere) takeAway(directory, isRoot);
     isThere = false;
   };
-  // Else the end of the process waits for a thread that waits for the next request.
+  // Unmount on exit, or the exit would block on the thread that waits for the next FUSE request.
   process.once("exit", detach);
   return {
     fd,

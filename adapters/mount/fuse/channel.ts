@@ -1,6 +1,6 @@
 /**
- * Requests of the system, from `/dev/fuse`, in the thread of the client: it is read without waiting while there are any, and a thread
- * of Node waits for the next one.
+ * Reads FUSE requests from `/dev/fuse` and writes the responses, on the client's main thread. Reads are non-blocking;
+ * when no request is queued, a Node worker thread waits for the next one.
  */
 import { writeSync, writevSync } from "node:fs";
 import { constants } from "node:os";
@@ -9,17 +9,23 @@ import { osErrorName } from "../../os-error.ts";
 import { ANSWER_BYTES, DATA_BYTES_MAX, putAnswer } from "./protocol.ts";
 
 export type Channel = {
-  /** Answers a request with pieces that follow each other; with an error number and no piece when it has failed. */
+  /** Sends the response to a request: either its payload as consecutive buffers, or an errno with no payload. */
   answer(request: number, errno: number, pieces: readonly Uint8Array[]): void;
-  /** Tells the system that something has changed without it. */
+  /** Sends a FUSE notification, which informs Linux of a change that it did not make itself. */
   notify(notice: Buffer): Promise<void>;
-  /** The directory was taken away: once the system asks nothing more, `gone` follows, also while programs have files open. */
+  /**
+   * Call after an unmount. The channel calls `gone` once no requests remain, even if applications still have files
+   * open.
+   */
   end(): void;
 };
 
-/** Requests after which the network has its turn. */
+/** Number of requests to handle before yielding to the event loop for network I/O. */
 const TURN = 64;
-/** An answer must be one system call, and libuv splits a list of more than IOV_MAX (1,024) buffers into several. */
+/**
+ * A response must be written in one system call, and libuv splits a list of more than IOV_MAX (1,024) buffers into
+ * several.
+ */
 const PIECES_MAX = 512;
 const { EAGAIN, EIO, ENODEV } = constants.errno;
 const POLL_IN = 1;
@@ -33,11 +39,11 @@ const write = libc.func("long write(int fd, void *from, size_t length)");
 const fcntl = libc.func("int fcntl(int fd, int command, int value)");
 
 export type Receiver = {
-  /** Called with each request; its bytes are written over when it returns. */
+  /** Called with each request. The buffer is reused after the call returns. */
   readonly handle: (request: Buffer) => void;
-  /** Whether a request waits for the network, which then has to have its turn. */
+  /** Returns true if a request is waiting for the network, in which case the channel must not block the event loop. */
   readonly isWaiting: () => boolean;
-  /** Called once, when the directory is not mounted any more. */
+  /** Called once, when the directory has been unmounted. */
   readonly gone: () => void;
 };
 
@@ -49,7 +55,10 @@ export function openChannel(fd: number, { handle, isWaiting, gone }: Receiver): 
   entry.writeInt16LE(POLL_IN, 4);
   fcntl(fd, SET_FLAGS, READ_WRITE | NO_WAIT);
 
-  /** A program asks one thing after the other: to wait here for the next one takes half the time of another thread. */
+  /**
+   * Blocks briefly for the next request. Applications issue requests back to back, and waiting here takes half the time
+   * of waiting on another thread.
+   */
   function comesSoon(): boolean {
     return !isWaiting() && poll(entry, 1, SOON_MS) > 0;
   }
@@ -70,13 +79,16 @@ export function openChannel(fd: number, { handle, isWaiting, gone }: Receiver): 
         return;
       }
       if (errno === EAGAIN && (count === 0 || !comesSoon())) return poll.async(entry, 1, WAIT_MS, turn);
-      // The request was interrupted before it was read: the next one follows.
+      // The request was interrupted before we read it, so try the next one.
     }
     setImmediate(turn);
   }
   setImmediate(turn);
 
-  /** Returns whether Linux took the answer. It takes none after the request was aborted or the directory unmounted. */
+  /**
+   * Writes a response and returns true if Linux accepted it. It does not if the request was aborted or the directory
+   * unmounted.
+   */
   function send(to: number, errno: number, pieces: readonly Uint8Array[]): boolean {
     const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
     putAnswer(head, to, errno, bytes);
@@ -93,13 +105,13 @@ export function openChannel(fd: number, { handle, isWaiting, gone }: Receiver): 
   return {
     end: () => void (isEnding = true),
     /**
-     * From another thread: the system may first want an answer of this one about the same directory. It may refuse, when it does not know the
-     * name any more.
+     * Writes on a worker thread, because Linux may first need this thread to respond to a request for the same
+     * directory. Errors are ignored, since Linux may already have forgotten the name.
      */
     notify: (notice) => new Promise((done) => void write.async(fd, notice, notice.length, () => done())),
     answer(to, errno, pieces) {
-      if (isGone) return; // the descriptor is closed, and its number may belong to another file
-      // The caller stays blocked until it has an answer, so an answer that Linux rejects is replaced by an error.
+      if (isGone) return; // The descriptor is closed, and its number may now belong to another file.
+      // The caller stays blocked until it gets a response, so if Linux rejects ours, send an error instead.
       if (!send(to, errno, pieces)) send(to, EIO, []);
     },
   };

@@ -1,9 +1,9 @@
 /**
  * Decides whether an interrupted request is cancelled with EINTR.
  *
- * Linux sends one INTERRUPT per request, for the first signal of any kind, and then blocks the caller until the request is answered,
- * even after SIGKILL. An EINTR answer reaches the program in spite of SA_RESTART. So an interrupted request keeps running, and the
- * pending signals of its caller are polled until it is answered or the caller has to end.
+ * Linux sends one INTERRUPT per request, for the first signal of any kind, and then blocks the caller until we respond,
+ * even after SIGKILL. An EINTR response reaches the application in spite of SA_RESTART. So an interrupted request keeps
+ * running, and we poll the caller's pending signals until the request completes or the caller has to exit.
  *
  * Source: Linux, Documentation/filesystems/fuse.rst, "Interrupting filesystem operations"; proc_pid_status(5).
  */
@@ -14,7 +14,7 @@ import { constants } from "node:os";
 export type SignalIntent = "fatal" | "quit" | "continue" | "unknown";
 
 export type Interrupts = {
-  /** Starts to poll the thread that is blocked in this request. */
+  /** Starts polling the pending signals of the thread that is blocked in this request. */
   watch(request: number, thread: number): void;
 };
 
@@ -31,7 +31,7 @@ function maskOf(...names: readonly NodeJS.Signals[]): bigint {
   return names.reduce((mask, name) => mask | (1n << BigInt(constants.signals[name] - 1)), 0n);
 }
 const QUIT = maskOf("SIGINT", "SIGTERM");
-/** Their default action does not terminate the process. */
+/** Signals whose default action does not terminate the process. */
 const NOT_FATAL = maskOf(
   "SIGCHLD",
   "SIGCONT",
@@ -65,7 +65,10 @@ export function signalIntentOf(status: string): SignalIntent {
   return (pending & QUIT) === 0n ? "continue" : "quit";
 }
 
-/** Empty if the thread is hidden from us, or if `/proc` belongs to another PID namespace and would describe a different thread. */
+/**
+ * Reads a thread's status from `/proc`. Returns an empty string if the thread is hidden from us, or if `/proc` belongs
+ * to another PID namespace.
+ */
 function threadStatus(thread: number): string {
   try {
     const isOwnNamespace = readlinkSync("/proc/self") === String(process.pid);

@@ -1,6 +1,6 @@
 /**
- * Messages between Linux and a file system in user space: version 7.31 of the protocol, which Linux speaks since 5.4. All numbers have
- * the least significant byte first; numbers of 64 bits are below 2^53 here.
+ * Encodes and decodes messages of the FUSE protocol, version 7.31, which Linux has supported since 5.4. All integers
+ * are little-endian, and the 64-bit values that we use are below 2^53.
  */
 import type { ByteString } from "../../../kernel/text.ts";
 import { clampedTime } from "../nanoseconds.ts";
@@ -37,11 +37,11 @@ export const OPERATION = {
   rename2: 45,
 } as const;
 
-/** Of requests and answers; what follows begins there. */
+/** Sizes of the request and response headers. The payload follows at these offsets. */
 export const REQUEST_BYTES = 40;
 export const ANSWER_BYTES = 16;
 const ATTRIBUTES_BYTES = 88;
-/** Of `entry`, and of `validAttributes`. */
+/** Sizes of the structures that `putEntry` and `putValidAttributes` write. */
 export const ENTRY_BYTES = 40 + ATTRIBUTES_BYTES;
 export const VALID_ATTRIBUTES_BYTES = 16 + ATTRIBUTES_BYTES;
 const SPACE_BYTES = 80;
@@ -50,16 +50,16 @@ const INIT_BYTES = 64;
 const [MAJOR, MINOR] = [7, 31];
 const PAGE_BYTES = 4_096;
 const PAGES_MAX = 256;
-/** Of one read or write. */
+/** Maximum payload of one read or write. */
 export const DATA_BYTES_MAX = PAGES_MAX * PAGE_BYTES;
 
 const FLAGS =
-  (1 << 0) | // reads of one file at the same time
-  (1 << 5) | // writes of more than a page
-  (1 << 13) | // names with their attributes
-  (1 << 18) | // several requests of a directory at the same time
-  (1 << 22) | // `PAGES_MAX`
-  (1 << 23); // link targets are kept
+  (1 << 0) | // ASYNC_READ: concurrent reads of one file.
+  (1 << 5) | // BIG_WRITES: writes larger than a page.
+  (1 << 13) | // DO_READDIRPLUS: listings include attributes.
+  (1 << 18) | // PARALLEL_DIROPS: concurrent requests for one directory.
+  (1 << 22) | // MAX_PAGES: enables `PAGES_MAX`.
+  (1 << 23); // CACHE_SYMLINKS: Linux caches link targets.
 const BACKGROUND_MAX = 64;
 
 export const FILE_TYPE_BITS = 0o170_000;
@@ -68,13 +68,13 @@ export const MODE_BITS = 0o7777;
 const TYPE = { directory: 0o040_000, link: 0o120_000, file: REGULAR_FILE } as const;
 const [OUTDATED_NUMBER, OUTDATED_NAME] = [2, 3];
 const NS_PER_SECOND = 1_000_000_000n;
-const SECTOR_BYTES = 512; // by which sizes on a disk are counted
+const SECTOR_BYTES = 512; // The unit of `st_blocks`.
 
-/** What each answer needs besides a file's own attributes. */
+/** Mount-wide values that every attribute response needs: the owner and the cache timeout. */
 export type Sight = {
   readonly uid: number;
   readonly gid: number;
-  /** So long the system does not ask again. */
+  /** How long Linux may cache names and attributes. */
   readonly validMs: number;
 };
 
@@ -87,7 +87,10 @@ export function putNumber64(into: Buffer, at: number, value: number): void {
   into.writeUInt32LE(Math.floor(value / 2 ** 32), at + 4);
 }
 
-/** @param errno  0 for an answer that follows */
+/**
+ * Writes a response header.
+ * @param errno  0 for a successful response
+ */
 export function putAnswer(into: Buffer, request: number, errno: number, bytes: number): void {
   into.writeUInt32LE(ANSWER_BYTES + bytes, 0);
   into.writeInt32LE(-errno, 4);
@@ -100,7 +103,7 @@ function putAttributes(into: Buffer, at: number, { ino, kind, ...own }: Attribut
   putNumber64(into, at + 8, own.size);
   putNumber64(into, at + 16, Math.ceil(own.stored / SECTOR_BYTES));
   const rest = Number(own.modifiedNs % NS_PER_SECOND);
-  const isBefore = rest < 0; // nanoseconds count forwards, also from a second before 1970
+  const isBefore = rest < 0; // The nanosecond field must not be negative, even before 1970.
   const seconds = Number(own.modifiedNs / NS_PER_SECOND) - (isBefore ? 1 : 0);
   for (let time = 0; time < 3; time++) {
     into.writeUInt32LE(seconds >>> 0, at + 24 + time * 8);
@@ -108,7 +111,8 @@ function putAttributes(into: Buffer, at: number, { ino, kind, ...own }: Attribut
     into.writeUInt32LE(isBefore ? rest + 1e9 : rest, at + 48 + time * 4);
   }
   into.writeUInt32LE(TYPE[kind] | own.mode, at + 60);
-  into.writeUInt32LE(own.names, at + 64); // 1 of a directory means that subdirectories are not counted
+  // For a directory, a link count of 1 means that subdirectories are not counted.
+  into.writeUInt32LE(own.names, at + 64);
   into.writeUInt32LE(sight.uid, at + 68);
   into.writeUInt32LE(sight.gid, at + 72);
   into.writeUInt32LE(PAGE_BYTES, at + 80);
@@ -119,7 +123,7 @@ export function putValidAttributes(into: Buffer, at: number, own: Attributes, si
   putAttributes(into, at + 16, own, sight);
 }
 
-/** Of a name; null: there is none, which the system remembers too. */
+/** Writes the result of a lookup. Null attributes produce a negative entry, which Linux also caches. */
 export function putEntry(into: Buffer, at: number, own: Attributes | null, sight: Sight): void {
   into.fill(0, at, at + ENTRY_BYTES);
   putValid(into, at + 16, at + 32, sight.validMs);
@@ -134,12 +138,15 @@ function putValid(into: Buffer, at: number, nanosecondsAt: number, ms: number): 
   into.writeUInt32LE((ms % 1000) * 1e6, nanosecondsAt);
 }
 
-/** What a name of a directory takes in a list of them. */
+/** Returns the size of a directory entry in a readdir response, including padding. */
 export function nameBytes(name: ByteString): number {
   return (24 + name.length + 7) & ~7;
 }
 
-/** @param next  where the list goes on after it */
+/**
+ * Writes one directory entry of a readdir response.
+ * @param next  the offset at which the listing continues after this entry
+ */
 export function putName(
   into: Buffer,
   at: number,
@@ -160,7 +167,7 @@ export function putName(
 
 export type Room = { readonly totalBytes: number; readonly freeBytes: number };
 
-/** Returns its length. */
+/** Writes a statfs response and returns its length. */
 export function putRoom(into: Buffer, at: number, { totalBytes, freeBytes }: Room, namesMax: number): number {
   into.fill(0, at, at + SPACE_BYTES);
   putNumber64(into, at, Math.ceil(totalBytes / PAGE_BYTES));
@@ -171,7 +178,7 @@ export function putRoom(into: Buffer, at: number, { totalBytes, freeBytes }: Roo
   return SPACE_BYTES;
 }
 
-/** The answer to the first request, and its length; null when this Linux is too old. */
+/** Writes the response to INIT and returns its length, or null if this version of Linux is too old. */
 export function putInit(request: Buffer, into: Buffer, at: number): number | null {
   const [major, minor] = [request.readUInt32LE(REQUEST_BYTES), request.readUInt32LE(REQUEST_BYTES + 4)];
   if (major !== MAJOR || minor < MINOR) return null;
@@ -179,17 +186,17 @@ export function putInit(request: Buffer, into: Buffer, at: number): number | nul
   into.fill(0, at, at + INIT_BYTES);
   into.writeUInt32LE(MAJOR, at);
   into.writeUInt32LE(MINOR, at + 4);
-  into.writeUInt32LE(DATA_BYTES_MAX, at + 8); // read ahead, at most
+  into.writeUInt32LE(DATA_BYTES_MAX, at + 8); // Maximum read-ahead.
   into.writeUInt32LE((offered & FLAGS) >>> 0, at + 12);
   into.writeUInt16LE(BACKGROUND_MAX, at + 16);
   into.writeUInt16LE((BACKGROUND_MAX * 3) / 4, at + 18);
   into.writeUInt32LE(DATA_BYTES_MAX, at + 20);
-  into.writeUInt32LE(1, at + 24); // nanoseconds, the precision of times
+  into.writeUInt32LE(1, at + 24); // Timestamp granularity in nanoseconds.
   into.writeUInt16LE(PAGES_MAX, at + 28);
   return INIT_BYTES;
 }
 
-/** What the system has kept of a name is of no use any more. */
+/** Builds the notification that invalidates a cached directory entry. */
 export function outdatedName(directory: number, name: ByteString): Buffer {
   const message = Buffer.alloc(ANSWER_BYTES + 16 + name.length + 1);
   putNumber64(message, ANSWER_BYTES, directory);
@@ -198,21 +205,21 @@ export function outdatedName(directory: number, name: ByteString): Buffer {
   return notice(message, OUTDATED_NAME);
 }
 
-/** The same of all attributes of a directory, and of the names that it was read with. */
+/** Builds the notification that invalidates a directory's cached attributes and listing. */
 export function outdatedDirectory(directory: number): Buffer {
   const message = Buffer.alloc(ANSWER_BYTES + 24);
   putNumber64(message, ANSWER_BYTES, directory);
   return notice(message, OUTDATED_NUMBER);
 }
 
-/** No answer: it has no request, and its kind in the place of an error. */
+/** Fills in a notification header, which has no request ID and carries the notification type in the error field. */
 function notice(message: Buffer, kind: number): Buffer {
   message.writeUInt32LE(message.length, 0);
   message.writeInt32LE(kind, 4);
   return message;
 }
 
-/** Names that end with a zero byte each. */
+/** Decodes consecutive NUL-terminated names from a request. */
 export function namesIn(request: Buffer, from: number, length: number): readonly ByteString[] {
   return request
     .toString("latin1", from, length)
@@ -222,7 +229,7 @@ export function namesIn(request: Buffer, from: number, length: number): readonly
 
 const CHANGED = { mode: 1 << 0, size: 1 << 3, modified: 1 << 5, modifiedNow: 1 << 8 } as const;
 
-/** What a request to change attributes wants; the owner and the time of the last access are no part of an image. */
+/** The changes that a setattr request makes. Owner and access time are omitted, because images do not store them. */
 export type AttributeChange = {
   readonly size: number | null;
   readonly mode: number | null;

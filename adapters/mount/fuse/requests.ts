@@ -1,4 +1,7 @@
-/** Each request of the system becomes one question to the file system, or one change of it. */
+/**
+ * Dispatches each FUSE request to one operation on the mounted tree, and encodes the response. Also enforces a timeout
+ * on pending requests, and defers writes while changes are being uploaded.
+ */
 import { constants } from "node:os";
 import { type ByteString, bytesOf } from "../../../kernel/text.ts";
 import { NAME_BYTES_MAX } from "../../../kernel/index/limits.ts";
@@ -33,12 +36,12 @@ import {
 
 export type Requests = {
   handle(request: Buffer): void;
-  /** Whether a request waits for something else than the next one. */
+  /** Returns true if any request is still awaiting its response. */
   readonly isWaiting: () => boolean;
-  /** Changes wait from now on until `release`. Reads go on. */
+  /** Defers all write requests until `release` is called. Reads continue. */
   hold(): void;
   release(): void;
-  /** Every request that waits fails. */
+  /** Fails all pending requests with EIO. */
   fail(): void;
 };
 
@@ -46,25 +49,25 @@ export type RequestsOptions = {
   readonly files: FileSystem;
   readonly sight: Sight;
   readonly room: () => Room;
-  /** A request that has waited so long fails, whatever it waits for. */
+  /** A request fails after it has been pending for this long, whatever the cause. */
   readonly deadlineMs: number;
-  /** Shows a newer version now, if there is one; null: the system need not ask before it opens a file. */
+  /** Switches to a newer version immediately, if there is one. If null, we disable OPEN requests. */
   readonly catchUp: (() => Promise<void>) | null;
-  /** A bug: the request fails, and this is called. */
+  /** Called after a request has failed with an unexpected exception, which indicates a bug. */
   readonly crashed: (error: unknown) => void;
 };
 
 const { errno: ERRNO } = constants;
 /**
- * Errors of the local disk that must not be passed on. Linux takes ENOSYS to mean that an operation such as fsync is never needed,
- * and a program takes EINTR for a signal.
+ * Local disk errors that must not be passed on. Linux takes ENOSYS to mean that an operation such as fsync is never
+ * needed, and applications take EINTR for a signal.
  */
 const RESERVED_ERRORS: ReadonlySet<string> = new Set(["ENOSYS", "EINTR"]);
-/** Offset of the caller's thread id in the header of a request. */
+/** Offset of the caller's thread ID in the request header. */
 const THREAD_AT = 32;
-/** Flags of an open directory: the system keeps its names until it has to ask again. */
+/** Open flags (KEEP_CACHE and CACHE_DIR) that let Linux cache a directory's listing. */
 const KEEP_NAMES = 2 | 8;
-/** Answer to `open`: the system keeps what it has of the file. */
+/** Response to OPEN with the KEEP_CACHE flag, so that Linux keeps the file's cached pages. */
 const OPENED = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0);
 const [KEEP, EXCHANGE] = [1, 2];
 const OP = OPERATION;
@@ -89,9 +92,9 @@ type Deferred = { readonly request: number; readonly bytes: Buffer };
 export function createRequests(channel: Channel, options: RequestsOptions): Requests {
   const { files, sight, room, deadlineMs, catchUp, crashed } = options;
   const into = Buffer.alloc(DATA_BYTES_MAX);
-  /** Requests that are not answered yet. */
+  /** Requests that are awaiting a response, by request ID. */
   const pending = new Map<number, Pending>();
-  /** Names of open directories, as they were when the system began to read them. */
+  /** Snapshot of each open directory's entries, taken when Linux started to read it. */
   const open = new Map<number, readonly Listed[]>();
   let nextOpen = 1;
   let late: { readonly ino: Ino; readonly offset: number; readonly at: number } | null = null;
@@ -125,7 +128,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
     expiring = null;
   }
 
-  /** What comes for it later is of no use. */
+  /** Fails a pending request. A result that arrives later is discarded. */
   function end(request: number, errno: keyof typeof ERRNO): void {
     if (pending.delete(request)) channel.answer(request, ERRNO[errno], []);
     deferred = deferred?.filter((each) => each.request !== request) ?? null;
@@ -144,7 +147,10 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
     );
   }
 
-  /** When a read has come too late, the system asks at once for its first page alone: that has waited long enough. */
+  /**
+   * Reads from a file, but fails the retry of a timed-out read immediately. Linux retries the first page, which would
+   * make the caller wait twice.
+   */
   function readOnce(ino: Ino, offset: number, length: number): Answer<readonly Uint8Array[]> {
     const before = late;
     late = null;
@@ -160,8 +166,9 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   }
 
   /**
-   * An upload takes the blocks of changed files away before a mount that follows has the new version. To `ESTALE` here, other than to that of a
-   * read, the system looks the name up once more, and opens the new file: no program notices it.
+   * Checks on open that the file's first block is still available. An upload removes the blocks of changed files before
+   * a following mount has switched versions. If we return `ESTALE` from an open, as opposed to a read, Linux repeats
+   * the lookup and opens the new file, so the application sees no error.
    */
   function openFile(ino: Ino, renew: () => Promise<void>): Answer<readonly Uint8Array[]> {
     const first = files.read(ino, 0, 1);
@@ -196,7 +203,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   function list(request: number, bytes: Buffer, directory: Ino, withAttributes: boolean): void {
     const [handle, from] = [number64(bytes, REQUEST_BYTES), number64(bytes, REQUEST_BYTES + 8)];
     const limit = Math.min(bytes.readUInt32LE(REQUEST_BYTES + 16), into.length);
-    // Linux keeps names, and asks for those alone that it has lost: then the first request of a handle is for its middle.
+    // Linux caches listings and requests only the missing part, so a handle's first request may start in the middle.
     const known = from === 0 ? undefined : open.get(handle);
     const names = known ?? files.list(directory);
     if (known === undefined) open.set(handle, names);
@@ -246,7 +253,8 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
       case OP.mknod: {
         const mode = bytes.readUInt32LE(at);
         const type = mode & FILE_TYPE_BITS;
-        if (type !== REGULAR_FILE && type !== 0) throw new ErrnoError("EPERM"); // images have no pipes and no devices
+        // Images cannot contain FIFOs or devices.
+        if (type !== REGULAR_FILE && type !== 0) throw new ErrnoError("EPERM");
         return replyEntry(request, changes.createFile(ino, named(16)[0], mode & MODE_BITS));
       }
       case OP.link:
@@ -310,7 +318,8 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
       case OP.read:
         return give(request, bytes, readOnce(ino, number64(bytes, at + 8), bytes.readUInt32LE(at + 16)));
       case OP.open:
-        if (catchUp === null) return channel.answer(request, ERRNO.ENOSYS, []); // for all files from then on
+        // ENOSYS makes Linux stop sending OPEN for all files.
+        if (catchUp === null) return channel.answer(request, ERRNO.ENOSYS, []);
         return give(request, bytes, openFile(ino, catchUp));
       case OP.release:
         return reply(request, 0);
@@ -342,7 +351,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
       }
       case OP.destroy:
         return reply(request, 0);
-      default: // of `open`, `flush` and others the system then knows that there is nothing to ask
+      default: // ENOSYS makes Linux stop sending optional operations such as FLUSH.
         return channel.answer(request, ERRNO.ENOSYS, []);
     }
   }

@@ -1,4 +1,7 @@
-/** Changes by the system's requests: each is checked, written to the disk, and made, in this order. Those of names are here. */
+/**
+ * Implements the write operations that change names: create, link, remove and rename. Each operation is validated, then
+ * appended to the journal, and only then applied to the tree.
+ */
 import { TARGET_BYTES_MAX } from "../../../kernel/index/limits.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { ErrnoError } from "../../disk/libc.ts";
@@ -26,11 +29,11 @@ import {
 import { attach, checkPlace, detach, isInside, isInTree, pathIn } from "./places.ts";
 import type { Store } from "./store.ts";
 
-/** @param forgot  for a node that no name leads to, after the system has forgotten it */
+/** @param forgot  called when a node has neither names nor FUSE lookups left */
 export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) => void): Changes {
   const { data } = store;
 
-  /** A directory in which names can change. */
+  /** Returns the node of a directory that is still in the tree, so that its entries can be modified. */
   function directoryOf(ino: Ino): DirectoryNode {
     const node = nodeOf(nodes, withNumber(nodes, ino));
     if (node.kind !== "directory") throw new ErrnoError("ENOTDIR");
@@ -38,7 +41,7 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
     return node;
   }
 
-  /** One that lacks the name. */
+  /** Returns the parent directory for a new entry, after checking that the name is valid and unused. */
   function directoryForNew(ino: Ino, name: ByteString): DirectoryNode {
     const directory = directoryOf(ino);
     checkPlace(nodes, directory, name, null);
@@ -67,7 +70,7 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
     isReplaced: boolean;
   };
 
-  /** @param make  the node, and its line in the journal */
+  /** @param make  builds the new node and its journal record */
   function create(
     ino: Ino,
     name: ByteString,

@@ -1,15 +1,18 @@
-/** Changes that an upload would show to more users than can read them here. */
+/** Finds changed entries that other users cannot read locally, but could read on the servers after an upload. */
 import type { ByteString } from "../../../kernel/text.ts";
 import { isOfVersion } from "./knowledge.ts";
 import { isClosed } from "./modes.ts";
 import type { DirectoryNode, Node, Nodes, Place } from "./nodes.ts";
 import { pathIn } from "./places.ts";
 
-/** Sorted in each directory. What is below one that is named is not. */
+/**
+ * Returns the paths of private entries with new content, sorted within each directory. Entries below a returned
+ * directory are omitted.
+ */
 export function closedPaths(nodes: Nodes): readonly ByteString[] {
   const closed: ByteString[] = [];
 
-  /** @param isHidden  other users cannot enter it */
+  /** @param isHidden  true if other users cannot enter this directory */
   function look(directory: DirectoryNode, isHidden: boolean): void {
     for (const [name, node] of [...directory.own].toSorted(([a], [b]) => (a < b ? -1 : 1))) {
       if (node === null) continue;
@@ -24,7 +27,10 @@ export function closedPaths(nodes: Nodes): readonly ByteString[] {
   return closed;
 }
 
-/** What has only another name or mode is on the servers already, where all users can read it. */
+/**
+ * Returns false for an entry that was only renamed or had its mode changed, because its content is already public on
+ * the servers.
+ */
 function hasNewContent({ shown }: Nodes, node: Node, place: Place): boolean {
   if (node.kind === "directory") return node.base < 0;
   return node.kind === "file" ? node.local !== null : !isOfVersion(shown, node, place);

@@ -1,4 +1,4 @@
-/** Changes of a single file, directory or link by its number: bytes, size, mode and time. */
+/** Implements the write operations on a single inode: write, truncate, set mode, set mtime and sync. */
 import { BLOCKS_MAX } from "../../../kernel/index/limits.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { ErrnoError } from "../../disk/libc.ts";
@@ -15,7 +15,10 @@ export type ContentChanges = Pick<Changes, "write" | "resize" | "setMode" | "set
 export function createContentChanges(nodes: Nodes, store: Store): ContentChanges {
   const { data } = store;
 
-  /** One whose changes can be kept. */
+  /**
+   * Returns a node for modification. Throws ESTALE if a newer version has replaced it, since changes could not be
+   * saved.
+   */
   function changeable(ino: Ino): Node {
     const node = nodeOf(nodes, withNumber(nodes, ino));
     if (node.isReplaced) throw new ErrnoError("ESTALE");
@@ -28,7 +31,7 @@ export function createContentChanges(nodes: Nodes, store: Store): ContentChanges
     return node;
   }
 
-  /** Refuses what an index could not name. */
+  /** Throws EFBIG if a file of this size would not fit in an index. */
   function checkSize(size: number): void {
     if (size > BLOCKS_MAX * nodes.shown.index.blockBytes) throw new ErrnoError("EFBIG");
   }
@@ -46,7 +49,7 @@ export function createContentChanges(nodes: Nodes, store: Store): ContentChanges
     return local;
   }
 
-  /** Null: no name leads to it any more. */
+  /** Returns the node's path, or null if it has been unlinked. */
   function pathOf(node: Node): ByteString | null {
     if (!isInTree(nodes, node)) return null;
     return node.parent === null ? ("/" as ByteString) : pathIn(node.parent, node.name);
@@ -61,11 +64,12 @@ export function createContentChanges(nodes: Nodes, store: Store): ContentChanges
       const piece = { from: offset, to: offset + bytes.length };
       const end = Math.max(pieces.at(-1)?.to ?? 0, file.base?.size ?? 0);
       if (offset > end) {
-        // No byte before is the version's: with the zeros that a hole of the data file has, it is one piece.
+        // The gap holds no data from the version, so extend the range over it. The hole in the data file reads as
+        // zeros.
         data.cut(number, end);
         piece.from = end;
       }
-      // Bytes that are there already come last: a full disk refuses none of them.
+      // Write new bytes before overwriting existing ones, so that ENOSPC leaves the existing data intact.
       const parts = partsOf(pieces, offset, piece.to);
       for (const isLocal of [false, true])
         for (const { from, to } of parts.filter((part) => part.isLocal === isLocal))

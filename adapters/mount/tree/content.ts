@@ -1,11 +1,14 @@
-/** The bytes of a file: each from where it is, the version, a data file, or nowhere, which makes it a zero. */
+/**
+ * Reads a file of the mounted tree, combining bytes from its local data file, bytes from the version, and zeros for
+ * holes.
+ */
 import { firstBlockOf } from "../../../kernel/index/view.ts";
 import type { Answer } from "../file-system.ts";
 import type { FileNode, Shown } from "./nodes.ts";
 import { partsOf } from "./pieces.ts";
 
 type Bytes = readonly Uint8Array[];
-/** Bytes of a data file, from one up to another. */
+/** Reads the byte range `from` to `to` of a local data file. */
 export type ReadLocal = (data: number, from: number, to: number) => Uint8Array;
 
 export function readFile(
@@ -16,7 +19,7 @@ export function readFile(
 ): Answer<Bytes> {
   const end = Math.min(offset + length, size);
   const parts = partsOf(local?.pieces ?? [], offset, end);
-  // Local bytes come first: an error of the disk must not abandon a fetch, whose rejection would be unhandled.
+  // Read local bytes first. Otherwise a disk error could abandon a fetch, whose rejection would then be unhandled.
   const localBytes = parts.map(({ from, to, isLocal }) =>
     isLocal && local !== null ? readLocal(local.data, from, to) : null,
   );
@@ -38,7 +41,7 @@ export function readFile(
     : (answers as Bytes[]).flat();
 }
 
-/** Bytes of a version's file, which has them all. */
+/** Reads a byte range of a file in a version. The range must lie within the file. */
 export function readEntry({ index, version }: Shown, entry: number, from: number, to: number): Answer<Bytes> {
   if (version === null || to <= from) return [];
   const { blockBytes } = index;
@@ -49,7 +52,10 @@ export function readEntry({ index, version }: Shown, entry: number, from: number
   return blocks instanceof Promise ? blocks.then(cut) : cut(blocks);
 }
 
-/** @param skipped  bytes of the first piece */
+/**
+ * Trims a list of buffers to `length` bytes.
+ * @param skipped  the number of bytes to drop from the first buffer
+ */
 function cutBytes(pieces: Bytes, skipped: number, length: number): Bytes {
   const out = [...pieces];
   if (out[0] !== undefined && skipped > 0) out[0] = out[0].subarray(skipped);

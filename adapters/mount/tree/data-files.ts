@@ -1,7 +1,9 @@
 /**
- * The local bytes of changed files: `data/N` has those of one file, each at its place, with holes between. The journal says which
- * of them count. A file that is not needed any more goes only after the journal says so on the disk: else a power cut could leave
- * a journal that still needs it.
+ * Stores the locally written bytes of changed files. Each changed file has one sparse file `data/N` with every byte at
+ * its original offset, and the journal records which ranges are valid.
+ *
+ * An unneeded data file may be deleted only after the journal has been synced. Otherwise a power failure could leave a
+ * journal that still refers to it.
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
@@ -13,25 +15,28 @@ import { syscall, writeAll } from "./syscall.ts";
 
 export type DataFiles = {
   create(): number;
-  /** What the disk does not have any more, after a power cut, is zeros. */
+  /** Reads a byte range. Data that was lost in a power failure reads as zeros. */
   read(data: number, from: number, to: number): Uint8Array;
   write(data: number, offset: number, bytes: Uint8Array): void;
-  /** Nothing behind `size` is needed any more. */
+  /** Truncates a data file if it is longer than `size`. */
   cut(data: number, size: number): void;
-  /** Call it before the journal is synced. `content`: a file, or all; null: only what the journal must not be ahead of. */
+  /**
+   * Syncs one data file, all of them, or (with null) only those that must be durable before the journal. Call this
+   * before syncing the journal.
+   */
   sync(content: number | "all" | null): void;
   /**
-   * Its file has taken the place of another one. Many programs save so without a sync, and after a power cut expect the old file or the
-   * new one: its bytes are on the disk before the journal says that it is there.
+   * Records that this file was renamed over another, so its data must be synced before the journal. Many applications
+   * save this way without an fsync, and expect either the old or the new content after a power failure.
    */
   replaces(data: number): void;
-  /** It goes with the next `sweep`. */
+  /** Marks a data file for deletion by the next `sweep`. */
   drop(data: number, bytes: number): void;
-  /** So much is dropped that it should go now. */
+  /** True if enough files or bytes are marked for deletion that a sweep is due. */
   readonly isFull: boolean;
-  /** Removes what was dropped, after the journal was synced. Returns false when there was nothing. */
+  /** Deletes the marked files, and returns false if there were none. Call this only after syncing the journal. */
   sweep(): boolean;
-  /** All others go, after the journal was synced. */
+  /** Deletes every data file that is not in `needed`. Call this only after syncing the journal. */
   keepOnly(needed: ReadonlySet<number>): void;
   close(): void;
 };
@@ -39,7 +44,7 @@ export type DataFiles = {
 const OPEN_MAX = 128;
 const DROPPED_MAX = 1_000;
 const DROPPED_BYTES_MAX = 64 * 1024 * 1024;
-/** Above it, one call for the whole file system is faster than one for each file. */
+/** For more files than this, one syncfs is faster than syncing each file. */
 const SINGLY_MAX = 16;
 
 export function dataPath(changes: string, data: number): string {
@@ -51,7 +56,7 @@ export function openDataFiles(changes: string): DataFiles {
   syscall(() => fs.mkdirSync(folder, { recursive: true, mode: 0o700 }));
   let next = numbersIn(folder).reduce((last, data) => Math.max(last, data), 0) + 1;
   const open = new Map<number, number>();
-  /** At the start all: what an earlier process has written may still be in memory. */
+  /** Initially all files count as unsynced, because an earlier process's writes may still be in the page cache. */
   const unsynced = new Set(numbersIn(folder));
   const replacing = new Set<number>();
   let hasNew = true;
@@ -68,7 +73,7 @@ export function openDataFiles(changes: string): DataFiles {
   function fileOf(data: number): number {
     const file = open.get(data);
     if (file !== undefined) return file;
-    const flags = fs.constants.O_RDWR | fs.constants.O_CREAT; // a power cut may have taken it
+    const flags = fs.constants.O_RDWR | fs.constants.O_CREAT; // Recreate the file if a power failure lost it.
     return keepOpen(
       data,
       syscall(() => fs.openSync(dataPath(changes, data), flags, 0o600)),
@@ -92,7 +97,7 @@ export function openDataFiles(changes: string): DataFiles {
     try {
       fs.unlinkSync(dataPath(changes, data));
     } catch {
-      // What is left of it is removed at the next start.
+      // The next start removes any leftover file.
     }
   }
 
@@ -160,7 +165,7 @@ export function openDataFiles(changes: string): DataFiles {
       try {
         for (const data of numbersIn(folder)) if (!needed.has(data)) remove(data);
       } catch (error) {
-        if (osErrorName(error) === null) throw error; // otherwise the next start removes them
+        if (osErrorName(error) === null) throw error; // After an I/O error, the next start removes the files.
       }
       [dropped, droppedBytes] = [new Set(), 0];
     },

@@ -1,4 +1,4 @@
-/** What changes in the node of a file: by a request, and when its journal is read. */
+/** Updates to a file node that live requests and journal replay share, and the journal record that describes a file. */
 import type { ByteString } from "../../../kernel/text.ts";
 import type { Change } from "./journal-lines.ts";
 import type { FileNode, Local } from "./nodes.ts";

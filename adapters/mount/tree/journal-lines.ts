@@ -1,6 +1,8 @@
 /**
- * Lines of the journal: the version, then each change of it. Each line has the CRC-32 of its JSON in front, and the first that is
- * damaged ends the journal: a process or a machine ended there.
+ * The on-disk format of the journal: a header line that names the base version, followed by one line per change.
+ *
+ * Each line is JSON preceded by its CRC-32. The first corrupted line ends the journal, because it marks where the
+ * process or the host crashed. Other releases read the journal, so its fields are frozen.
  *
  *   9ab04c11 {"kind":"changes","format":1,"image":"5f0c..."}
  *   31cd9e02 {"kind":"file","path":"/a","at":1700000000000,"executable":false,"size":0,"base":null,"data":7,"pieces":[]}
@@ -12,24 +14,27 @@ import type { ByteString } from "../../../kernel/text.ts";
 import { ErrnoError } from "../../disk/libc.ts";
 import { nanoseconds, splitTime } from "../nanoseconds.ts";
 
-/** `at`: the time that files and directories have by it, in nanoseconds since 1970. */
+/**
+ * A journal record. `at` is the mtime that it gives the affected files and directories, in nanoseconds since the Unix
+ * epoch.
+ */
 export type Change = { readonly at: bigint } & (
   | {
       readonly kind: "file";
       readonly path: ByteString;
-      /** Without `mode`, which earlier releases did not write, it says all. */
+      /** Determines the file's mode if `mode` is absent, as it is in journals from older releases. */
       readonly executable: boolean;
       readonly mode?: number;
       readonly size: number;
       readonly base: { readonly entry: number; readonly size: number } | null;
       readonly data: number | null;
-      /** Where each local piece begins and ends. */
+      /** The locally stored byte ranges, as a flat list of start and end offsets. */
       readonly pieces: readonly number[];
     }
-  /** `base`: the directory of the version whose names it has; -1: none. */
+  /** Creates a directory. `base` is the directory in the version whose entries it inherits, or -1 for none. */
   | { readonly kind: "directory"; readonly path: ByteString; readonly base: number; readonly mode?: number }
   | { readonly kind: "link"; readonly path: ByteString; readonly target: ByteString }
-  /** A hard link: both paths lead to one file from then on. */
+  /** Creates a hard link, so that both paths refer to the same file. */
   | { readonly kind: "name"; readonly path: ByteString; readonly to: ByteString }
   | { readonly kind: "remove"; readonly path: ByteString }
   | {
@@ -55,17 +60,20 @@ const CRC_DIGITS = 8;
 const NEWLINE = 0x0a;
 
 type Head = { readonly kind: "changes"; readonly format: number; readonly image: ImageId };
-/** On the disk a time is in milliseconds, and `ns` has what follows them. Earlier releases wrote fractions instead. */
+/**
+ * On disk, `at` is in milliseconds and `ns` holds the remaining nanoseconds. Older releases wrote a fractional `at`
+ * instead.
+ */
 type Timed = { readonly at: number; readonly ns?: number };
 
 export type ReadLines = {
   readonly image: ImageId;
   readonly changes: readonly Change[];
-  /** Of the lines. */
+  /** Total length of the valid lines. */
   readonly bytes: number;
 };
 
-/** Null: it has not even the first line. */
+/** Parses a journal up to its first corrupted line. Returns null if it has no valid header line. */
 export function readLines(text: Buffer): ReadLines | null {
   let head: Head | null = null;
   const changes: Change[] = [];
@@ -76,7 +84,7 @@ export function readLines(text: Buffer): ReadLines | null {
     const line: unknown = JSON.parse(json.toString("latin1"));
     if (head !== null) changes.push(changeOf(line as Timed));
     else if ((line as Head).format === FORMAT) head = line as Head;
-    else throw new ErrnoError("ENOTSUP"); // of a later release
+    else throw new ErrnoError("ENOTSUP"); // The journal is from a newer release.
     at = end + 1;
   }
   return head && { image: head.image, changes, bytes: at };
@@ -96,7 +104,7 @@ export function lineOfChange(change: Change): Buffer {
   return lineOf({ ...change, at: ms, ...(more === 0 ? {} : { ns: more }) } satisfies Timed);
 }
 
-/** One byte a character: JSON escapes line ends, and leaves bytes from 0x80 on as they are. */
+/** Encodes a line with one byte per character. JSON escapes newlines and leaves bytes from 0x80 upwards unchanged. */
 function lineOf(value: object): Buffer {
   const json = JSON.stringify(value);
   const line = Buffer.allocUnsafe(CRC_DIGITS + json.length + 2);

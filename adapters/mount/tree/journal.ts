@@ -1,6 +1,7 @@
 /**
- * All changes of a tree since its version, in the order in which they were made: a file that is only appended to. Zeros
- * follow the last line: room that a full disk has still for removals.
+ * The journal: an append-only file that records, in order, every change made to the mounted version.
+ *
+ * The file ends with preallocated zeros, so that removals can still be recorded when the disk is full.
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
@@ -19,11 +20,14 @@ import {
 import { shrinkQuietly, syscall, writeAll } from "./syscall.ts";
 
 export type Journal = {
-  /** @param frees  it may use the last room of a full disk */
+  /** @param frees  true if the change frees disk space, which allows it to use the preallocated reserve */
   append(change: Change, frees?: boolean): void;
-  /** Whether to write it anew would save much. */
+  /** True if compacting the journal would save a significant amount of space. */
   readonly isLong: boolean;
-  /** False while a power cut could bring back the journal from before the last rewrite, which needs its data files. */
+  /**
+   * False while a power failure could restore the journal from before the last rewrite, which still needs its data
+   * files.
+   */
   readonly isRenameDurable: boolean;
   /** Atomically replaces the journal. If this throws, the old journal is still in use. */
   rewrite(image: ImageId, changes: Iterable<Change>): void;
@@ -32,12 +36,12 @@ export type Journal = {
 };
 
 const NAME = "journal";
-const RESERVE_BYTES = 65_536; // some hundred removals
+const RESERVE_BYTES = 65_536; // Enough for a few hundred removals.
 const STEP_BYTES = 262_144;
 const REWRITE_BYTES_MIN = 4 * 1024 * 1024;
-const REWRITE_TIMES = 4; // longer than what it says
+const REWRITE_TIMES = 4; // Compact the journal when it is this many times larger than after the last compaction.
 
-/** Null: there are none. Reads beside a process that writes. */
+/** Reads the journal, or returns null if there is none. This is safe while another process is appending. */
 export function readJournal(folder: string): ReadLines | null {
   try {
     return readLines(fs.readFileSync(join(folder, NAME)));
@@ -48,25 +52,27 @@ export function readJournal(folder: string): ReadLines | null {
   }
 }
 
-/** Changes belong to the version that they were made in; where there are none, any will do. */
+/** Returns the journal's changes, which must be based on `image`. An empty journal is compatible with any version. */
 export function changesOver(image: ImageId, read: ReadLines | null): readonly Change[] {
   if (read === null || read.changes.length === 0) return [];
-  assert(read.image === image, "changes are shown over their own version");
+  assert(read.image === image, "a journal is replayed only on the version that it was written for");
   return read.changes;
 }
 
-/** @param bytes  of the lines that it has; 0: it is to be rewritten before anything is appended */
+/**
+ * @param bytes  length of the journal's valid lines; if 0, the journal must be rewritten before anything is appended
+ */
 export function openJournal(folder: string, bytes: number): Journal {
   const path = join(folder, NAME);
   let file = syscall(() => fs.openSync(path, fs.constants.O_RDWR | fs.constants.O_CREAT, 0o600));
   let end = bytes;
-  /** Bytes that the disk has for it. */
+  /** Size of the file, including the preallocated zeros. */
   let room = roomBehind(file, end);
   let rewrittenBytes = end;
-  /** A sync has failed: what it should have saved may be lost, and the system tells that only once. */
+  /** True after a failed sync. Data may have been lost, and Linux reports that error only once. */
   let isLost = false;
   let isRenameDurable = true;
-  /** The last line, if a write that goes on can replace it. */
+  /** The last line, if it is a write record that a contiguous write can extend in place. */
   let last: { readonly start: number; readonly change: WriteChange } | null = null;
 
   function reserve(needed: number): void {
@@ -111,7 +117,7 @@ export function openJournal(folder: string, bytes: number): Journal {
     try {
       syncRename();
     } catch (error) {
-      if (osErrorName(error) === null) throw error; // otherwise the next `sync` tries again, and reports it
+      if (osErrorName(error) === null) throw error; // After an I/O error, the next `sync` retries and reports it.
     }
   }
 
@@ -128,7 +134,8 @@ export function openJournal(folder: string, bytes: number): Journal {
         return;
       }
       const before = last?.change;
-      // The line never becomes shorter: its beginning stays, its end grows, and its time has whole milliseconds.
+      // Overwriting is safe because the line never shrinks: `from` is fixed, `to` only grows, and the time is in whole
+      // milliseconds.
       const goesOn = before?.data === change.data && before.from <= change.from && change.from <= before.to;
       const start = goesOn && last !== null ? last.start : end;
       const whole = goesOn ? { ...change, from: before.from, to: Math.max(before.to, change.to) } : change;
@@ -142,7 +149,7 @@ export function openJournal(folder: string, bytes: number): Journal {
       return isRenameDurable;
     },
     rewrite(image, changes) {
-      rewrittenBytes = end; // where it fails, it is tried again after some time
+      rewrittenBytes = end; // If the rewrite fails, this delays the next attempt until the journal has grown further.
       try {
         replace(image, changes);
       } catch (error) {
@@ -162,13 +169,16 @@ export function openJournal(folder: string, bytes: number): Journal {
       isLost = true;
       syscall(() => fs.fdatasyncSync(file));
       isLost = false;
-      last = null; // what a power cut has to leave is not written again
+      last = null; // Never overwrite a line that is already durable.
     },
     close: () => closeQuietly(file),
   };
 }
 
-/** Where the bytes from `end` on end, which are zeros. What a damaged line has left is cut off. */
+/**
+ * Returns the size of the file including its zero padding. If the bytes after `end` are not all zeros, they are
+ * truncated first.
+ */
 function roomBehind(file: number, end: number): number {
   const { size } = fs.fstatSync(file);
   const rest = Buffer.alloc(Math.max(0, Math.min(size - end, RESERVE_BYTES + 2 * STEP_BYTES)));
@@ -197,7 +207,7 @@ function writeLines(file: number, image: ImageId, changes: Iterable<Change>): nu
   return at;
 }
 
-/** Names that were made, renamed or removed in it survive a power cut. */
+/** Syncs a directory, which makes the creation, renaming and removal of its entries durable. */
 export function syncFolder(folder: string): void {
   const opened = fs.openSync(folder, "r");
   try {

@@ -1,4 +1,4 @@
-/** What the system knows: a node that it has forgotten goes, unless the changes need it. */
+/** Tracks FUSE lookup counts. A node is freed when its count reaches zero, unless it holds local changes. */
 import { KIND_EXECUTABLE, KIND_LINK } from "../../../kernel/index/packed.ts";
 import { kindOf, sizeOf } from "../../../kernel/index/view.ts";
 import type { Ino } from "../file-system.ts";
@@ -11,7 +11,7 @@ export function learn(nodes: Nodes, ino: Ino): void {
   else count(nodes, ino, 1);
 }
 
-/** @returns the node that is gone with this, if no name leads to it */
+/** Decrements a lookup count. Returns the node if this frees a node that was already unlinked. */
 export function forget(nodes: Nodes, ino: Ino, times: number): Node | null {
   const node = nodes.all.get(ino);
   if (node === undefined) {
@@ -22,7 +22,10 @@ export function forget(nodes: Nodes, ino: Ino, times: number): Node | null {
   return dropUnknown(nodes, node);
 }
 
-/** Nothing happens as long as the system knows the node. */
+/**
+ * Frees a node that has no lookups and no local changes. Returns the node if it was unlinked, so that the caller can
+ * release its data.
+ */
 export function dropUnknown(nodes: Nodes, node: Node): Node | null {
   if (node.known > 0 || node === nodes.root) return null;
   const { parent } = node;
@@ -35,10 +38,12 @@ export function dropUnknown(nodes: Nodes, node: Node): Node | null {
   return null;
 }
 
-/** Of a node that has several, each is looked at by itself. */
+/** The parent and name of one link to a node. Each hard link is checked separately. */
 type AnyPlace = Pick<Node, "parent" | "name">;
 
-/** The version has the same under the same name; of a directory, what is in it does not count. */
+/**
+ * Returns true if the version has the same entry under the same name. For a directory, its contents are not compared.
+ */
 export function isOfVersion(shown: Shown, node: Node, { parent, name }: AnyPlace = node): boolean {
   if (parent === null) return node.kind === "directory" && node.base === 0;
   const entry = parent.base < 0 ? -1 : shown.names.find(parent.base, name);
@@ -51,7 +56,7 @@ export function isOfVersion(shown: Shown, node: Node, { parent, name }: AnyPlace
   return isWhole && local === null && isExecutable(mode) === (kind === KIND_EXECUTABLE);
 }
 
-/** Without the node the tree looks the same. */
+/** Returns true if the node differs in no way from the version's entry, so it can be dropped. */
 function isUntouched(shown: Shown, node: Node): boolean {
   if (node.kind === "directory" && node.own.size > 0) return false;
   if (node.others.length > 0) return false;
@@ -59,7 +64,7 @@ function isUntouched(shown: Shown, node: Node): boolean {
   return hasTimeAndMode(shown, node);
 }
 
-/** Those of the version, which has the node under the same name. */
+/** Returns true if the node's mtime and mode equal those of the version's entry with the same name. */
 export function hasTimeAndMode(
   { index, names, modified }: Shown,
   node: Node,

@@ -1,4 +1,6 @@
-/** All that a directory has, with its changes, in the order of the names' bytes. */
+/**
+ * Lists a directory of the mounted tree, merging the version's entries with local changes, in byte order of the names.
+ */
 import type { ByteString } from "../../../kernel/text.ts";
 import { ErrnoError } from "../../disk/libc.ts";
 import { directoryOfEntry, type Node, type Nodes } from "./nodes.ts";

@@ -1,4 +1,4 @@
-/** Permissions of files and directories, as `stat` gives them. An image has only whether a file can be run. */
+/** Permission bits of mounted files and directories. An image itself stores only whether a file is executable. */
 import {
   type EntryKind,
   KIND_DIRECTORY,
@@ -17,10 +17,10 @@ const MODE_OF = {
   [KIND_LINK]: LINK_MODE,
 } as const;
 
-/** What other users need to read a file, and to list a directory and enter it. */
+/** The permission bits that other users need to read a file, or to list and enter a directory. */
 const OPEN = { file: 0o004, directory: 0o005, link: 0 } as const;
 
-/** On servers, and here until a program sets another one. */
+/** Returns the mode that an entry has on the servers, and in the mount until an application changes it. */
 export function modeOfKind(kind: EntryKind): number {
   return MODE_OF[kind];
 }
@@ -33,6 +33,7 @@ export function isExecutable(mode: number): boolean {
   return (mode & 0o100) !== 0;
 }
 
+/** Returns true if this mode denies read access to other users. */
 export function isClosed(kind: keyof typeof OPEN, mode: number): boolean {
   return (mode & OPEN[kind]) !== OPEN[kind];
 }

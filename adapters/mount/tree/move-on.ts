@@ -1,7 +1,9 @@
 /**
- * The tree goes on with another version, or without its changes. A number that the system knows stays with its path as long as it
- * means the same there: a directory, or a file with equal bytes. Otherwise it leaves the tree, and keeps what it had until the
- * system forgets it.
+ * Switches the tree to another version, or back to its own version without the local changes.
+ *
+ * An inode that Linux still references keeps its path if the new version has the same thing there: a directory, or a
+ * file with identical content. Otherwise the inode is unlinked from the tree, and keeps its old content until Linux
+ * forgets it.
  */
 import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { KIND_DIRECTORY, KIND_LINK } from "../../../kernel/index/packed.ts";
@@ -23,34 +25,41 @@ import {
 import { hasSameBytes } from "./same.ts";
 
 /**
- * What the system may still believe, and has to ask for again. As long as it does not forget the names, the version that they led to
- * stays open.
+ * The cache entries in Linux that must be invalidated after a version switch. The old version stays open until Linux
+ * forgets these names.
  */
 export type Outdated = {
-  /** Names that lead to another number now, or to none. */
+  /** Names that now refer to a different inode, or no longer exist. */
   readonly names: readonly { readonly directory: Ino; readonly name: ByteString }[];
-  /** There may be other names in them. */
+  /** Directories whose listing may have changed. */
   readonly directories: readonly Ino[];
 };
 
-/** A directory of the new version, and of the tree that was uploaded, at one path; -1: it has none. */
+/**
+ * The numbers of the directory at one path in the new version (`next`) and in the uploaded tree (`own`), or -1 if
+ * absent.
+ */
 type Bases = { readonly next: number; readonly own: number };
 
 /**
- * @param uploaded  the tree with its changes, which the version has, and maybe others with them; null: it has none of the changes
+ * @param uploaded the tree as we uploaded it, whose changes the new version contains, possibly merged with others; null
+ *   if it contains none of our changes
  */
 export function moveOn(nodes: Nodes, shown: Shown, uploaded: IndexBody | null): Outdated {
   const names: { readonly directory: Ino; readonly name: ByteString }[] = [];
   const directories: Ino[] = [];
   const { index } = shown;
-  // Mostly nothing was merged, and there is nothing to compare.
+  // Usually nothing was merged, so the two trees are equal and can share one name table.
   const own = uploaded === null || isSameTree(uploaded, index) ? shown.names : createNames(uploaded);
   for (let entry = 1; entry < nodes.known.length; entry++) if (nodes.known[entry] !== 0) nodeOf(nodes, entry);
   nodes.byBase = new Map();
-  /** Files that had several names: they go on under the first that fits, and the others lead to files of their own. */
+  /**
+   * Files that had several hard links. The inode keeps the first matching name, and the other names become separate
+   * files.
+   */
   const parted = new Set<Node>();
 
-  /** @param ownEntry  of the uploaded tree at the same path, or -1 */
+  /** @param ownEntry  the entry at the same path in the uploaded tree, or -1 */
   function isSame(node: Node, entry: number, ownEntry: number): boolean {
     const kind = kindOf(index, entry);
     if (node.kind === "directory") return kind === KIND_DIRECTORY;
@@ -62,7 +71,7 @@ export function moveOn(nodes: Nodes, shown: Shown, uploaded: IndexBody | null): 
     return base !== null && base.size === size && hasSameBytes(base.shown.index, base.entry, index, entry);
   }
 
-  /** The system lists a directory again when it has another time than each before. */
+  /** Advances a directory's mtime, because Linux rereads a listing only if the mtime has changed. */
   function renewTime(directory: DirectoryNode, entry: number): void {
     const [next, later] = [shown.modified[entry] ?? 0n, directory.modifiedNs + 1n];
     directory.modifiedNs = next > later ? next : later;
@@ -136,7 +145,7 @@ export function moveOn(nodes: Nodes, shown: Shown, uploaded: IndexBody | null): 
   return { names, directories };
 }
 
-/** Of an entry; -1: it is none. */
+/** Returns the directory number of an entry, or -1 if the entry is not a directory. */
 function directoryAt(index: IndexBody, entry: number): number {
   return kindOf(index, entry) === KIND_DIRECTORY ? (index.directoryOf[entry] ?? -1) : -1;
 }

@@ -1,26 +1,26 @@
-/** Finds and lists the names of single directories in an index, without a look at any other directory. */
+/** Looks up and lists the entries of one directory in a packed index, without scanning any other directory. */
 import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { type ByteString, bytesOf } from "../../../kernel/text.ts";
 
 const SLASH = 0x2f;
 
-/** Directories are numbered as in the index: in the order of their entries, from the root, which is 0. */
+/** Per-directory access to an index. Directories are numbered in index order, starting with 0 for the root. */
 export type Names = {
-  /** The entry under a name, or -1. */
+  /** Returns the entry with this name in a directory, or -1. */
   find(directory: number, name: ByteString): number;
-  /** All entries in a directory, in the order of their names' bytes. */
+  /** Lists a directory's entries in byte order of their names. */
   list(directory: number): readonly Named[];
-  /** Files and links of a directory are the entries from `from` up to `to`, in the order of their names. */
+  /** Returns the range of entries that are a directory's files and links, which are sorted by name. */
   leavesOf(directory: number): { readonly from: number; readonly to: number };
   nameOf(entry: number): ByteString;
-  /** Of a directory that is not the root. */
+  /** Returns the parent of a directory other than the root. */
   parentOf(directory: number): number;
   entryOf(directory: number): number;
-  /** The directory behind the last one that is below this one. */
+  /** Returns the number of the first directory after this directory's subtree. */
   endOf(directory: number): number;
 };
 
-/** An entry with its own name. */
+/** An index entry together with its base name. */
 export type Named = { readonly name: ByteString; readonly found: number };
 
 export function createNames(index: IndexBody): Names {
@@ -64,7 +64,10 @@ export function createNames(index: IndexBody): Names {
     return -1;
   }
 
-  /** All below a directory are in the order of the name that follows its path, and the one that has only this name is first. */
+  /**
+   * Finds a subdirectory by binary search. Descendants are sorted by their next path component, and each child precedes
+   * its own descendants.
+   */
   function findDirectory(directory: number, name: Uint8Array): number {
     const skipped = at(directoryStarts, directory + 1) - at(directoryStarts, directory) + 1;
     const order = (below: number): number =>
@@ -105,7 +108,7 @@ export function createNames(index: IndexBody): Names {
   };
 }
 
-/** The entry of each directory, and the number of entries behind the last one. */
+/** Returns the entry number of each directory, followed by the total entry count as a sentinel. */
 function entriesOfDirectories({ directoryOf, entryCount }: IndexBody, count: number): Uint32Array {
   const entries = new Uint32Array(count + 1).fill(entryCount);
   let next = 0;
@@ -113,14 +116,14 @@ function entriesOfDirectories({ directoryOf, entryCount }: IndexBody, count: num
   return entries;
 }
 
-/** For each directory the one that has it, and the one behind the last that is below it. */
+/** Computes each directory's parent, and the number of the first directory after its subtree. */
 function familyOf(
   { directories, directoryStarts }: IndexBody,
   count: number,
 ): { readonly parents: Uint32Array; readonly ends: Uint32Array } {
   const parents = new Uint32Array(count);
   const ends = new Uint32Array(count).fill(count);
-  const above: number[] = [0]; // from the root to the last directory
+  const above: number[] = [0]; // Stack of directories from the root to the current one.
   for (let own = 1; own < count; own++) {
     let depth = 0;
     const end = directoryStarts[own + 1] ?? 0;
@@ -132,7 +135,7 @@ function familyOf(
   return { parents, ends };
 }
 
-/** Order of the bytes from `at` up to `end`, or up to a slash, and a name. */
+/** Compares `name` with the path component that starts at `at` and ends at the next slash or at `end`. */
 function compareName(bytes: Uint8Array, at: number, end: number, name: Uint8Array): number {
   for (let own = 0; own < name.length; own++) {
     const byte = at + own < end ? (bytes[at + own] as number) : SLASH;

@@ -1,7 +1,9 @@
 /**
- * What the tree keeps of single files, directories and links. An entry of the shown version needs nothing kept: its number says
- * which it is. It becomes a node when it is changed, or when it has to outlive the version. A directory with a node below it is
- * a node, too.
+ * The in-memory nodes of the mounted tree.
+ *
+ * An unmodified entry of the mounted version needs no node, because its inode number identifies it in the index. A node
+ * is created when an entry is modified, or when it must outlive its version. Every ancestor directory of a node is also
+ * a node.
  */
 import { assert } from "../../../kernel/assert.ts";
 import { KIND_DIRECTORY, KIND_LINK, type PackedIndex } from "../../../kernel/index/packed.ts";
@@ -15,51 +17,54 @@ import { DIRECTORY_MODE, modeOfKind } from "./modes.ts";
 import { createNames, type Names } from "./names.ts";
 import { bytesIn } from "./pieces.ts";
 
-/** A version with the numbers of its entries. */
+/** A version as the tree serves it, with the inode numbers and mtimes of its entries. */
 export type Shown = {
   readonly index: PackedIndex;
   readonly names: Names;
-  /** Null: only its names are known. */
+  /** The source of the version's blocks, or null if only its index is needed. */
   readonly version: Version | null;
-  /** Of entry 0, which is the root and has another one; the next entries have the next numbers. */
+  /** Entry N has the inode number `first` + N, except for the root, which always has `ROOT`. */
   readonly first: Ino;
-  /** Of each entry, in nanoseconds since 1970. */
+  /** The mtime of each entry, in nanoseconds since the Unix epoch. */
   readonly modified: BigInt64Array;
 };
 
-/** A name in a directory. */
+/** A link to a node: a parent directory and a name in it. */
 export type Place = { readonly parent: DirectoryNode; readonly name: ByteString };
 
 type Common = {
   readonly ino: Ino;
-  /** How many times the system knows it. */
+  /** The FUSE lookup count. */
   known: number;
-  /** Null: the root, or no name leads to it any more. */
+  /** Null for the root, and for a node that has been unlinked. */
   parent: DirectoryNode | null;
   name: ByteString;
-  /** Hard links: all names but that one. */
+  /** The node's other hard links, besides `parent` and `name`. */
   others: readonly Place[];
-  /** Permissions. They hold until the changes are uploaded. */
+  /** Permission bits. They last only until the changes are uploaded. */
   mode: number;
   modifiedNs: bigint;
-  /** Another version has taken its place. What programs would still write into it could be saved nowhere. */
+  /** True if a newer version has replaced this node, so further writes to it could never be uploaded. */
   isReplaced: boolean;
 };
 export type DirectoryNode = Common & {
   readonly kind: "directory";
-  /** The directory of the shown version whose names it has; -1: none. */
+  /** The directory in the mounted version whose entries this directory inherits, or -1 for none. */
   base: number;
-  /** What is different from there, and other nodes. Null: the name of the version is gone. */
+  /** Child nodes, which override the inherited entries. A null value hides an inherited entry that was removed. */
   readonly own: Map<ByteString, Node | null>;
 };
 export type FileNode = Common & {
   readonly kind: "file";
   size: number;
-  /** Has the bytes that are not local. Only the first `size` of them count: behind them are zeros. */
+  /**
+   * The version's file that supplies all bytes that are not local. Only its first `size` bytes apply, and later bytes
+   * read as zeros.
+   */
   base: { readonly shown: Shown; readonly entry: number; readonly size: number } | null;
   local: Local | null;
 };
-/** Number of a data file, and which of its bytes count. */
+/** A file's locally written data: the number of its data file, and the valid byte ranges in it. */
 export type Local = { readonly data: number; readonly pieces: Piece[] };
 export type LinkNode = Common & { readonly kind: "link"; readonly target: ByteString };
 export type Node = DirectoryNode | FileNode | LinkNode;
@@ -68,15 +73,15 @@ export type Nodes = {
   shown: Shown;
   root: DirectoryNode;
   readonly all: Map<Ino, Node>;
-  /** By their directory of the shown version. */
+  /** Directory nodes, keyed by their `base` directory in the mounted version. */
   byBase: Map<number, DirectoryNode>;
-  /** How many times the system knows each entry that is no node. */
+  /** The FUSE lookup count of each index entry that has no node. */
   known: Uint32Array;
-  /** The next free number. */
+  /** The next unused inode number. */
   next: Ino;
 };
 
-/** One for all, since hardly any file has others. */
+/** A shared empty array, since very few files have additional hard links. */
 export const NO_PLACES: readonly Place[] = [];
 
 export function showing(
@@ -92,7 +97,7 @@ export function createNodes(shown: Shown): Nodes {
   const root: DirectoryNode = {
     kind: "directory",
     ino: ROOT,
-    known: 1, // never forgotten
+    known: 1, // The root is never freed.
     parent: null,
     name: "" as ByteString,
     others: NO_PLACES,
@@ -112,7 +117,7 @@ export function createNodes(shown: Shown): Nodes {
   };
 }
 
-/** A node, or the entry of the shown version that has the number. */
+/** Resolves an inode number to its node or, if it has none, to its entry in the mounted version. */
 export function withNumber(nodes: Nodes, ino: Ino): Node | number {
   const node = nodes.all.get(ino);
   if (node !== undefined) return node;
@@ -121,7 +126,7 @@ export function withNumber(nodes: Nodes, ino: Ino): Node | number {
   return entry;
 }
 
-/** What a directory has under a name; null: nothing. */
+/** Looks up a name in a directory. Returns a node, an index entry, or null if there is no such name. */
 export function childOf(nodes: Nodes, directory: Node | number, name: ByteString): Node | number | null {
   let base: number;
   if (typeof directory === "number") base = directoryOfEntry(nodes.shown, directory);
@@ -173,7 +178,7 @@ function targetBytes({ targetStarts }: PackedIndex, entry: number): number {
   return (targetStarts[entry + 1] ?? 0) - (targetStarts[entry] ?? 0);
 }
 
-/** The node of an entry that has none, with those of the directories above it. */
+/** Returns the node for an entry, creating it and its ancestors if necessary. */
 export function nodeOf(nodes: Nodes, of: Node | number): Node {
   if (typeof of !== "number") return of;
   const { shown } = nodes;
@@ -182,9 +187,10 @@ export function nodeOf(nodes: Nodes, of: Node | number): Node {
   const isDirectory = kindOf(index, of) === KIND_DIRECTORY;
   const above = isDirectory ? names.parentOf(own) : own;
   const parent = nodes.byBase.get(above) ?? nodeOf(nodes, names.entryOf(above));
-  assert(parent.kind === "directory", "what has names is a directory");
+  assert(parent.kind === "directory", "a parent node is a directory");
   const name = names.nameOf(of);
-  if (parent.own.has(name)) throw new ErrnoError("ENOENT"); // it was removed, and the system has forgotten it
+  // The entry was removed, and Linux has already forgotten it.
+  if (parent.own.has(name)) throw new ErrnoError("ENOENT");
   const node = newNode(shown, of, parent, name, nodes.known[of] ?? 0);
   nodes.known[of] = 0;
   parent.own.set(name, node);
@@ -193,7 +199,10 @@ export function nodeOf(nodes: Nodes, of: Node | number): Node {
   return node;
 }
 
-/** Written out: a mount may get a million of them at once. */
+/**
+ * Creates the node for an index entry. The literals avoid spreads for speed, because a mount may create a million nodes
+ * at once.
+ */
 function newNode(shown: Shown, entry: number, parent: DirectoryNode, name: ByteString, known: number): Node {
   const { index } = shown;
   const kind = kindOf(index, entry);

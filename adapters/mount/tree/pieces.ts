@@ -1,7 +1,10 @@
-/** Ranges of bytes of one file: sorted, and apart from each other. */
+/**
+ * Operations on the list of locally written byte ranges of a file. The list is always sorted, and its ranges never
+ * touch or overlap.
+ */
 import type { Piece } from "../draft.ts";
 
-/** One with those that it touches. */
+/** Adds a range, merging it with any ranges that it touches or overlaps. */
 export function addPiece(pieces: Piece[], { from, to }: Piece): void {
   const first = firstEndingAt(pieces, from);
   let behind = first;
@@ -14,7 +17,7 @@ export function addPiece(pieces: Piece[], { from, to }: Piece): void {
   pieces.splice(first, behind - first, { from: start, to: end });
 }
 
-/** Nothing from `size` on is left. */
+/** Removes all bytes at or after offset `size` from the ranges. */
 export function cutPieces(pieces: Piece[], size: number): void {
   const first = firstEndingAt(pieces, size);
   const last = pieces[first];
@@ -26,7 +29,7 @@ export function bytesIn(pieces: readonly Piece[]): number {
   return pieces.reduce((sum, { from, to }) => sum + to - from, 0);
 }
 
-/** A range in its parts, in order. */
+/** Splits the range `from` to `to` into consecutive parts, each of which is either wholly local or not local. */
 export function partsOf(
   pieces: readonly Piece[],
   from: number,
@@ -45,7 +48,7 @@ export function partsOf(
   return parts;
 }
 
-/** The number of the first piece that ends at this byte or behind it. */
+/** Returns the index of the first range that ends at or after `byte`. */
 function firstEndingAt(pieces: readonly Piece[], byte: number): number {
   let low = 0;
   let high = pieces.length;

@@ -1,10 +1,10 @@
-/** Where nodes are in the tree: moved there and away, and how long their paths may be. */
+/** Links and unlinks nodes in the tree, and enforces the index's limits on path length and depth. */
 import { DEPTH_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX } from "../../../kernel/index/limits.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { ErrnoError } from "../../disk/libc.ts";
 import type { DirectoryNode, Node, Nodes, Place, Shown } from "./nodes.ts";
 
-/** What has the name already must have left it. Other names of the node stay. */
+/** Links a node under a name, which must be unused. The node's other links are kept. */
 export function attach(node: Node, { parent, name }: Place, at: bigint): void {
   parent.own.set(name, node);
   parent.modifiedNs = at;
@@ -12,7 +12,7 @@ export function attach(node: Node, { parent, name }: Place, at: bigint): void {
   else node.others = [...node.others, { parent, name }];
 }
 
-/** The name does not lead to the node from now on. */
+/** Removes one link to a node. */
 export function detach({ shown }: Nodes, node: Node, { parent, name }: Place, at: bigint): void {
   if (parent.base >= 0 && shown.names.find(parent.base, name) >= 0) parent.own.set(name, null);
   else parent.own.delete(name);
@@ -28,7 +28,7 @@ export function isInTree(nodes: Nodes, node: Node): boolean {
   return node.parent !== null || node === nodes.root;
 }
 
-/** Of a name in a directory of the tree. */
+/** Returns the full path of a name in a directory. */
 export function pathIn(directory: DirectoryNode, name: ByteString): ByteString {
   let path = `/${name}`;
   for (let at = directory; at.parent !== null; at = at.parent) path = `/${at.name}${path}`;
@@ -40,11 +40,11 @@ export function isInside(directory: DirectoryNode, other: Node): boolean {
   return false;
 }
 
-/** Bytes of the longest path below a directory, and the most directories one below the other. */
+/** The longest path length in bytes, and the greatest directory depth, within a subtree. */
 type Reach = { readonly bytes: number; readonly depth: number };
 const NO_REACH: Reach = { bytes: 0, depth: 0 };
 
-/** Refuses what an index could not name. */
+/** Throws ENAMETOOLONG if linking a node here would exceed the index's limits on name length, path length or depth. */
 export function checkPlace(
   nodes: Nodes,
   directory: DirectoryNode,
@@ -59,7 +59,8 @@ export function checkPlace(
   }
   const depth = path.split("/").length - 1;
   const before = node.parent === null ? NO_REACH : placeOf(node.parent, node.name);
-  const isNearer = path.length <= before.bytes && depth <= before.depth; // what is below had longer paths
+  // Moving a directory to a path that is no longer and no deeper cannot exceed a limit.
+  const isNearer = path.length <= before.bytes && depth <= before.depth;
   const below = isNearer ? NO_REACH : reachOf(nodes.shown, node);
   if (path.length + below.bytes > PATH_BYTES_MAX || depth + below.depth > DEPTH_MAX)
     throw new ErrnoError("ENAMETOOLONG");
@@ -70,7 +71,7 @@ function placeOf(directory: DirectoryNode, name: ByteString): Reach {
   return { bytes: path.length, depth: path.split("/").length - 1 };
 }
 
-/** Names of the version count although they were removed: to look for each of them would take long. */
+/** Measures a subtree. Removed entries of the version are still counted, because checking each one would be slow. */
 function reachOf(shown: Shown, { base, own }: DirectoryNode): Reach {
   let { bytes, depth } = base < 0 ? NO_REACH : reachOfVersion(shown, base);
   for (const [name, node] of own) {

@@ -1,4 +1,7 @@
-/** The changes of a folder as an upload needs them: without a mount, or beside one that holds still. */
+/**
+ * Builds the draft for an upload by replaying a mount's journal. The directory must be unmounted, or its writes must be
+ * on hold.
+ */
 import {
   KIND_DIRECTORY,
   KIND_EXECUTABLE,
@@ -17,8 +20,8 @@ import { createNodes, type Node, type Nodes, showing, targetOfEntry } from "./no
 import { isChanged, replay } from "./replay.ts";
 
 /**
- * @param index  of the version that the changes were made in
- * @param changes  the folder that the tree had for them; nothing in it is written
+ * @param index  the index of the version on which the changes are based
+ * @param changes  the mount's changes directory, which is only read
  */
 export function readDraft(index: PackedIndex, changes: string): Draft {
   const nodes = createNodes(showing(index, null, 2, new BigInt64Array(index.entryCount)));
@@ -41,7 +44,7 @@ export function readDraft(index: PackedIndex, changes: string): Draft {
   return { entries, isChanged: isChanged(nodes), closed: closedPaths(nodes) };
 }
 
-/** Null: a directory. */
+/** Returns the draft entry for a file or link, or null for a directory. */
 function leafOf(
   { shown }: Nodes,
   found: Node | number,

@@ -1,4 +1,4 @@
-/** The changes of a journal are made again, and what is changed becomes the shortest journal that says so. */
+/** Replays a journal onto a tree, and generates the minimal journal that reproduces a tree's changes. */
 import { assert, unreachable } from "../../../kernel/assert.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { lineOfFile, putSize, putWritten } from "./file-changes.ts";
@@ -17,7 +17,7 @@ import {
 } from "./nodes.ts";
 import { attach, detach, pathIn } from "./places.ts";
 
-/** Before the system knows anything of the tree. */
+/** Applies journal records to the tree. Call this before Linux has looked up any inode. */
 export function replay(nodes: Nodes, changes: readonly Change[]): void {
   const byData = new Map<number, FileNode>();
 
@@ -29,18 +29,21 @@ export function replay(nodes: Nodes, changes: readonly Change[]): void {
 
   function inner(directory: Node, name: ByteString): Node {
     const found = childOf(nodes, directory, name);
-    assert(found !== null, "a journal changes only what there is");
+    assert(found !== null, "the journal refers only to existing entries");
     return nodeOf(nodes, found);
   }
 
   function placeOf(path: ByteString): Place {
     const slash = path.lastIndexOf("/");
     const parent = nodeAt(path.slice(0, slash) as ByteString);
-    assert(parent.kind === "directory", "a name is in a directory");
+    assert(parent.kind === "directory", "the parent of a journalled path is a directory");
     return { parent, name: path.slice(slash + 1) as ByteString };
   }
 
-  /** An entry of the version gets no node for it: it may be in the tree already, under its new name. */
+  /**
+   * Removes a name. It creates no node for an index entry, because that entry may already be in the tree under a new
+   * name.
+   */
   function leave(place: Place, at: bigint): void {
     const { parent, name } = place;
     const found = childOf(nodes, parent, name);
@@ -69,13 +72,14 @@ export function replay(nodes: Nodes, changes: readonly Change[]): void {
     const content = { mode, size, base: base === null ? null : { shown: nodes.shown, ...base }, local };
     let file: FileNode;
     if (there !== null && typeof there !== "number" && there.kind === "file") {
-      file = Object.assign(there, { ...content, modifiedNs: at }); // it may have other names
+      // Update the node in place, because it may have other hard links.
+      file = Object.assign(there, { ...content, modifiedNs: at });
     } else {
       file = { ...fresh(name, at), kind: "file", ...content };
       put(path, at, () => file);
     }
     if (data !== null) byData.set(data, file);
-    if (there !== null) parent.modifiedNs = before; // the file itself has changed
+    if (there !== null) parent.modifiedNs = before; // Modifying an existing file does not change its directory's mtime.
   }
 
   const fresh = (name: ByteString, at: bigint) => ({
@@ -159,9 +163,9 @@ function piecesOf(ends: readonly number[]): { from: number; to: number }[] {
   return pieces;
 }
 
-/** What makes the tree of its version. */
+/** Generates the minimal journal records that turn the mounted version into the current tree. */
 export function* changesOf({ shown, root }: Nodes): Generator<Change> {
-  /** Of files with several names the first that was written. */
+  /** For each file with hard links, the first path that was emitted. */
   const named = new Map<Node, ByteString>();
 
   function* changesIn(directory: DirectoryNode): Generator<Change> {
@@ -178,7 +182,7 @@ export function* changesOf({ shown, root }: Nodes): Generator<Change> {
         else if (!hasTimeAndMode(shown, node, place)) yield* timeAndMode(node, path);
       } else yield* changeTo(node, path);
     }
-    // Last: each change of a name has set it.
+    // Emit the directory's mtime last, because replaying each entry above overwrites it.
     const isMarked = isOfVersion(shown, directory) && !hasTimeAndMode(shown, directory);
     if (directory.own.size === 0 && !isMarked) return;
     const path = directory.parent === null ? "/" : pathIn(directory.parent, directory.name);
@@ -203,7 +207,7 @@ export function* changesOf({ shown, root }: Nodes): Generator<Change> {
   yield* changesIn(root);
 }
 
-/** Whether an upload of the tree would change anything. Times are not part of an image. */
+/** Returns true if uploading the tree would change the image. Timestamps are not part of an image. */
 export function isChanged({ shown, root }: Nodes): boolean {
   const isChangedIn = (directory: DirectoryNode): boolean => {
     for (const [name, node] of directory.own) {

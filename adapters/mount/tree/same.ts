@@ -1,10 +1,10 @@
-/** Whether two files or links of two versions are the same. */
+/** Compares files and symbolic links across two versions. */
 import { KIND_LINK } from "../../../kernel/index/packed.ts";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { kindOf, sameContent } from "../../../kernel/index/view.ts";
 import { type Shown, targetOfEntry } from "./nodes.ts";
 
-/** Of files and links: equal bytes, or equal targets. */
+/** Returns true if two files have the same content, or two links have the same target. */
 export function isSameLeaf(a: Shown, entry: number, b: Shown, other: number): boolean {
   const isLink = kindOf(a.index, entry) === KIND_LINK;
   if (isLink !== (kindOf(b.index, other) === KIND_LINK)) return false;
@@ -13,7 +13,10 @@ export function isSameLeaf(a: Shown, entry: number, b: Shown, other: number): bo
     : hasSameBytes(a.index, entry, b.index, other);
 }
 
-/** Hashes of different kinds say nothing of each other. */
+/**
+ * Returns true if two files have the same block hashes. Indexes with different hash functions or block sizes never
+ * match.
+ */
 export function hasSameBytes(a: IndexBody, entry: number, b: IndexBody, other: number): boolean {
   const isComparable = a.hashName === b.hashName && a.blockBytes === b.blockBytes;
   return isComparable && sameContent(a, entry, b, other);

@@ -1,4 +1,4 @@
-/** The folder of a tree's changes: its journal, and the data files that this needs. */
+/** Manages a mount's changes directory: the journal, and the data files that it refers to. */
 import * as fs from "node:fs";
 import type { ImageId } from "../../../kernel/ids.ts";
 import { flockExclusive } from "../../disk/libc.ts";
@@ -13,27 +13,27 @@ import { syscall } from "./syscall.ts";
 
 export type Store = {
   readonly data: DataFiles;
-  /** A change is in the journal when it returns. */
+  /** Appends a change to the journal. */
   note(change: Change): void;
-  /** Where no room is left, what was removed makes some. */
+  /** Runs a write. If the disk is full, deletes unneeded data files and retries once. */
   withRoom<T>(run: () => T): T;
   /**
-   * What is not needed any more goes, if it is much, or if the disk is full. Call it when the tree and its journal agree. Returns
-   * whether there is more room now.
+   * Compacts the journal and deletes unneeded data files, if much space can be reclaimed or the disk is full. Call this
+   * only when the tree matches the journal. Returns true if any data files were deleted.
    */
   tidy(isFull: boolean): boolean;
-  /** What survives a power cut: all names, and the bytes of one data file, or of all. */
+  /** Makes all directory changes durable, together with the content of one data file or of all of them. */
   sync(content: number | "all" | null): void;
-  /** No name leads to the node, and the system has forgotten it. */
+  /** Releases the data file of a node that has neither names nor FUSE lookups left. */
   forgot(node: Node): void;
-  /** The tree is that of this version, without changes. Returns after the disk has it. */
+  /** Durably starts an empty journal for this version. */
   begin(image: ImageId): void;
-  /** Data files that no node has are removed. */
+  /** Deletes the data files that no node refers to. */
   clean(): void;
   close(): void;
 };
 
-/** Makes the changes that it has in the tree. Throws `EAGAIN` while another process has it open. */
+/** Opens the changes directory and replays its journal onto `nodes`. Throws `EAGAIN` if another process has it open. */
 export function openStore(folder: string, nodes: Nodes): Store {
   syscall(() => fs.mkdirSync(folder, { recursive: true, mode: 0o700 }));
   const lock = syscall(() => fs.openSync(folder, "r"));
@@ -77,7 +77,8 @@ function openLocked(folder: string, nodes: Nodes, lock: number): Store {
       if (journal.isLong) journal.rewrite(nodes.shown.index.image, changesOf(nodes));
       else journal.sync();
     } catch (error) {
-      if (osErrorName(error) !== null) return false; // the change itself is made; the next sync fails, too
+      // The change itself has succeeded. The next sync will report the I/O error.
+      if (osErrorName(error) !== null) return false;
       throw error;
     }
     return journal.isRenameDurable && data.sweep();

@@ -12,7 +12,10 @@ export function syscall<T>(run: () => T): T {
   }
 }
 
-/** Gives back the space that a failed write has taken. The error of that write is the one to report. */
+/**
+ * Truncates a file to release the space that a failed write took. Errors are ignored, so that the write's own error is
+ * reported.
+ */
 export function shrinkQuietly(file: number, size: number): void {
   try {
     ftruncateSync(file, size);
@@ -21,7 +24,7 @@ export function shrinkQuietly(file: number, size: number): void {
   }
 }
 
-/** A full disk takes a part, and refuses the rest. */
+/** Writes all bytes, continuing after short writes. If the disk fills up, it throws after a partial write. */
 export function writeAll(file: number, offset: number, bytes: Uint8Array): void {
   syscall(() => {
     for (let at = 0; at < bytes.length; ) at += writeSync(file, bytes, at, bytes.length - at, offset + at);

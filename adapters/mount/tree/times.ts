@@ -1,25 +1,28 @@
-/** When files were changed, as programs such as `make` and `git` compare it. */
+/** Assigns modification times to a version's entries, which tools such as `make` and `git` use to detect changes. */
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
 import { compareOwnNames } from "../../../kernel/index/view.ts";
 import { nanoseconds } from "../nanoseconds.ts";
 import type { Shown } from "./nodes.ts";
 import { isSameLeaf } from "./same.ts";
 
-/** For a version that no server lists: always the same time, and one that archives can hold, which begin with 1980. */
+/**
+ * Fixed mtime for a version that no server lists. It is in 1980 because some archive formats cannot store earlier
+ * dates.
+ */
 const UNKNOWN_MS = Date.UTC(1980, 0, 2);
 
 /**
- * Servers date new content by its signature.
- * @param timestamp  of the signature, in milliseconds since 1970; null: no server lists the version
- * @returns nanoseconds since 1970 for each entry
+ * Gives every entry the version's signature time, as servers do for new content.
+ * @param timestamp  the signature time in milliseconds since the Unix epoch, or null if no server lists the version
+ * @returns the mtime of each entry, in nanoseconds since the Unix epoch
  */
 export function timesOfSignature({ entryCount }: PackedIndex, timestamp: number | null): BigInt64Array {
   return new BigInt64Array(entryCount).fill(nanoseconds(timestamp ?? UNKNOWN_MS));
 }
 
 /**
- * A file or link that a newer version has, too, keeps its time, as it does on a server.
- * @param isKept  false where the entry of the newer version is known to have changed meanwhile
+ * Copies the mtime of each unchanged file and link to the newer version, as a server does.
+ * @param isKept  returns false for an entry of the newer version that is known to have changed in between
  */
 export function carryTimes(from: Shown, to: Shown, isKept: (entry: number) => boolean = () => true): void {
   const pairs: (readonly [number, number])[] = [[0, 0]];

@@ -1,4 +1,4 @@
-/** The directory that a mount shows: a version, and over it the changes of this machine. */
+/** The tree that a mount serves: a read-only version, overlaid with the local changes. */
 import { assert } from "../../../kernel/assert.ts";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
 import { ErrnoError } from "../../disk/libc.ts";
@@ -24,34 +24,38 @@ import { openStore } from "./store.ts";
 import { carryTimes } from "./times.ts";
 import { createVersions } from "./versions.ts";
 
-/** The tree closes the version when it needs it no more, and leaves the times as they are. */
+/** A version with its mtimes. The tree closes the version when it no longer needs it, and never modifies `times`. */
 export type DatedVersion = {
   readonly version: Version;
-  /** When each entry of its index was changed, in nanoseconds since 1970. */
+  /** The mtime of each index entry, in nanoseconds since the Unix epoch. */
   readonly times: BigInt64Array;
 };
 
 export type TreeOptions = DatedVersion & {
   /**
-   * Folder of this machine for changes; null: read-only. What an earlier process has left there is there again, over the same version.
-   * After `settle` and `discard` any other version will do, too.
+   * The local changes directory, or null for a read-only mount. Changes left there by an earlier process are restored,
+   * and require the same version. After `settle` or `discard`, any version can be used.
    */
   readonly changes: string | null;
 };
 
 export type Tree = FileSystem & {
-  /** Shows another version from now on. What the system knows of the old one stays readable until it forgets it. */
-  show(next: DatedVersion): Outdated; // not while it has changes
+  /** Switches to another version. Inodes of the old version stay readable until Linux forgets them. */
+  show(next: DatedVersion): Outdated; // Requires that there are no local changes.
   /**
-   * After an upload: shows the version that has the changes, so that they are deleted here. Changes of others may be in it, too.
-   * @param own  the tree as it was uploaded, before they were merged
+   * Switches to the version that contains our uploaded changes, possibly merged with others, and deletes the local
+   * changes.
+   * @param own  the tree as we uploaded it, before any merge
    */
   settle(next: DatedVersion, own: IndexBody): Outdated;
-  /** Drops the changes, and shows the version that they were made in, or another one that does not have them. */
+  /** Discards the local changes, and serves either their base version or `next`. */
   discard(next?: DatedVersion): Outdated;
-  /** Of the shown version, without changes that programs have made since. A file that an earlier version had, too, has kept its time. */
+  /**
+   * The mtimes of the mounted version, excluding local changes. Files that are unchanged from an earlier version keep
+   * their mtime.
+   */
   readonly times: BigInt64Array;
-  /** Times are not part of an image, and do not count. */
+  /** True if there are local changes to upload. Timestamps do not count, because images do not store them. */
   readonly isChanged: boolean;
   close(): void;
 };
@@ -66,7 +70,7 @@ export function createTree(options: TreeOptions): Tree {
   const store = options.changes === null ? null : openStore(options.changes, nodes);
 
   function readLocal(data: number, from: number, to: number): Uint8Array {
-    assert(store !== null, "a file without changes has no local bytes");
+    assert(store !== null, "only a writable mount has local data");
     return store.data.read(data, from, to);
   }
 
@@ -123,7 +127,7 @@ export function createTree(options: TreeOptions): Tree {
     },
     changes: store === null ? null : createChanges(nodes, store, forgot),
     show(next) {
-      assert(!isChanged(nodes), "changes stay with their version");
+      assert(!isChanged(nodes), "a tree with local changes does not switch versions");
       return goOn(after(next), null);
     },
     settle: (next, own) => goOn(after(next), own),

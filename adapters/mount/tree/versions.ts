@@ -1,17 +1,19 @@
-/** Closes versions that are not shown any more, as soon as the system knows no file of them. */
+/**
+ * Reference-counts the versions that are no longer mounted, and closes each one once Linux has forgotten all its files.
+ */
 import type { Version } from "../version.ts";
 import type { Node, Nodes } from "./nodes.ts";
 
 export type Versions = {
-  /** After the tree went on with another one. */
+  /** Recounts the references after the tree has switched versions. */
   moved(): void;
-  /** The system has forgotten a node that no name leads to. */
+  /** Drops the reference of an unlinked node that Linux has forgotten. */
   forgot(node: Node): void;
   close(): void;
 };
 
 export function createVersions(nodes: Nodes): Versions {
-  /** Files of each version that are still known. */
+  /** The number of files that still refer to each old version. */
   let old = new Map<Version, number>();
   let current = nodes.shown.version;
 

@@ -1,4 +1,7 @@
-/** Answers of servers as values: nothing is believed but what has the right type. Text in them stays text (`dom.ts`). */
+/**
+ * Parses the JSON responses of servers into typed values. Responses are untrusted: a field of the wrong type is
+ * replaced with a default, and strings are only ever rendered as text (`dom.ts`).
+ */
 import { type Contact, isContact } from "../../../kernel/contact.ts";
 import { SECURITY_MODES, type SecurityMode } from "../../../kernel/security.ts";
 
@@ -7,51 +10,52 @@ export type Problem = { readonly about: string; readonly what: string; readonly 
 export type Running = {
   readonly path: string;
   readonly image: string;
-  /** Null of earlier releases. */
+  /** When the version was signed. Null if the server runs an older release that does not report it. */
   readonly signed: number | null;
-  /** Part of what is new to that server, from 0 to 1. */
+  /** Download progress from 0 to 1, counting only the blocks that the server did not already have. */
   readonly share: number;
   readonly isStalled: boolean;
-  /** The check of that server looks at it. */
+  /** True while the server's `check` hook is running on this version. */
   readonly isChecked: boolean;
-  /** Servers that try it first, and have to be content before that server takes it. */
+  /** The canary servers that must accept this version before this server may commit it. */
   readonly waitsFor: readonly string[];
-  /** Of the canary release: the step that goes on, and how many there are. */
+  /** The current step of the canary rollout, and the total number of steps. */
   readonly step: readonly [number, number] | null;
 };
 
-/** What a server shows of itself. */
+/** A server's summary of its own state, from `/overview/`. */
 export type Overview = {
   readonly machine: string;
   readonly hostname: string;
-  /** Those of its peer list at which it has found itself. */
+  /** The addresses in the server's peer list that turned out to be its own. */
   readonly addresses: readonly string[];
   readonly run: string;
   readonly state: string;
   readonly version: string;
   readonly zone: string;
-  /** Null for an earlier release, as are the sizes. */
+  /** Null if the server runs an older release, which does not report the sizes below either. */
   readonly mode: SecurityMode | null;
   readonly images: number | null;
   readonly freeBytes: number | null;
   readonly fetchedBytes: number | null;
   readonly servedBytes: number | null;
-  /** The number of its last change; null of a server that keeps none. */
+  /** Sequence number of the latest entry in the server's change log, or null if it has no change log. */
   readonly lastChange: number | null;
   readonly directories: readonly string[];
-  /** How many images it fetches: `running` has the first of them. */
+  /** Total number of active downloads. `running` lists only the first few. */
   readonly downloads: number;
   readonly running: readonly Running[];
   readonly problems: readonly Problem[];
-  /** By address what is wrong with the way from that server to another one. */
+  /** Connectivity problems between this server and its peers, by peer address. */
   readonly contacts: ReadonlyMap<string, Contact>;
-  /** Of the paths that were asked for; null: there is none here. */
+  /** The current version of each requested path, or null if the server does not have that path. */
   readonly paths: ReadonlyMap<string, Version | null>;
-  /** Of those paths the newer versions that its check has refused. */
+  /** For each requested path, the newer version that the server's `check` hook has rejected. */
   readonly refused: ReadonlyMap<string, Version>;
 };
 
 export type ServerState = "unasked" | "answers" | "silent" | "self";
+/** One peer's state, as relayed by the server that serves the dashboard. */
 export type Told = {
   readonly address: string;
   readonly name: string;
@@ -71,7 +75,7 @@ export type ServersAnswer = {
 };
 
 export type Change = {
-  /** The address of the server that has seen it; empty for the server of this page. */
+  /** Address of the server that logged this change. Empty for the server that serves the dashboard. */
   readonly source: string;
   readonly number: number;
   readonly at: number;
@@ -189,7 +193,7 @@ export function serversOf(value: unknown): ServersAnswer {
   };
 }
 
-/** Another server's page has not come yet. */
+/** Returns true if the server is still fetching the requested page from a peer, so that we should retry. */
 export function isLater(value: unknown): boolean {
   return membersOf(value)["later"] === true;
 }

@@ -1,4 +1,7 @@
-/** What the page knows of the cluster. It grows by answers, and forgets what servers do not tell any more. */
+/**
+ * The dashboard's model of the cluster: servers, paths and changes. Each response updates it, and entries that servers
+ * no longer report are dropped.
+ */
 import type { Contact } from "../../../kernel/contact.ts";
 import { causesFirst } from "../../../kernel/echoes.ts";
 import { unmetServers } from "../../../kernel/shared-name.ts";
@@ -7,34 +10,34 @@ import { type ClassifiedChange, classifyChanges } from "./outcome.ts";
 import type { Server } from "./server.ts";
 import { type Spread, spreadOf } from "./spread.ts";
 
-/** `source`: the address of the server that has told it, as of changes. */
+/** A path's version, with the address of the server that reported it (empty for the dashboard's own server). */
 type Found = Version & { readonly source: string };
 
 export type Source = {
-  /** Empty for the server of this page. */
+  /** Empty for the server that serves the dashboard. */
   readonly address: string;
-  /** Those that it is asked for; null for all that it has. */
+  /** The base directories to take from this server, or null for all of them. */
   readonly directories: readonly string[] | null;
   readonly lastChange: number;
 };
 
 const CHANGES_MAX = 10_000;
 const SOURCES_MAX = 4;
-/** So long a packet shows that its server runs. */
+/** A server counts as running for this long after its last gossip packet. */
 const HEARD_MS = 30_000;
-/** As people count: n2 before n10. */
+/** Compares names in natural order, so that n2 sorts before n10. */
 export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
 
 export type Cluster = {
   readonly servers: readonly Server[];
   readonly paths: ReadonlyMap<string, Found>;
-  /** Newest first. */
+  /** The change log entries, newest first. */
   readonly changes: readonly ClassifiedChange[];
-  /** Grows with each change of the paths or the list of changes. */
+  /** Incremented whenever `paths` or `changes` is modified. */
   readonly revision: number;
   readonly self: Overview | null;
   take(answer: ServersAnswer): void;
-  /** Which servers to ask for paths and changes, the server of this page first. */
+  /** Returns the servers to query for paths and changes, starting with the dashboard's own server. */
   sources(): readonly Source[];
   takePaths(source: Source, found: readonly (readonly [string, Version])[]): void;
   takeChanges(source: Source, found: readonly Change[]): void;
@@ -44,9 +47,9 @@ export type Cluster = {
 
 export function createCluster(): Cluster {
   const told = new Map<string, Told>();
-  /** By address, when the page has learnt that a server does not answer. */
+  /** When we first saw each server as unreachable, by address. */
   const silentSince = new Map<string, number>();
-  /** Until the next answer. */
+  /** Cached rollout status by path, cleared on each response. */
   const spreads = new Map<string, Spread>();
   let epoch = "";
   const cluster = {
@@ -83,7 +86,7 @@ export function createCluster(): Cluster {
       if (fresh.length === 0) return;
       const newest = Math.max(0, ...known);
       for (const { number, path, what, image, signed } of fresh) {
-        if (number < newest) continue; // older ones come after newer ones, when the user searches them
+        if (number < newest) continue; // Older entries are loaded later for searches, and must not override newer ones.
         if (what === "stored") cluster.paths.set(path, { image, signed, source: address });
         if (what === "removed") cluster.paths.delete(path);
       }
@@ -121,7 +124,7 @@ function isOf(directories: readonly string[] | null, path: string): boolean {
   return directories === null || directories.includes(path.split("/")[1] ?? "");
 }
 
-/** For each directory that this server lacks, the first server that has it. */
+/** For each base directory that the dashboard's own server does not have, picks the first other server that has it. */
 function otherSources(servers: readonly Server[], own: Overview): readonly Source[] {
   const directories = new Map<Server, string[]>();
   const known = new Set(own.directories);
@@ -145,7 +148,9 @@ function serversOf(
   { self, now }: ServersAnswer,
   silentSince: ReadonlyMap<string, number>,
 ): readonly Omit<Server, "problems">[] {
-  /** Until the server of this page has found the cause: a server whose packets still come needs no start. */
+  /**
+   * Guesses why a server is unreachable until the real cause is known. If it still gossips, it is slow and not down.
+   */
   const guess = (address: string, heard: number | null): Contact =>
     heard !== null && heard > (silentSince.get(address) ?? now) && now - heard < HEARD_MS
       ? "slow"
@@ -176,7 +181,7 @@ function serversOf(
   ];
 }
 
-/** A server may be listed by several addresses: one that answers, and then one of each run. */
+/** Deduplicates servers that are listed under several addresses, preferring an address that responds. */
 function onceEach(all: readonly Told[]): readonly Told[] {
   const named = all.map((told) => {
     const { address, name, overview } = told;
@@ -198,7 +203,7 @@ function withProblems(servers: readonly Omit<Server, "problems">[]): readonly Se
     servers.filter((each) => each.state === "silent" || isDeaf(each)).map(({ address }) => `peer ${address}`),
   );
   return servers.map((server) => {
-    // What a silent server told last may be solved, and it fetches nothing.
+    // An unreachable server's last report is stale, so drop its problems and downloads.
     if (server.state === "silent") {
       const overview = server.overview && { ...server.overview, downloads: 0, running: [] };
       return { ...server, overview, problems: [] };
@@ -211,7 +216,7 @@ function withProblems(servers: readonly Omit<Server, "problems">[]): readonly Se
   });
 }
 
-/** Servers in trouble come first. */
+/** Sorts unreachable servers first, then servers with problems, and then by name. */
 function sorted(servers: readonly Server[]): readonly Server[] {
   return [...servers].sort((a, b) => rankOf(a) - rankOf(b) || compareNames(a.name, b.name));
 }

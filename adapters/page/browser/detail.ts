@@ -1,4 +1,4 @@
-/** What is known of one server or one path, in a dialog over the page; it follows like the rest. */
+/** A modal dialog with the details of one server or one path. It updates live, like the rest of the dashboard. */
 import type { Cluster } from "./cluster.ts";
 import type { Server } from "./server.ts";
 import { fill, h } from "./dom.ts";
@@ -27,7 +27,7 @@ type Subject =
 export type Detail = {
   readonly element: HTMLDialogElement;
   open(subject: Subject): void;
-  /** What is shown, so that it is asked for. */
+  /** Returns the server or path on display, so that polling can prioritise it. */
   subject(): Subject | null;
   draw(now: number): void;
 };
@@ -50,7 +50,7 @@ export function createDetail(cluster: Cluster, opened: () => void): Detail {
     const parts =
       subject.kind === "path" ? pathParts(cluster, subject.path) : serverParts(cluster, subject.address, now);
     const next = h("div", {}, ...parts);
-    // What is the same stays, so that text can be selected and read aloud.
+    // Leave the DOM alone if nothing has changed, so that text selection and screen readers are not disturbed.
     if (next.innerHTML === drawn) return;
     drawn = next.innerHTML;
     fill(body, ...parts);

@@ -1,10 +1,15 @@
-/** Elements from names, attributes and children. Text is always text: nothing that a script or a host says is markup. */
+/**
+ * Helpers that build DOM elements. Strings always become text nodes, so nothing that a hook or a server sends is parsed
+ * as markup.
+ */
+
 type Child = Node | string | null;
 type Listener = (event: Event) => void;
 export type Attributes = Readonly<Record<string, string | number | boolean | Listener | null>>;
 
 const SVG = "http://www.w3.org/2000/svg";
 
+/** Creates an HTML element. */
 export function h<K extends keyof HTMLElementTagNameMap>(
   name: K,
   attributes: Attributes = {},
@@ -13,11 +18,15 @@ export function h<K extends keyof HTMLElementTagNameMap>(
   return filled(document.createElement(name), attributes, children);
 }
 
+/** Creates an SVG element. */
 export function s(name: string, attributes: Attributes = {}, ...children: readonly Child[]): SVGElement {
   return filled(document.createElementNS(SVG, name), attributes, children);
 }
 
-/** Attributes that begin with `on` are listeners; null and false leave an attribute out. */
+/**
+ * Sets attributes and children. A function value such as `onclick` becomes a listener; null and false omit the
+ * attribute.
+ */
 function filled<T extends Element>(element: T, attributes: Attributes, children: readonly Child[]): T {
   for (const [name, value] of Object.entries(attributes)) {
     if (typeof value === "function") element.addEventListener(name.slice(2), value);
@@ -28,7 +37,7 @@ function filled<T extends Element>(element: T, attributes: Attributes, children:
   return element;
 }
 
-/** Replaces what is in an element. */
+/** Replaces an element's children. */
 export function fill(element: Element, ...children: readonly Child[]): void {
   element.replaceChildren(...children.filter((child) => child !== null));
 }

@@ -1,31 +1,33 @@
-/** Follows the cluster: asks the server of this page, as often as it allows, while the page is shown. */
+/**
+ * Polls the server that serves the dashboard, as often as that server allows and only while the browser tab is visible.
+ */
 import { changesOf, isLater, pathsOf, serversOf } from "./answers.ts";
 import type { Cluster, Source } from "./cluster.ts";
 import { urlOf } from "./place.ts";
 
-/** What the page shows just now: of that the newest is wanted. */
+/** The servers (`sees`) and paths that are on screen, for which we want the freshest data. */
 export type Wanted = { readonly sees: readonly string[]; readonly paths: readonly string[] };
 
 export type Following = {
-  /** Since when the server of this page does not answer; null while it does. */
+  /** When the dashboard's server stopped responding, or null while it responds. */
   readonly lostSince: number | null;
-  /** The HTTP status with which it, or a proxy, has refused last; null where nothing has answered. */
+  /** HTTP status of the last failed request, from the server or a proxy. Null if there was no response. */
   readonly lostStatus: number | null;
   readonly answeredAt: number | null;
-  /** How far the clock of the server is ahead of the browser's. */
+  /** How far the server's clock is ahead of the browser's. */
   readonly aheadMs: number;
-  /** Fetches changes that are older than those of the start. */
+  /** Also fetches the older changes that the initial load skipped. */
   wantAllChanges(): void;
 };
 
 const RECENT_CHANGES = 500;
 const FIRST_PATHS = "/paths/?after=";
-/** Paths of one answer, when there are more. */
+/** Number of paths in a full response. A shorter response is the last one. */
 const PIECE = 10_000;
 const PATHS_MAX = 100_000;
 const FAILED_MS = 2_000;
 const ANSWER_MS = 10_000;
-/** Of a page of another server, which this one is still reading. */
+/** Retry interval while the dashboard's server is still fetching a page from a peer. */
 const LATER_MS = 400;
 const LATER_MAX = 30;
 const QUERY_CHARACTERS_MAX = 6_000;
@@ -39,7 +41,7 @@ async function ask(path: string): Promise<unknown> {
   return await answer.json();
 }
 
-/** The same of another server, which the server of this page asks. */
+/** Fetches a page from any source. Pages of other servers are relayed by the dashboard's own server. */
 async function askFrom({ address }: Source, path: string): Promise<unknown> {
   if (address === "") return await ask(path);
   for (let tries = 0; tries < LATER_MAX; tries++) {
@@ -50,7 +52,9 @@ async function askFrom({ address }: Source, path: string): Promise<unknown> {
   throw new Error(`${address}: no response`);
 }
 
-/** What is known of a source. `last`: its last change; null before the first answer. */
+/**
+ * Sync state of one source. `last` is the number of its latest change that we have, or null before the first response.
+ */
 type Reading = { last: number | null; hasAll: boolean; isBusy: boolean };
 
 export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => void): Following {
@@ -64,26 +68,28 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
   const readings = new Map<string, Reading>();
   let epoch = "";
   let number = -1;
-  /** Of the server of this page, asked for beside the first list of servers: what has changed by then comes with the changes. */
+  /**
+   * The first page of paths, requested in parallel with the first server list. The change log covers any later updates.
+   */
   let firstPaths: Promise<unknown> | null = null;
 
   async function turn(): Promise<number> {
     const asked = ask(`/servers/?${queryOf(wanted())}`);
     if (number < 0) {
       firstPaths = ask(FIRST_PATHS);
-      firstPaths.catch(() => {}); // the first reading meets it
+      firstPaths.catch(() => {}); // The error is handled later, where this promise is awaited.
     }
     const answer = serversOf(await asked);
     ({ epoch, number } = answer);
     state.aheadMs = answer.now - Date.now();
     state.answeredAt = Date.now();
     state.lostSince = null;
-    // A load balancer has chosen another server, which numbers its changes differently.
+    // Start over if a load balancer has switched us to another server, whose change numbers differ.
     if (answer.self.machine !== cluster.self?.machine) readings.clear();
     cluster.take(answer);
     changed();
     const [own, ...others] = cluster.sources();
-    for (const source of others) read(source).catch(() => {}); // the next turn tries again
+    for (const source of others) read(source).catch(() => {}); // The next poll retries.
     if (own !== undefined) await read(own);
     return answer.againMs;
   }
@@ -109,7 +115,9 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
     }
   }
 
-  /** Changes that come while the paths are read are taken again: the last one of a path counts. */
+  /**
+   * Loads all paths, then the recent changes. A change made during the load is applied again, so the latest one wins.
+   */
   async function begin(source: Source, reading: Reading): Promise<void> {
     const { address, lastChange } = source;
     let after = "";

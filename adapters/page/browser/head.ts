@@ -1,4 +1,7 @@
-/** The part of the page that is always there: the cluster in a line, what needs an operator, and what is on its way. */
+/**
+ * The top of the dashboard, shown on every tab: a one-line cluster summary, problems that need attention, and
+ * deployments in progress.
+ */
 import type { Cluster } from "./cluster.ts";
 import type { Server } from "./server.ts";
 import { fill, h } from "./dom.ts";
@@ -25,7 +28,7 @@ import {
 
 const TROUBLES_SHOWN = 6;
 const SPREADS_MAX = 8;
-/** A version that has arrived everywhere is shown for a while. */
+/** How long a finished deployment stays in the list. */
 const FRESH_MS = 60_000;
 const ENCRYPTION_HINT =
   "Any host that can reach these servers can read their files. To close the cluster, see docs/security.md.";
@@ -79,7 +82,7 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
       isOpen,
       rows.map(({ names, about, what }) => [names, about, what]),
     ]);
-    // Times change every second; buttons stay, and keep the focus.
+    // Update only the timestamps each second, so that the buttons keep keyboard focus.
     for (const [at, each] of troubles.querySelectorAll(".since").entries()) fill(each, rows[at]?.when ?? "");
     if (drawn.troubles === text) return;
     drawn.troubles = text;
@@ -156,7 +159,7 @@ export function createHead(cluster: Cluster, following: () => Following, open: O
   };
 }
 
-/** Being fetched somewhere, or new a moment ago. */
+/** Returns the paths that some server is downloading, or that have just been deployed. */
 export function pathsOnTheirWay({ servers, changes }: Cluster, now: number): readonly string[] {
   const running = servers.flatMap(({ overview }) => overview?.running.map(({ path }) => path) ?? []);
   const fresh: string[] = [];
@@ -167,7 +170,7 @@ export function pathsOnTheirWay({ servers, changes }: Cluster, now: number): rea
   return [...new Set([...running, ...fresh])];
 }
 
-/** A server names only the first of its downloads, and counts all. */
+/** Estimates the number of paths in progress. Each server lists only its first downloads, but reports the total. */
 function countOnTheirWay(servers: readonly Server[]): number {
   const overviews = servers.flatMap(({ overview }) => overview ?? []);
   const named = new Set(overviews.flatMap(({ running }) => running.map(({ path }) => path)));
@@ -199,7 +202,7 @@ function way(spread: Spread, open: Open): HTMLElement {
   );
 }
 
-/** Other servers have the same page. */
+/** Returns links to the dashboards of up to three other responding servers. */
 function linksTo(servers: readonly Server[]): readonly HTMLElement[] {
   return servers
     .filter(({ state, isSelf }) => state === "answers" && !isSelf)

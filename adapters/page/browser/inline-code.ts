@@ -1,7 +1,11 @@
-/** Splits a server's message at its backticks, so that the dashboard can show commands as code without interpreting any markup. */
+/**
+ * Splits a server's message at its backticks, so that the dashboard can show commands as code without interpreting any
+ * markup.
+ */
+
 export type TextSpan = { readonly text: string; readonly isCode: boolean };
 
-/** A backtick without a partner stays in the text. */
+/** Splits a message into text and code spans. An unmatched backtick is kept as plain text. */
 export function splitInlineCode(message: string): readonly TextSpan[] {
   return message
     .split(/`([^`]+)`/)

@@ -1,4 +1,7 @@
-/** The page for people at `/` of every server: puts its parts together, and draws them after each answer and each second. */
+/**
+ * Entry point of the dashboard that every server serves at `/`. Assembles the components, and redraws them after each
+ * response and once a second.
+ */
 import { createCluster } from "./cluster.ts";
 import type { Server } from "./server.ts";
 import { createDetail } from "./detail.ts";
@@ -23,7 +26,7 @@ const TABS = ["servers", "paths", "changes"] as const;
 type Tab = (typeof TABS)[number];
 const TITLES: Readonly<Record<Tab, string>> = { servers: "Servers", paths: "Paths", changes: "Changes" };
 const SECOND_MS = 1_000;
-/** Servers without an answer that count as on the screen, since "Needs attention" has them. */
+/** Number of unreachable servers to treat as visible, because the "Needs attention" card lists them. */
 const SILENT_MAX = 6;
 
 const cluster = createCluster();
@@ -37,7 +40,7 @@ const idle: Following = {
 let following = idle;
 let tab: Tab = TABS.find((each) => `#${each}` === location.hash) ?? "servers";
 let isDue = false;
-/** By image and path, of the newest change that names one. */
+/** The signer of each version, keyed by image and path, taken from the newest matching change. */
 let signers: ReadonlyMap<string, string> = new Map();
 let signersOf = -1;
 
@@ -125,7 +128,7 @@ function moveTab({ key }: KeyboardEvent): void {
 
 const found: { of: string; paths: readonly string[] } = { of: "", paths: [] };
 
-/** Sorted and searched again only when they change. */
+/** Returns the sorted paths that match a search. The result is cached until the paths or the search change. */
 function pathsFound(word: string): readonly string[] {
   const of = `${cluster.revision} ${word}`;
   if (found.of === of) return found.paths;
@@ -137,7 +140,7 @@ function pathsFound(word: string): readonly string[] {
 
 const foundChanges: { of: string; changes: readonly ClassifiedChange[] } = { of: "", changes: [] };
 
-/** Also by their times as the list writes them. */
+/** Returns the changes that match a search, which also covers their displayed times. */
 function changesFound(word: string): readonly ClassifiedChange[] {
   const of = `${cluster.revision} ${word}`;
   if (word === "") return cluster.changes;
@@ -184,7 +187,7 @@ function show(word: string): number {
     return paths.length;
   }
   if (tab === "changes") {
-    following.wantAllChanges(); // also when the page was opened at this tab
+    following.wantAllChanges(); // Needed here too, since the page may open directly on this tab.
     recent.element.hidden = word !== "" || cluster.changes.length === 0;
     recent.draw(nowThere());
     const changes = changesFound(word);
@@ -204,7 +207,7 @@ function later(): void {
   requestAnimationFrame(draw);
 }
 
-/** Servers and paths on the screen, for which newer answers are worth the most. */
+/** Returns the servers and paths that are on screen, so that polling can prioritise them. */
 function wanted(): Wanted {
   const subject = detail.subject();
   const silent = cluster.servers.filter(({ state }) => state === "silent").slice(0, SILENT_MAX);

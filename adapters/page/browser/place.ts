@@ -1,17 +1,22 @@
-/** Where the page stands: at a server itself, or behind a proxy or tunnel, perhaps below a prefix. */
+/**
+ * Builds URLs relative to the dashboard, which may be served directly or through a proxy or tunnel, possibly under a
+ * path prefix.
+ */
 
-/** Only these members of `location`. */
+/** The fields of `window.location` that we need. */
 export type Place = { readonly origin: string; readonly pathname: string };
 
 /**
- * The address of another page of the same server. The document is that server's `/`, also where a proxy shows it without a final
- * slash. A user name and password in the document's address stay out: `fetch` refuses them.
+ * Returns the URL of a status page on the dashboard's own server. The dashboard is that server's `/`, even if a proxy
+ * serves it without a trailing slash. Credentials in the dashboard's URL are left out, because `fetch` rejects them.
  */
 export function urlOf({ origin, pathname }: Place, target: string): string {
   return `${origin}${pathname.replace(/\/$/, "")}${target}`;
 }
 
-/** The page of another server; null behind a proxy or tunnel, through which the browser reaches this server alone. */
+/**
+ * Returns the URL of another server's dashboard, or null behind a proxy or tunnel, where only this server is reachable.
+ */
 export function linkTo({ origin, pathname }: Place, address: string): string | null {
   const here = new URL(origin);
   const link = `${here.protocol}//${address}/`;

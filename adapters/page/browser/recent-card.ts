@@ -1,4 +1,4 @@
-/** Above the list of changes: what has changed in the last hours. */
+/** A card above the list of changes that summarises the last few hours. */
 import type { Cluster } from "./cluster.ts";
 import { fill, h } from "./dom.ts";
 import { recentOf } from "./recent.ts";
@@ -14,7 +14,7 @@ const PERIODS = [
 ] as const;
 const FIRST_HOURS = 24;
 const PATHS_SHOWN = 8;
-/** Old changes leave the period also while no new one comes. */
+/** Redraw this often even without new changes, because old ones age out of the period. */
 const AGAIN_MS = 60_000;
 
 export type RecentCard = { readonly element: HTMLElement; draw(now: number): void };

@@ -1,14 +1,14 @@
-/** The changes of some hours in a few lines: one for each path, with its last change. */
+/** Summarises the changes in a time period: one line per path, with its latest change. */
 import type { ClassifiedChange, Outcome } from "./outcome.ts";
 import { counted } from "./words.ts";
 
 export type Recent = {
   readonly words: string;
-  /** The path that was changed last comes first. */
+  /** One entry per path, most recently changed first. */
   readonly paths: readonly { readonly last: ClassifiedChange; readonly words: string }[];
 };
 
-/** @param changes  newest first */
+/** Summarises the changes since the time `from`. `changes` must be sorted newest first. */
 export function recentOf(changes: readonly ClassifiedChange[], from: number): Recent {
   const all = changes.filter(({ at }) => at >= from);
   const byPath = new Map<string, { readonly last: ClassifiedChange; readonly changes: ClassifiedChange[] }>();

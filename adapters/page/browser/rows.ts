@@ -1,27 +1,30 @@
 /**
- * A list of any length that scrolls with the page: elements are made for the rows on the screen alone. Each row is a button; the
- * arrow keys move between them.
+ * A virtualised list that scrolls with the page: only the rows on screen have DOM elements. Each row is a button, and
+ * the arrow keys move between rows.
  */
 import { fill, h } from "./dom.ts";
 
 export type Row = {
   readonly cells: readonly (Node | string)[];
-  /** Equal rows are drawn once. */
+  /** A key for the row's content. The row is redrawn only when this changes. */
   readonly text: string;
   readonly tone?: "bad" | "warn" | "plain";
 };
 
-/** `cell` is the class of the column's cells, so that a narrow window hides or moves the heading together with them. */
+/**
+ * `cell` is the CSS class of the column's cells. The heading shares it, so that narrow layouts hide or move both
+ * together.
+ */
 export type Column = readonly [cell: string, heading: string];
 
 export type Rows<T> = {
   readonly element: HTMLElement;
   show(items: readonly T[]): void;
-  /** Those on the screen now. */
+  /** Returns the items that are currently on screen. */
   visible(): readonly T[];
 };
 
-const SPARE = 4; // rows above and below, so that scrolling shows no gap
+const SPARE = 4; // Extra rows above and below the viewport, to avoid gaps while scrolling.
 
 export function createRows<T>(options: {
   readonly label: string;
@@ -45,17 +48,17 @@ export function createRows<T>(options: {
   let range = { from: 0, to: 0 };
   let isDue = false;
 
-  /** Of a row, as the style has it for this window. */
+  /** Row height in pixels, which the stylesheet sets according to the window width. */
   let height = 44;
 
-  /** @param isNew  of rows that are drawn already the text may have changed */
+  /** Draws the visible rows. If `isNew` is false, the data is unchanged and only newly visible rows are drawn. */
   function draw(isNew = true): void {
     isDue = false;
-    if (body.offsetParent === null) return; // of a hidden tab
+    if (body.offsetParent === null) return; // The list is in a hidden tab.
     if (isNew) height = Number.parseFloat(getComputedStyle(body).getPropertyValue("--row")) || height;
     const top = -body.getBoundingClientRect().top;
     const from = Math.max(0, Math.floor(top / height) - SPARE);
-    // A list below the screen has its first rows, so that the Tab key reaches it.
+    // Draw the first rows even if the list is below the viewport, so that the Tab key can reach it.
     const to = Math.min(items.length, Math.max(0, Math.ceil((top + innerHeight) / height)) + SPARE);
     body.style.height = `${items.length * height}px`;
     for (const [at, { holder }] of elements) {

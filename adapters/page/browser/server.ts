@@ -1,18 +1,21 @@
-/** One server of the cluster, as the page knows it. */
+/** The dashboard's view of one server in the cluster. */
 import type { Contact } from "../../../kernel/contact.ts";
 import type { Overview, Problem } from "./answers.ts";
 
 export type Server = {
-  /** Empty for this server, as long as it has not heard itself. */
+  /** Empty for the dashboard's own server until it has found itself in its peer list. */
   readonly address: string;
   readonly name: string;
   readonly state: "unasked" | "answers" | "silent";
   readonly isSelf: boolean;
-  /** By the clock of the server whose page this is. */
+  /** When the server was last seen, by the clock of the dashboard's own server. */
   readonly heard: number | null;
   readonly overview: Overview | null;
-  /** Of one that is silent, what the server of this page has found out. */
+  /** If the server is unreachable, the cause as diagnosed by the dashboard's own server. */
   readonly contact: Contact;
-  /** Its own, causes first. None only says that a silent or cut-off server is not heard: that server's row says it. */
+  /**
+   * The server's own problems, root causes first. Reports about an unreachable peer are omitted, since its own row
+   * shows that.
+   */
   readonly problems: readonly Problem[];
 };

@@ -1,28 +1,34 @@
-/** Which version of a path is the newest, and how far it has come. */
+/** Determines the newest version of a path, and how far it has propagated through the cluster. */
 import type { Overview, Running, Version } from "./answers.ts";
 import type { Server } from "./server.ts";
 
 export type Spread = {
   readonly path: string;
-  /** The version with the last signature that a server shows, or that a server fetches and no check has refused. */
+  /**
+   * The most recently signed image that some server serves, or is downloading without any `check` hook having rejected
+   * it.
+   */
   readonly image: string;
   readonly signed: number | null;
   readonly holders: readonly Server[];
-  /** Servers that fetch it, and how much of it they have. */
+  /** The servers that are downloading this version, with their progress from 0 to 1. */
   readonly fetching: readonly (readonly [server: Server, share: number])[];
-  /** Why a server that has all of it does not show it. */
+  /** A finished download that is waiting for its `check` hook or for canary servers, if there is one. */
   readonly hold: Running | null;
-  /** Servers of the directory with another version or none. */
+  /** The servers of this base directory that have a different version, or none. */
   readonly lacking: readonly Server[];
-  /** Servers that have not been asked for this path yet. */
+  /** The servers that have not been polled for this path yet. */
   readonly unasked: readonly Server[];
-  /** Servers of 0.6.12, which do not tell their versions. */
+  /** The servers that run 0.6.12, which does not report its versions. */
   readonly untold: readonly Server[];
-  /** This version or a newer one, and the servers whose check has refused it. */
+  /** This or a newer version that `check` hooks have rejected, and the servers that rejected it. */
   readonly refusal: { readonly image: string; readonly servers: readonly Server[] } | null;
 };
 
-/** @param listed  the version in the list of paths, which is known before any server was asked for this path */
+/**
+ * Computes a path's rollout status. `listed` is its version in the path list, which is known before any server is
+ * polled.
+ */
 export function spreadOf(servers: readonly Server[], path: string, listed: Version | null): Spread {
   const directory = path.split("/")[1] ?? "";
   const overviews = servers.flatMap(({ overview }) => overview ?? []);
@@ -43,7 +49,7 @@ export function spreadOf(servers: readonly Server[], path: string, listed: Versi
     if (running !== undefined && (running.waitsFor.length > 0 || running.isChecked)) hold ??= running;
     if (image !== "" && overview?.paths.get(path)?.image === image) holders.push(server);
     else if (running !== undefined) fetching.push([server, running.share]);
-    // A silent server has it only if it has said so.
+    // An unreachable server counts as having the version only if it reported so earlier.
     else if (state === "silent" || overview?.paths.has(path) === true) lacking.push(server);
     else (overview?.run === "" ? untold : unasked).push(server);
   }
@@ -62,7 +68,9 @@ export function spreadOf(servers: readonly Server[], path: string, listed: Versi
   };
 }
 
-/** While some servers were not asked, a count of all would say that they lack it. */
+/**
+ * Formats the server count. The total is omitted until all are polled, since it would imply that the rest are behind.
+ */
 export function spreadWords({ holders, fetching, lacking, unasked, untold }: Spread): string {
   const known = holders.length + fetching.length + lacking.length;
   if (unasked.length > 0)
@@ -86,7 +94,8 @@ function newestOf(overviews: readonly Overview[], path: string, listed: Version 
     shown,
     ...coming.map(({ download }) => (download.signed === null ? null : download)),
   ]);
-  // Earlier releases tell no time of a download: it is newer than the version that its own server shows.
+  // Older releases do not report a download's timestamp. Assume that it is newer than the version that its server
+  // serves.
   const undated = coming.find(
     ({ download, replaces }) =>
       download.signed === null && (replaces === undefined || replaces?.image === newest?.image),
@@ -94,7 +103,9 @@ function newestOf(overviews: readonly Overview[], path: string, listed: Version 
   return undated?.download ?? newest;
 }
 
-/** With a newer signature an image is another version. */
+/**
+ * Returns true if a rejection applies to this version. The same image with a newer signature is a different version.
+ */
 function isRefusedBy({ image, signed }: Version, refused: Version): boolean {
   return image === refused.image && (signed ?? 0) <= (refused.signed ?? 0);
 }
@@ -106,7 +117,7 @@ function refusalOf(servers: readonly Server[], path: string, newest: Version | n
   return { image, servers: servers.filter(({ overview }) => overview?.refused.get(path)?.image === image) };
 }
 
-/** As servers decide it: by the time, then by the image id. */
+/** Returns the newest version by the rule that servers use: by timestamp, then by image ID. */
 function lastSigned(versions: readonly (Version | null | undefined)[]): Version | null {
   let last: Version | null = null;
   for (const each of versions) {

@@ -1,8 +1,8 @@
-/** The cluster in a line. */
+/** Formats the one-line summary of the cluster's health, and the warning about unencrypted traffic. */
 import type { Server } from "./server.ts";
 import { counted, fewNames } from "./words.ts";
 
-/** @param isLost  the server of this page does not answer, so that nothing is known of the present */
+/** Formats the summary. `isLost` is true if the dashboard's server is not responding, so that our data is stale. */
 export function summaryOf(servers: readonly Server[], isLost: boolean): string {
   if (servers.length === 0) return "waiting for the server";
   const silent = servers.filter((each) => each.state === "silent").length;
@@ -18,7 +18,10 @@ export function summaryOf(servers: readonly Server[], isLost: boolean): string {
   return parts.filter((part) => part !== "").join(" \u00b7 ");
 }
 
-/** A warning if any server accepts unencrypted traffic, because a cluster is only as secure as its most open server. Otherwise empty. */
+/**
+ * Returns a warning if any server accepts unencrypted traffic, or an empty string. One open server exposes the whole
+ * cluster.
+ */
 export function encryptionWarning(servers: readonly Server[]): string {
   const known = servers.filter(({ overview }) => overview?.mode != null);
   const notClosed = known.filter(({ overview }) => overview?.mode !== "closed");

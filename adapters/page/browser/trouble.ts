@@ -1,6 +1,6 @@
 /**
- * What needs an operator: servers without an answer, and problems with what to do. The same problem of many servers is one, and a
- * cause stands before the problems that follow from it.
+ * Builds the "Needs attention" list from unreachable servers and reported problems. A problem that many servers share
+ * becomes one row, and root causes are listed before their consequences.
  */
 import { contactWords } from "../../../kernel/contact.ts";
 import { isEcho } from "../../../kernel/echoes.ts";
@@ -10,15 +10,15 @@ import { fewNames } from "./words.ts";
 
 export type Trouble = {
   readonly tone: "bad" | "warn";
-  /** Named first; all of them have it. */
+  /** The servers that have this problem. */
   readonly servers: readonly Server[];
   readonly about: string;
   readonly what: string;
-  /** When the problem began, or a silent server was last heard; null where that is not known. */
+  /** When the problem began, or when an unreachable server was last seen. Null if unknown. */
   readonly since: number | null;
 };
 
-/** More servers without an answer share their rows, which would hide all others. */
+/** If more servers than this are unreachable, they are grouped so that they do not crowd out other problems. */
 const SILENT_ROWS_MAX = 3;
 
 export function troublesOf(servers: readonly Server[]): readonly Trouble[] {
@@ -33,7 +33,7 @@ export function troublesOf(servers: readonly Server[]): readonly Trouble[] {
   const told = new Map(servers.flatMap(({ problems }) => problems.map(({ about, what }) => [about, what])));
   const keysOfSilent = new Set(silent.map(({ address }) => `key of ${address}`));
   for (const server of silent) {
-    // A server whose datagrams are dropped for their key runs, and its port is open.
+    // If a server's datagrams are dropped because of a key mismatch, report that: it is running and its port is open.
     const ofKey = told.get(`key of ${server.address}`);
     const what = ofKey ?? contactWords(server.contact, server.address);
     const about = ofKey === undefined ? "unreachable" : `key of ${server.address}`;
@@ -43,7 +43,7 @@ export function troublesOf(servers: readonly Server[]): readonly Trouble[] {
   for (const server of servers) {
     for (const problem of oneForEachDisk(server.problems)) {
       if (keysOfSilent.has(problem.about)) continue;
-      // Texts with other times or numbers are one problem.
+      // Group messages that differ only in times or numbers.
       const key = `${problem.about}\0${problem.what.replace(/\d+/g, "0")}`;
       add(key, server, { tone: "warn", ...problem }, Math.min);
     }
@@ -51,7 +51,7 @@ export function troublesOf(servers: readonly Server[]): readonly Trouble[] {
   return [...found.values()].toSorted((a, b) => rankOf(a) - rankOf(b));
 }
 
-/** Kinds that a server has for each directory of one disk, and how a download says that it waits for such a disk. */
+/** Problems that are reported once per directory on a disk, each with the pattern of a download that it blocks. */
 const OF_DISKS = [
   ["space in ", /\(no_space\b/],
   ["disk of ", /\(read_only\b/],
@@ -59,7 +59,9 @@ const OF_DISKS = [
 ] as const;
 const DOWNLOAD = "download ";
 
-/** One row names the places, and the downloads that wait for them. The view of the server has each problem. */
+/**
+ * Merges the problems of one disk and the downloads that they block into one row. The server's dialog still lists each.
+ */
 function oneForEachDisk(all: readonly Problem[]): readonly Problem[] {
   return OF_DISKS.reduce((problems, [kind, waits]) => {
     const places = problems.filter(({ about }) => about.startsWith(kind));
@@ -77,7 +79,7 @@ function oneForEachDisk(all: readonly Problem[]): readonly Problem[] {
   }, all);
 }
 
-/** If the server of this page is cut off, that is why the others do not answer. */
+/** Orders rows by severity. A network problem comes first, because it explains why other servers are unreachable. */
 function rankOf({ tone, about }: Trouble): number {
   if (about === "network") return 0;
   if (tone === "bad") return 1;

@@ -1,4 +1,4 @@
-/** The three lists: servers, paths and changes, as rows. */
+/** Renders the rows of the dashboard's three tables: servers, paths and changes. */
 import type { Change } from "./answers.ts";
 import { type Cluster, compareNames } from "./cluster.ts";
 import type { Server } from "./server.ts";
@@ -22,7 +22,7 @@ import {
 const cell = (kind: string, text: string, title = ""): HTMLElement =>
   h("span", { class: kind, title: title === "" ? null : title }, text);
 
-/** The text of a problem. Its parts become text nodes, so a message cannot inject markup. */
+/** Renders a problem's message. Its parts become text nodes, so a message cannot inject markup. */
 export function problemText(what: string): HTMLElement {
   const spans = splitInlineCode(withLocalTimes(what));
   return h("span", {}, ...spans.map(({ text, isCode }) => (isCode ? h("code", {}, text) : text)));
@@ -80,7 +80,7 @@ export const PATH_COLUMNS: readonly Column[] = [
   ["signer", "Signed by"],
 ];
 
-/** @param signerAt  whose key has signed an image at this path */
+/** Renders a row of the paths table. `signerAt` returns the key that signed an image at this path. */
 export function pathRow(path: string, cluster: Cluster, signerAt: (image: string) => string): Row {
   const spread = cluster.spreadOf(path);
   const { image, signed, fetching, lacking, unasked } = spread;
@@ -141,7 +141,7 @@ function textOf(words: readonly HTMLElement[]): string {
     .join("\0");
 }
 
-/** A cell for each server, filled as far as it has the image; one bar when there are too many. */
+/** Renders one progress bar per server, or a single combined bar if there are too many servers. */
 export function spreadBar(spread: Spread): HTMLElement {
   const { holders, fetching, lacking, unasked, untold } = spread;
   const CELLS_MAX = 60;

@@ -1,4 +1,4 @@
-/** How times, images and keys are written on the page. */
+/** Formats times, sizes, image IDs and status messages for the dashboard. */
 import { formatBytes } from "../../format-bytes.ts";
 import type { Running } from "./answers.ts";
 import type { Spread } from "./spread.ts";
@@ -7,7 +7,7 @@ const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycl
 const day = new Intl.DateTimeFormat(undefined, { day: "numeric", month: "short" });
 const full = new Intl.DateTimeFormat(undefined, {
   dateStyle: "medium",
-  timeStyle: "long", // with the time zone
+  timeStyle: "long", // Includes the time zone.
   hourCycle: "h23",
 });
 const zoned = new Intl.DateTimeFormat(undefined, { timeStyle: "long", hourCycle: "h23" });
@@ -23,19 +23,19 @@ const STEPS = [
 export function ago(time: number | null, now: number): string {
   if (time === null) return "never";
   const age = Math.max(0, now - time);
-  if (age < 4 * SECOND) return "now"; // a server is asked every two or three seconds
+  if (age < 4 * SECOND) return "now"; // Servers are polled only every two or three seconds.
   const step = STEPS.find(({ most }) => age < most) ?? STEPS[3];
   return `${Math.floor(age / step.ms)} ${step.name} ago`;
 }
 
-/** The time of day, with the day when it is not today. */
+/** Formats a time of day, and adds the date unless it is today. */
 export function timeOf(time: number): string {
   const date = new Date(time);
   const isToday = date.toDateString() === new Date().toDateString();
   return isToday ? clock.format(date) : `${day.format(date)}, ${clock.format(date)}`;
 }
 
-/** The time of day with the browser's time zone, in which all times of the page are. */
+/** Formats a time of day with the browser's time zone, which applies to all times on the dashboard. */
 export function zonedTimeOf(time: number): string {
   return zoned.format(new Date(time));
 }
@@ -50,7 +50,7 @@ export function heardWords(heard: number | null, now: number): string {
     : `last seen ${timeOf(heard)} (${ago(heard, now)})`;
 }
 
-/** Servers write times in UTC. A time that is part of a path stays. */
+/** Converts the UTC timestamps in a server's message to local time. A timestamp inside a path is left unchanged. */
 export function withLocalTimes(text: string): string {
   return text.replace(/(?<= )\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g, (time) =>
     Number.isNaN(Date.parse(time)) ? time : fullTimeOf(Date.parse(time)),
@@ -84,7 +84,7 @@ export function counted(count: number, one: string, many = `${one}s`): string {
   return `${count.toLocaleString("en")} ${count === 1 ? one : many}`;
 }
 
-/** Why a server does not show a version that it has. */
+/** Explains why a server has not yet committed a version that it has fully downloaded. */
 export function holdWords(running: Pick<Running, "isChecked" | "waitsFor" | "step"> | null): string {
   if (running === null) return "";
   const { isChecked, waitsFor, step } = running;
@@ -97,10 +97,10 @@ export function percent(share: number): string {
   return `${Math.floor(share * 100)}%`;
 }
 
-/** The HTTP status for a token that opens nothing. Other servers have the same tokens. */
+/** The HTTP status for an invalid token. Switching servers would not help, since they all share the same tokens. */
 export const NO_TOKEN = 401;
 
-/** @param status  of HTTP; null where nothing has answered */
+/** Formats the connection-lost banner. `status` is the HTTP status, or null if there was no response. */
 export function lostWords(server: string, since: string, status: number | null): string {
   if (status === NO_TOKEN)
     return `Your token is no longer valid: ${server} has rejected it since ${since}. Reload the page and enter a valid token.`;

@@ -16,22 +16,25 @@ import type { NamedServer, ServerNames } from "./server-names.ts";
 
 export const CANARY_FAILED = "canary_failed";
 export const TAKEN_BACK = "taken_back";
-/** Reason codes that add nothing to the report of a failed hook. */
+/** Reason codes that merely result from a failed hook, and are omitted when the hook failure itself is reported. */
 const HOOK_CONSEQUENCES = [CHECK_REFUSED, AFTER_FAILED, CANARY_FAILED, TAKEN_BACK];
-/** Hook output often contains a host name or a time, so it can differ on every server. */
+/**
+ * Maximum number of distinct hook outputs to print. Output often contains a host name or time, so it can differ on
+ * every server.
+ */
 const HOOK_OUTPUTS_MAX = 3;
 const INDENT = "    ";
 
 export type Rejection = {
   readonly server: NamedServer;
   readonly reason: string;
-  /** The server's own explanation. */
+  /** The server's own explanation of the rejection. */
   readonly detail?: string;
-  /** The file in the source that caused it. */
+  /** The source file that caused the rejection. */
   readonly file?: string;
 };
 
-/** The servers that rejected or aborted an upload and did not receive the version later. */
+/** Returns the servers that rejected or aborted an upload and did not receive the version later. */
 export function rejectionsOf(upload: UploadFacts): readonly Rejection[] {
   const { missing, holders, rejected, abortReports, finished } = upload;
   const rejections: Rejection[] = missing.flatMap((server) => {
@@ -40,7 +43,8 @@ export function rejectionsOf(upload: UploadFacts): readonly Rejection[] {
     return { ...abort, server, reason: server.refusal };
   });
   if (finished?.ok === true) return rejections;
-  // `missing` omits the servers that are not configured for the path, and is empty before the first progress report.
+  // Add rejections that the list of missing servers omits: it excludes unconfigured servers, and is empty before the
+  // first progress report.
   const listed = new Set([...missing, ...holders].map(({ address }) => address));
   const unlisted = [...rejected]
     .map(([address, reason]) => ({
@@ -52,7 +56,7 @@ export function rejectionsOf(upload: UploadFacts): readonly Rejection[] {
   return [...rejections, ...unlisted.filter(({ reason }) => reason !== "no_config" || !isConfigured)];
 }
 
-/** A message of one or more lines for each cause. */
+/** Returns one message, of one or more lines, for each distinct hook failure and rejection reason. */
 export function describeCauses(
   upload: UploadFacts,
   names: ServerNames,
@@ -79,7 +83,7 @@ function describeRejections(
 ): readonly string[] {
   const words = wordsOf(reason);
   const servers = names.list(rejections.map(({ server }) => server));
-  // For these two the hook report already has the details.
+  // For these two reason codes, the hook failure message already includes the details.
   const explained = reason === CHECK_FAILED || reason === CHECK_CHANGED ? [] : rejections;
   const details = [...groupBy(explained, ({ detail, file }) => detail ?? file)].flatMap(([detail, group]) =>
     detail === undefined ? [] : `${names.list(group.map(({ server }) => server))}: ${printable(detail)}`,

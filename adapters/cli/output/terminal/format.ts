@@ -6,11 +6,11 @@ import { printable, widthOf } from "../text.ts";
 
 const LISTED_NAMES_MAX = 5;
 const KEY_NAME_LENGTH_MAX = 40;
-/** `SHA256:` and eight characters, which are enough to find the key in the output of `ssh-keygen -l`. */
+/** Length of `SHA256:` plus eight characters, which is enough to find the key in the output of `ssh-keygen -l`. */
 const SHORT_FINGERPRINT_LENGTH = 15;
 const COLUMN_GAP = "  ";
 
-/** `web1`, `web1 and web2`, `web1, web2, web3, web4 and 12 more`. */
+/** Joins names into a phrase such as "web1 and web2" or "web1, web2, web3, web4 and 12 more". */
 export function joinNames(names: readonly string[]): string {
   const listed = names.length > LISTED_NAMES_MAX ? names.slice(0, LISTED_NAMES_MAX - 1) : names;
   return joinWithAnd(listed === names ? names : [...listed, `${names.length - listed.length} more`]);
@@ -50,10 +50,10 @@ const TIME_UNITS = [
   ["minute", 60_000],
   ["second", 1_000],
 ] as const;
-/** A time that is at most this far ahead is ordinary clock skew. */
+/** A timestamp at most this far in the future is treated as ordinary clock skew. */
 const CLOCK_SKEW_MS = 60_000;
 
-/** `just now`, `3 minutes ago`, or `in 2 hours` if a clock is wrong. */
+/** Formats a time relative to now, such as "just now", "3 minutes ago" or, if a clock is wrong, "in 2 hours". */
 export function relativeTime(timeMs: number, nowMs: number): string {
   const ageMs = nowMs - timeMs;
   const unit = TIME_UNITS.find(([, unitMs]) => Math.abs(ageMs) >= unitMs);
@@ -62,7 +62,7 @@ export function relativeTime(timeMs: number, nowMs: number): string {
   return ageMs > 0 ? `${amount} ago` : `in ${amount}`;
 }
 
-/** `0.7 s`, `42 s`, `3 min 20 s`. */
+/** Formats a duration, such as "0.7 s", "42 s" or "3 min 20 s". */
 export function formatDuration(ms: number): string {
   if (ms < 9_950) return `${Math.max(0.1, ms / 1_000).toFixed(1)} s`;
   const seconds = Math.round(ms / 1_000);
@@ -78,7 +78,7 @@ export function keyName(key: PublicKey | null, comment: string | null): string {
   return printable(isLong ? `${comment.slice(0, KEY_NAME_LENGTH_MAX)}...` : comment);
 }
 
-/** Pads the cells so that they line up. Cells must already be printable, since an escape changes their width. */
+/** Pads table cells so that the columns line up. Cells must already be escaped, since escaping changes their width. */
 export function alignColumns(rows: readonly (readonly string[])[]): readonly string[] {
   const widths: number[] = [];
   for (const row of rows)

@@ -15,16 +15,18 @@ export type HistoryEntry = SignedVersion & {
   readonly afterFailed: boolean;
   /** The first deployment, if the version was deployed again later. */
   readonly original: Omit<SignedVersion, "image"> | null;
-  /** The servers that have the version, and all servers that could have it, including unreachable ones. */
+  /** The number of servers that have the version, and the number that could have it, including unreachable servers. */
   readonly servers: readonly [holding: number, total: number];
-  /** Relative to the previous version; null if there is none or its index is unavailable. */
+  /**
+   * Change counts relative to the previous version. Null if there is no previous version or its index is unavailable.
+   */
   readonly changes: Readonly<Record<"added" | "changed" | "removed" | "bytes", number>> | null;
 };
 
 export type HistoryFacts = {
   readonly path: VPath;
   readonly entries: readonly HistoryEntry[];
-  /** A version that is still being deployed. */
+  /** The image that is still being deployed, if any. */
   readonly arriving: ImageId | null;
   readonly silent: readonly SurveyedServer[];
   readonly nowMs: number;

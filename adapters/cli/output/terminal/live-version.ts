@@ -1,6 +1,6 @@
 /**
- * States which version a path serves after a failed deployment. The upload protocol does not report that, so the statement rests on a
- * survey made afterwards and covers only the servers that responded to it.
+ * Describes which version a path serves after a failed deployment. The upload protocol does not report this, so the
+ * description relies on a later survey and covers only the servers that responded.
  */
 import { shownBy } from "../../../../kernel/client/releases.ts";
 import type { Surveyed } from "../../../../kernel/client/survey.ts";
@@ -12,9 +12,12 @@ import type { ServerNames } from "./server-names.ts";
 
 export type LiveQuery = {
   readonly path: string;
-  /** The version that failed. */
+  /** The image whose deployment failed. */
   readonly failed: ImageId;
-  /** False if the version may have changed meanwhile, so that "still" would be a guess. */
+  /**
+   * False if the live version may have changed during the deployment, so the message must not claim that it is "still"
+   * live.
+   */
   readonly isUndisturbed: boolean;
 };
 

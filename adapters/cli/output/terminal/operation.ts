@@ -1,4 +1,7 @@
-/** The commands that activate a version which the servers already have, and how the concise format words each of them. */
+/**
+ * Messages of the concise format for operations that activate a version which the servers already have: rollback, stop
+ * and redeploy.
+ */
 import { unreachable } from "../../../../kernel/assert.ts";
 import type { ImageId, VPath } from "../../../../kernel/ids.ts";
 import type { PublicKey } from "../../../../kernel/signature/public-key.ts";
@@ -12,12 +15,12 @@ export type SignedVersion = {
   readonly comment: string | null;
 };
 
-/** `target` is the version that the path serves afterwards. */
+/** A rollback, stop or redeployment. `target` is the version that the path serves afterwards. */
 export type Operation = { readonly path: VPath; readonly target: SignedVersion } & (
   | {
       readonly kind: "rollback";
       readonly from: ImageId;
-      /** Another `rollback` without `--to` would return to `from`. */
+      /** True if a second rollback without `--to` would undo this one. */
       readonly isReversible: boolean;
     }
   | { readonly kind: "stop"; readonly from: ImageId }
@@ -28,18 +31,18 @@ export function describeStart(operation: Operation, nowMs: number): string {
   return `${wordsOf(operation, nowMs).doing}.`;
 }
 
-/** @param changes  a summary of the files that would change */
+/** Describes what a dry run would have done. `changes` summarises the files that would change. */
 export function describeDryRun(operation: Operation, changes: string | null, nowMs: number): string {
   const summary = changes === null ? "" : `: ${changes}`;
   return `Dry run: would ${wordsOf(operation, nowMs).verb}${summary}. Nothing was changed.`;
 }
 
-/** The outcome up to the number of servers, such as `Rolled back /site/current to 19076ed6`. */
+/** Returns the start of the success message, such as "Rolled back /site/current to 19076ed6". */
 export function describeSuccess(operation: Operation): string {
   return wordsOf(operation, 0).done;
 }
 
-/** Advice that precedes the outcome of a successful operation. */
+/** Returns follow-up advice to print before the success message. */
 export function adviseAfter(operation: Operation): readonly string[] {
   if (operation.kind !== "rollback" || !operation.isReversible) return [];
   return [

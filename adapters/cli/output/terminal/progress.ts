@@ -32,7 +32,10 @@ export function drawProgress(
   ];
 }
 
-/** Explains the waits that will not end by themselves. The line below the bar already covers the ordinary ones. */
+/**
+ * Explains why an upload is stuck. Ordinary waits are omitted, because the line below the progress bar already shows
+ * them.
+ */
 function describeWait(upload: UploadFacts, nowMs: number): readonly string[] {
   const names = namesIn(upload);
   const isStuck = ({ refusal, cause, problems }: Missing): boolean =>

@@ -18,7 +18,7 @@ export type ConnectionFailure = Extract<Report, { type: "unreachable" }>;
 export type RunFacts = {
   readonly status: number;
   readonly isInterrupted: boolean;
-  /** A source was scanned, so an upload request may have been sent. */
+  /** True if a source directory was scanned, in which case an upload request may have been sent. */
   readonly hasScanned: boolean;
   readonly uploads: readonly UploadFacts[];
   readonly errors: readonly CommandError[];
@@ -26,13 +26,16 @@ export type RunFacts = {
   readonly contextOf: (upload: UploadFacts) => UploadContext;
 };
 
-/** The client and a server did not accept each other's keys. The message has the form `HOST: explanation`. */
+/**
+ * Errors that mean the client and a server did not accept each other's keys. Their messages have the form
+ * `HOST: explanation`.
+ */
 const AUTHENTICATION_ERRORS: readonly string[] = [
   "key_not_allowed",
   "other_cluster_key",
   "no_tls",
 ] satisfies Reason[];
-/** These errors explain a failed upload better than its own summary does. */
+/** Errors about conflicting deployments, which are printed instead of the failed upload's own summary. */
 const CONFLICT_ERRORS: readonly string[] = ["superseded", "arriving"] satisfies Reason[];
 
 export function summariseRun(run: RunFacts): readonly string[] {
@@ -41,7 +44,7 @@ export function summariseRun(run: RunFacts): readonly string[] {
   const hasConflict = run.errors.some(({ reason }) => CONFLICT_ERRORS.includes(reason));
   const succeeded = run.uploads.filter(({ finished }) => finished?.ok === true);
   const unsuccessful = run.uploads.filter(({ finished }) => finished?.ok !== true);
-  // With status 0, a failed upload was an attempt that `--redo` has replaced.
+  // If the command succeeded, any failed upload was an attempt that `--redo` has since replaced, so it is not reported.
   const failed = (status === EXIT.ok || hasConflict ? [] : unsuccessful).filter((upload) =>
     upload.finished === null ? isInterrupted : !isAuthenticationFailure(upload, run.connectionFailures),
   );
@@ -77,7 +80,7 @@ function isAuthenticationFailure(upload: UploadFacts, failures: readonly Connect
   return failures.some(({ cluster, host }) => cluster === upload.cluster && adviceOnRefusal(host) !== null);
 }
 
-/** Merges an authentication error that several hosts share, and drops the errors that only refer back to it. */
+/** Merges identical authentication errors from several hosts, and drops follow-up errors that only refer to them. */
 function mergeErrors(errors: readonly CommandError[]): readonly string[] {
   const isAuthentication = ({ reason }: CommandError): boolean => AUTHENTICATION_ERRORS.includes(reason);
   const refusals = errors.filter(isAuthentication).map(({ message }) => {
@@ -95,7 +98,10 @@ function mergeErrors(errors: readonly CommandError[]): readonly string[] {
   return [...merged, ...new Set(others.map(({ message }) => message))];
 }
 
-/** The hosts that the client could not connect to, except those that have a row or an authentication error of their own. */
+/**
+ * Describes the hosts that the client could not connect to, except those already in the server table or in an
+ * authentication error.
+ */
 function describeConnectionFailures({ uploads, connectionFailures }: RunFacts): readonly string[] {
   const listed = new Set<string | null>(
     uploads.flatMap(({ holders, missing }) => [...holders, ...missing].map(({ address }) => address)),

@@ -1,4 +1,4 @@
-/** Gives each server one short name for all lines of a command. */
+/** Chooses one short, unambiguous name for each server, so that all of a command's output uses the same name. */
 import { hostnameIn, type Silence } from "../../../../kernel/client/survey.ts";
 import type { ServerName } from "../../../../kernel/report.ts";
 import { printable } from "../text.ts";
@@ -11,9 +11,9 @@ export type NamedServer = ServerName & {
 
 export type ServerNames = {
   of(server: NamedServer): string;
-  /** The sorted names as a phrase, such as `web1 and web2`. */
+  /** Joins the sorted server names into a phrase, such as "web1 and web2". */
   list(servers: readonly NamedServer[]): string;
-  /** The same for servers that another server has named by their entries in its `peers.txt`. */
+  /** Joins server names into a phrase, given the servers' entries in another server's `peers.txt`. */
   listEntries(entries: readonly string[]): string;
 };
 

@@ -7,10 +7,10 @@ import { type Denial, denialWords, refusalAt } from "../unreachable.ts";
 import { groupBy, relativeTime } from "./format.ts";
 import type { NamedServer, ServerNames } from "./server-names.ts";
 
-/** A server of a survey. With a denial, it is running but has not responded to this user. */
+/** A server found by a survey. If `denial` is set, the server is running but authentication or authorisation failed. */
 export type SurveyedServer = Surveyed & { readonly denial: Denial | null };
 
-/** Why a server does not have the uploaded version yet, as a phrase that follows its name. */
+/** Explains why a server does not have the uploaded version yet, as a phrase that follows the server's name. */
 export function describeMissing(server: Missing, names: ServerNames, nowMs: number): string {
   const denial = refusalAt(server.address);
   if (denial !== null) return denialWords(denial);
@@ -45,7 +45,10 @@ function describeCause(server: Missing, names: ServerNames, nowMs: number): stri
   }
 }
 
-/** The full explanation if a server is not simply down: it is slow, partly firewalled, long gone, or has another cluster key. */
+/**
+ * Describes a server that is slow, partly firewalled, long gone or using another cluster key. Returns null if it is
+ * simply down.
+ */
 export function unusualSilence(server: Pick<Missing, "address" | "silence">): string | null {
   const { silence } = server;
   if (silence === null) return null;
@@ -59,7 +62,7 @@ function lastSeen(silence: Silence | null, nowMs: number): string {
   return Number.isNaN(timeMs) ? "" : ` (last seen ${relativeTime(timeMs, nowMs)})`;
 }
 
-/** One sentence for each reason why servers of a survey have not responded. */
+/** Describes the servers that did not respond to a survey, with one sentence for each cause. */
 export function describeSilent(
   silent: readonly SurveyedServer[],
   names: ServerNames,
@@ -77,7 +80,7 @@ export function describeSilent(
   });
 }
 
-/** One sentence for each server that has relayed the responses of others. */
+/** Returns one sentence for each server that relayed the responses of other servers. */
 export function describeRelays(servers: readonly Surveyed[], names: ServerNames): readonly string[] {
   return [...groupBy(servers, ({ relayedBy }) => relayedBy)].flatMap(([address, relayed]) => {
     if (address === undefined) return [];

@@ -16,19 +16,22 @@ const ENCRYPTION: Readonly<Record<SecurityMode, string>> = {
   closed: "traffic encrypted",
 };
 
-/** What `status` shows in addition to its survey. Each part is optional, because older servers do not report it. */
+/**
+ * Extra information that `ciruela status` shows besides the survey. Any part may be missing, because older servers do
+ * not report it.
+ */
 export type ClusterDetails = {
-  /** The least secure mode among the servers that were queried. */
+  /** The weakest security mode among the servers that were queried. */
   readonly mode: SecurityMode | null;
-  /** The name of the signing key, by `signerKey`. */
+  /** The name of the key that signed each version, keyed by image ID and path. */
   readonly signers: ReadonlyMap<string, string>;
-  /** By machine ID, the names of the base directories that a server is configured for. */
+  /** The base directories that each server is configured for, keyed by machine ID. */
   readonly configured: ReadonlyMap<string, ReadonlySet<string>>;
 };
 
 export type StatusFacts = ClusterDetails & {
   readonly servers: readonly SurveyedServer[];
-  /** The value of `--dir`. */
+  /** The path given with `--dir`, or null to show all paths. */
   readonly path: VPath | null;
   readonly nowMs: number;
 };
@@ -46,7 +49,7 @@ export function signerKey({ path, image }: Pick<Holding, "path" | "image">): str
 export function renderStatus(facts: StatusFacts, terminalColumns: number): readonly string[] {
   const { path, mode, nowMs } = facts;
   const names = createServerNames(facts.servers);
-  // A server that does not have the requested path is listed only if no server has it.
+  // Hide servers that are not configured for the requested path, unless no server is.
   const configured = facts.servers.filter(({ isConfigured }) => isConfigured !== false);
   const servers = configured.length > 0 ? configured : facts.servers;
   const responding = servers.filter(({ answered }) => answered);
@@ -155,7 +158,7 @@ function describeOutdated(
   });
 }
 
-/** A problem that several servers report is printed once. */
+/** Lists the problems that servers report, merging identical problems from several servers into one line. */
 function describeProblems(servers: readonly SurveyedServer[], names: ServerNames): readonly string[] {
   const problems = servers.flatMap((server) => {
     const reported = server.problems.map(({ about, what }) => printable(`${about}: ${what}`));

@@ -14,9 +14,9 @@ export type SyncPreview = {
   readonly image: ImageId;
   readonly files: number;
   readonly bytes: number;
-  /** The size of the blocks that the current version does not have. */
+  /** The total size of the blocks that the current version does not have. */
   readonly newBytes: number;
-  /** The upload would fail, because an empty source would replace a version that has files. */
+  /** True if the upload would fail because an empty source would replace a version that has files. */
   readonly needsAllowEmpty: boolean;
   readonly servers: readonly SurveyedServer[];
 };

@@ -1,11 +1,13 @@
 /**
- * The concise output format, used when stdout and stderr are both terminals and neither `--plain` nor `--json` is given.
+ * The reporter for the concise format, used when stdout and stderr are both terminals and neither `--plain` nor
+ * `--json` is given.
  *
  *   while the command runs: warnings, and a progress display that is erased later
  *   when it ends:           the state of the servers, the causes of a failure, the outcome
  *
- * This module only collects facts and writes lines. The other modules of this directory render them. Scripts never see this format, so
- * its wording is not frozen. Every line is escaped here, where it is written, because most lines contain remote text.
+ * This module only collects state and writes lines, which the other modules in this directory render. Scripts never see
+ * this format, so its wording is not frozen. Every line is escaped here, where it is written, because most lines
+ * contain remote text.
  */
 import type { Report, ServerName } from "../../../../kernel/report.ts";
 import { counted } from "../../../plural.ts";
@@ -33,7 +35,7 @@ import { createServerNames } from "./server-names.ts";
 import type { SurveyedServer } from "./server-state.ts";
 import { hasFailedHook, SERVER_ROWS_MAX, type UploadContext } from "./upload-summary.ts";
 
-/** Each survey contacts every server, so a command with many failed uploads checks only the first ones. */
+/** Maximum number of failed uploads for which we look up the live version, since each lookup contacts every server. */
 const SURVEYS_MAX = 8;
 const HIGHLIGHTS: readonly (readonly [start: RegExp, color: number])[] = [
   [/^Error:/, RED],
@@ -46,16 +48,18 @@ export type TerminalOptions = {
   readonly stderr: Output;
   readonly progressMs: number;
   readonly screen: () => Screen;
-  /** False for `TERM=dumb` and `--print-progress`: the progress is then printed as ordinary lines. */
+  /** False for `TERM=dumb` and `--print-progress`, in which case progress is printed as ordinary lines. */
   readonly canRedraw: boolean;
-  /** False if the scanned directory is a temporary one that the user has not named. */
+  /** False to hide the scan result, because the scanned directory is a temporary one that the user did not specify. */
   readonly showsScan: boolean;
   readonly hasSeveralClusters: boolean;
   readonly isCanary: boolean;
   readonly now: () => number;
-  /** Surveys the cluster after a failed upload. With `awaitsRevert`, it first gives canary servers time to roll back. */
+  /**
+   * Surveys the cluster after a failed upload. With `awaitsRevert`, it first gives canary servers time to roll back.
+   */
   readonly surveyAfter: (upload: UploadFacts, awaitsRevert: boolean) => Promise<readonly SurveyedServer[]>;
-  /** Returns those of the servers for which a better name was found. */
+  /** Looks up host names for the servers, and returns only the servers for which it found a better name. */
   readonly lookUpNames: (servers: Pick<UploadFacts, "holders" | "missing">) => Promise<readonly ServerName[]>;
 };
 
@@ -84,7 +88,7 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
     if (lines.length > 0) output.write(lines.map((line) => `${highlight(escaped(line))}\n`).join(""));
   }
 
-  /** Notes are shared with the plain format, in which their prefixes are lower case. */
+  /** Prints a note, capitalising the lower-case "warning:" or "note:" prefix that it has for the plain format. */
   function note(line: string): void {
     write(stderr, [/^(?:warning|note): /.test(line) ? capitalise(line) : line]);
   }
@@ -101,7 +105,7 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
     for (const warning of sourceWarnings(report)) note(warning);
   }
 
-  /** Prints the reports that cannot wait for the summary, and records the others. */
+  /** Prints urgent reports immediately, and records the others for the final summary. */
   function handle(report: Report): void {
     if (report.type === "scan") scans.set(report.source, report);
     else if (report.type === "scanned") {
@@ -200,7 +204,7 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
     },
     interrupted() {
       isInterrupted = true;
-      // The terminal has echoed `^C` on the current line.
+      // Clear or end the current line, on which the terminal has echoed `^C`.
       region.erase();
       stderr.write(canRedraw ? "\r\u001b[K" : "\n");
     },
@@ -217,7 +221,8 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
         contextOf,
       });
       region.erase();
-      // After a success the summary of a command without uploads has only warnings, which precede its result.
+      // On success, print the summary (only warnings, if nothing was uploaded) before the result. On failure, print it
+      // last.
       if (status === 0) write(stderr, summary);
       write(stdout, conclusion);
       if (status !== 0) write(stderr, summary);

@@ -1,6 +1,6 @@
 /**
- * The summary of one upload to one cluster: the state of each server, the causes of a failure, and a one-line outcome. It is a pure
- * function of the facts, and must not claim more than they show.
+ * Renders the summary of one upload to one cluster: the state of each server, the causes of a failure, and a one-line
+ * outcome. The summary is a pure function of the collected state, and must not claim more than that state shows.
  */
 import { unreachable } from "../../../../kernel/assert.ts";
 import { isConflict } from "../../../../kernel/client/settle.ts";
@@ -17,27 +17,27 @@ import { adviseAfter, describeSuccess, type Operation } from "./operation.ts";
 import { createServerNames, type NamedServer, type ServerNames } from "./server-names.ts";
 import { describeMissing, type SurveyedServer, unusualSilence } from "./server-state.ts";
 
-/** With more servers, those in the same state share a row. */
+/** Maximum number of servers listed one per row. In a larger cluster, servers in the same state share a row. */
 export const SERVER_ROWS_MAX = 10;
 const LIVE = "live";
 
 export type UploadContext = {
-  /** The path, with the cluster if the command addresses several. */
+  /** The destination path, prefixed with the cluster name if the command addresses several clusters. */
   readonly label: string;
   readonly operation: Operation | null;
   readonly isCanary: boolean;
-  /** The servers as they were after a failure; empty if no survey was made. */
+  /** The state of the servers after a failed upload. Empty if no survey was made. */
   readonly survey: readonly SurveyedServer[];
-  /** Names that were looked up after a success, because an upload may know a server only by its address. */
+  /** Host names that were looked up after a successful upload, which may know a server only by its address. */
   readonly ownNames: readonly ServerName[];
   readonly publicKeys: readonly string[];
-  /** Omit the servers that have the version, to keep the output of many uploads short. */
+  /** If true, omit the servers that have the version, to keep the output of many uploads short. */
   readonly isBrief: boolean;
   readonly nowMs: number;
 };
 
 export type UploadSummary = {
-  /** Messages of one or more lines each. */
+  /** The messages that precede the outcome, each of one or more lines. */
   readonly details: readonly (readonly string[])[];
   readonly outcome: string;
 };
@@ -56,7 +56,8 @@ export function summariseUpload(upload: UploadFacts, context: UploadContext): Up
     const advice = finished.why === "deadline" ? adviseFewerServers(upload) : [];
     return { details: [...details, advice], outcome: describeFailure(upload, finished.why, context, names) };
   }
-  // A server that already has the version ran its check when the version first arrived.
+  // Skip the note about check hooks for a rollback or redeployment, because servers ran their check when the version
+  // first arrived.
   const unchecked = operation === null ? uncheckedServers(upload) : [];
   if (unchecked.length > 0)
     details.push([`Note: ${names.list(unchecked)} ran no check hook, or ran it before a restart.`]);
@@ -80,7 +81,7 @@ function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNa
   const { finished, holders } = upload;
   const { survey, isBrief, nowMs } = context;
   const isSuccess = finished?.ok === true;
-  // After a rejection, the outcome names the live version, and only servers that it does not cover need a row.
+  // After a rejection, the outcome line names the live version, so only unreachable servers need their own row.
   const isRejected = finished !== null && !finished.ok && finished.why !== "deadline";
   const outstanding = outstandingOf(upload)
     .filter(({ refusal }) => refusal === null)
@@ -119,7 +120,7 @@ function serverRows(upload: UploadFacts, context: UploadContext, names: ServerNa
   return alignColumns(cells).map((row) => `  ${row}`);
 }
 
-/** The survey is newer than the last report of the upload, which may have ended before it noticed that a server is down. */
+/** Marks a server as unreachable if the later survey found it down, since the upload may have ended before noticing. */
 function withSurvey(server: Missing, survey: readonly SurveyedServer[]): Missing {
   const seen = survey.find(({ addresses }) => server.address !== null && addresses.includes(server.address));
   if (seen === undefined || seen.answered || seen.denial !== null) return server;
@@ -130,7 +131,7 @@ function holderCount({ holders, received }: UploadFacts): number {
   return holders.length === 0 ? received.length : holders.length;
 }
 
-/** `2 of 3 servers`. */
+/** Formats how many servers have the image, such as "2 of 3 servers". */
 function coverageOf(upload: UploadFacts): string {
   const holders = holderCount(upload);
   const total = Math.max(upload.finished?.known ?? 0, holders + upload.missing.length);
